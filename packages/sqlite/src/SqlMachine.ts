@@ -147,11 +147,11 @@ export const Service =
       readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO>
       /**
        * How many rows of tables and recursions one query may visit before it fails with `QueryTooExpensive`. Default:
-       * 250,000. The guide lists what is not counted.
+       * 250,000. It also limits the reading statements of a command. The guide lists what is not counted.
        */
       readonly maxQueryRows?: number
       /**
-       * Deterministic functions for the statements of handlers, not for the schema or a migration. Names are in lower case.
+       * Deterministic functions for statements that only read, not for a write or a migration. Names are in lower case.
        */
       readonly functions?: Readonly<Record<string, (...values: Array<never>) => Value>>
     }

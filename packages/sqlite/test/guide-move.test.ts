@@ -18,7 +18,6 @@ class Stock extends StateMachine.Service<Stock>()("app/Stock", {
   }
 }) {}
 
-// guide: move
 class Frozen extends StateMachine.Service<Frozen>()("app/Stock", { previous: Stock, without: ["Set"] }) {}
 
 class SqlStock extends SqlMachine.Service<SqlStock>()("app/SqlStock", {
@@ -37,7 +36,6 @@ const copy = Effect.gen(function* () {
   const stock = yield* (yield* Frozen).state()
   for (const rows of Array.chunksOf(Object.entries(stock), 500)) yield* (yield* SqlStock).Import({ rows })
 })
-// guide: end
 
 it.effect("the writes stop, the rows are copied, and the nodes run without the old machine", () =>
   Effect.gen(function* () {

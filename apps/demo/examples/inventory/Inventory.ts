@@ -12,7 +12,8 @@ export class Inventory extends SqlMachine.Service<Inventory>()("app/Inventory", 
     Restock: {
       payload: { item: Schema.String, count: Schema.Int },
       apply: (sql, { count, item }) => {
-        sql.run`INSERT INTO stock VALUES (${item}, ${count}) ON CONFLICT DO UPDATE SET count = count + ${count}`
+        sql.run`INSERT INTO stock (item, count) VALUES (${item}, ${count})
+          ON CONFLICT DO UPDATE SET count = count + ${count}`
       }
     },
     Buy: {

@@ -26,7 +26,7 @@ const dataKeywords = ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE",
 export const schemaKeywords = ["CREATE", "ALTER", "DROP", "REINDEX"]
 
 const keywordReasons: ReadonlyArray<readonly [ReadonlyArray<string>, string]> = [
-  [schemaKeywords, "change the schema in the migration of a new version"],
+  [schemaKeywords, "change the schema in a new migration"],
   [
     ["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"],
     "a command or migration is a transaction already; return an error to undo a command"

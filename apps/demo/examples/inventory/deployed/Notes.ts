@@ -1,0 +1,15 @@
+/** The release that runs in production, as `git show` prints it. Only the test of the next release imports it. */
+import { Schema } from "effect"
+import { SqlMachine } from "@effect-raft/sqlite"
+
+export class Notes extends SqlMachine.Service<Notes>()("app/Notes", {
+  migrations: ["CREATE TABLE notes (text TEXT)"],
+  commands: {
+    Add: {
+      payload: { text: Schema.String },
+      apply: (sql, { text }) => {
+        sql.run`INSERT INTO notes (text) VALUES (${text})`
+      }
+    }
+  }
+}) {}

@@ -1,0 +1,29 @@
+import { Effect, Schema } from "effect"
+import { SqlMachine } from "@effect-raft/sqlite"
+import { RaftTest } from "@effect-raft/testing"
+import { assert, it } from "@effect/vitest"
+import { Notes as Deployed } from "./deployed/Notes.ts"
+
+class Notes extends SqlMachine.Service<Notes>()("app/Notes", {
+  migrations: ["CREATE TABLE notes (text TEXT)", "ALTER TABLE notes ADD author TEXT"],
+  commands: {
+    Add: {
+      payload: { text: Schema.String, author: Schema.optional(Schema.String) },
+      apply: (sql, { author, text }) => {
+        sql.run`INSERT INTO notes (text, author) VALUES (${text.trim()}, ${author ?? null})`
+      }
+    }
+  }
+}) {}
+
+it.effect("a release adds authors, and is rolled back", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Notes, { startWith: Deployed })
+    for (const id of cluster.nodeIds) yield* cluster.deploy(id, Notes)
+    yield* cluster.client(Notes).Add({ text: "new", author: "ann" })
+    for (const id of cluster.nodeIds) yield* cluster.deploy(id, Deployed)
+    yield* cluster.client(Deployed).Add({ text: "old" })
+    const sql = cluster.stateOf(Deployed, yield* cluster.awaitLeader())
+    assert.deepEqual(sql.all`SELECT author FROM notes`, [{ author: "ann" }, { author: null }])
+  })
+)
