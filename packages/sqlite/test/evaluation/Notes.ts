@@ -3,6 +3,7 @@ import type { CheckedEntry } from "@effect-raft/core/internal/calls/Proposals"
 import type { EvaluationMeta } from "@effect-raft/core/StateMachine"
 import { SessionRecord } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import { vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
@@ -34,6 +35,13 @@ export const start = Effect.fnUntraced(function* (
   const { machine } = Notes.internals
 
   let blockedMillis = 0
+  let cpuMillis = 1000
+  yield* Effect.acquireRelease(
+    Effect.sync(() =>
+      vi.spyOn(process, "threadCpuUsage").mockImplementation(() => ({ user: cpuMillis * 1000, system: 0 }))
+    ),
+    (spy) => Effect.sync(() => spy.mockRestore())
+  )
   const cluster = yield* TestCluster.make(Notes, {
     size: 3,
     seed: "evaluation",
@@ -66,8 +74,11 @@ export const start = Effect.fnUntraced(function* (
     machine,
     runs,
     add,
-    /** Lets time pass within a handler. */
-    block: (millis: number) => void (blockedMillis += millis),
+    /** Lets time pass within a handler, which computes for `busyMillis` of it. */
+    block: (millis: number, busyMillis = millis): void => {
+      blockedMillis += millis
+      cpuMillis += busyMillis
+    },
     /** Proposes entries to the leader at once, and returns the reply or the failure of each. */
     proposeAll: (...entries: ReadonlyArray<CheckedEntry>) =>
       cluster.drive(

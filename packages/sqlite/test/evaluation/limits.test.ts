@@ -65,7 +65,20 @@ it.effect("a command that has overrun its time is not run again for a minute", (
   })
 )
 
-it.effect("a timer survives one pause of the process, and fails if it overruns twice", () =>
+it.effect("a pause of the process fails neither a command nor the retry of one that has thrown", () =>
+  Effect.gen(function* () {
+    const paused = (): void => block(260, 10)
+    const buggy = () => {
+      paused()
+      throw new Error("a bug")
+    }
+    const { add, block, proposeAll, runs, texts } = yield* start({ paused, buggy }, { size: 1 })
+    for (const text of ["paused", "buggy", "buggy"]) yield* proposeAll(add(text))
+    expect([yield* texts, runs.join()]).toEqual([["paused"], "paused,buggy,buggy"])
+  })
+)
+
+it.effect("a timer survives one overrun, and fails if it overruns twice", () =>
   Effect.gen(function* () {
     const pauses = [260]
     const { add, block, proposeAll, runs, texts } = yield* start(

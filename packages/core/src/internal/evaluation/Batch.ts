@@ -50,6 +50,8 @@ interface Batch {
   readonly clock: ApplyMeta
   readonly schedule: PlannedSchedule
   readonly planner: Planner
+  /** Read once for the batch, because it takes a system call. Earlier commands add at most a time slice. */
+  readonly beganCpuMillis: number
   /** The commands of sessions that it has evaluated, by {@link toSessionKey}. */
   readonly seen: Set<string>
   /** The name of the state after its commands so far. */
@@ -76,6 +78,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
   const maxBytes = Limits.maxPartBytes(config)
   const maxMillis = Limits.maxMillis(config)
   const overruns = new Limits.Overruns()
+  const cpuMillis = () => evaluation.cpuMillis?.() ?? nowMillis()
   let changes = 0
 
   /** A term has one leader, so the name is new. A restored backup may have any term, so the count continues after its own. */
@@ -116,7 +119,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     return { ...noEffects, _tag: tag, outcome: "Error", errorTag: nameError(value), detail, reply }
   }
 
-  /** A scheduled command gets a second attempt: the process may only have been paused, and no caller would repeat it. */
+  /** A scheduled command gets a second attempt: a garbage collection may have taken its time, and no caller would repeat it. */
   const mayTryAgain = (proposal: CheckedEntry): boolean =>
     overruns.count(identify(proposal)) < (proposal.kind === "Schedule" ? 2 : 1)
 
@@ -165,11 +168,13 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     batch: Batch
   ): EvaluatedCommand | undefined => {
     const beganMillis = nowMillis()
-    const isOverdue = () => nowMillis() - beganMillis > maxMillis
+    const isOverdue = () =>
+      nowMillis() - beganMillis > maxMillis &&
+      cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * maxMillis
     const effects = runHandler(proposal, bytes, batch, isOverdue)
     const endMillis = nowMillis()
     checkDuration("a command", beganMillis, endMillis)
-    if (effects.outcome === "Defect" && endMillis - beganMillis > maxMillis) {
+    if (effects.outcome === "Defect" && isOverdue()) {
       overruns.add(identify(proposal), endMillis)
       if (mayTryAgain(proposal)) return undefined
     }
@@ -185,6 +190,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
       clock: { ...clock, machineVersion: version },
       schedule,
       planner: new Planner(machine, schedule),
+      beganCpuMillis: cpuMillis(),
       seen: new Set(),
       stateName: replica.stateName()!
     }

@@ -13,6 +13,9 @@ export const maxPartBytes = ({ maxCommandBytes }: ResolvedConfig): number =>
 /** The leader sends no heartbeat while a handler runs. */
 export const maxMillis = ({ electionTimeoutMillis }: ResolvedConfig): number => electionTimeoutMillis / 2
 
+/** A command fails only if it has computed for this share of its time limit. Otherwise its process was paused or starved. */
+export const minCpuShare = 0.5
+
 const maxOverruns = 256
 const rememberMillis = 60_000
 

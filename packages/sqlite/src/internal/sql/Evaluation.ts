@@ -97,9 +97,15 @@ const replayStatement = (database: Database, write: Writes.Write): void => {
 const describeOutcome = ({ changes, violation }: Pick<Writes.Write, "changes" | "violation">): string =>
   `changed ${changes} rows${violation === 0 ? "" : ` and violated a constraint (code ${violation})`}`
 
+const cpuMillis = (): number => {
+  const { system, user } = process.threadCpuUsage()
+  return (system + user) / 1000
+}
+
 export const evaluation: Evaluation<Database> = {
   evaluate,
   capture,
   replay,
+  cpuMillis,
   countChanges: Writes.countChanges
 }
