@@ -1,4 +1,4 @@
-/** A handler that is edited without a new version changes no acknowledged result, and the same fix as a version rolls out. */
+/** In memory, a handler that is edited without a new version changes no acknowledged result, and the same fix as a version rolls out. */
 import * as NodePath from "node:path"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
@@ -6,12 +6,12 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
-import { banks, type Binary, type Kind } from "./banks/Banks.ts"
+import { banks, type Binary } from "./banks/Banks.ts"
 import * as Command from "./Command.ts"
 import * as Examples from "./Examples.ts"
 import * as Shell from "./Shell.ts"
 
-const makeCluster = Effect.fnUntraced(function* (kind: Kind, numbers: ReadonlyArray<number>) {
+const makeCluster = Effect.fnUntraced(function* (numbers: ReadonlyArray<number>) {
   const { address, directory, untilReady } = yield* Examples.install([])
   const members = Object.fromEntries(numbers.map((n) => [`n${n}`, address(n)]))
   const running = new Map<number, Command.Running>()
@@ -25,7 +25,7 @@ const makeCluster = Effect.fnUntraced(function* (kind: Kind, numbers: ReadonlyAr
       http: address(100 + n),
       clients: address(200 + n)
     }
-    const node = yield* Command.start([kind, binary, JSON.stringify(options)], "", {
+    const node = yield* Command.start([binary, JSON.stringify(options)], "", {
       program: NodePath.join(import.meta.dirname, "banks/node.ts"),
       env: { NODE_COMPILE_CACHE: Command.compileCache }
     })
@@ -37,8 +37,7 @@ const makeCluster = Effect.fnUntraced(function* (kind: Kind, numbers: ReadonlyAr
   const stop = (n: number, signal: NodeJS.Signals) =>
     Effect.suspend(() => Shell.kill([running.get(n)!], signal))
 
-  // Both kinds have the same methods.
-  const Bank = banks[kind].original as typeof banks.Schema.original
+  const Bank = banks.original
   const endpoints = numbers.map((n) => address(200 + n))
   const bank = Context.get(
     yield* Layer.build(NodeRaft.layerClient(Bank, { endpoints, timeout: "1 minute" })),
@@ -55,8 +54,8 @@ const expectRefusal = (output: string) => {
 }
 
 /** One node that has taken three deposits of 10, and was then stopped. */
-const stoppedNode = Effect.fnUntraced(function* (kind: Kind) {
-  const cluster = yield* makeCluster(kind, [1])
+const stoppedNode = Effect.gen(function* () {
+  const cluster = yield* makeCluster([1])
   expect(yield* cluster.start(1, "original")).toBe("ready")
   yield* Effect.replicateEffect(cluster.bank.Deposit({ amount: 10 }), 3)
   yield* cluster.stop(1, "SIGTERM")
@@ -67,7 +66,7 @@ Command.scenario(
   "one node refuses an edited handler after a clean stop, and the previous binary starts",
   () =>
     Effect.gen(function* () {
-      const { bank, outputOf, start } = yield* stoppedNode("Schema")
+      const { bank, outputOf, start } = yield* stoppedNode
       expect(yield* start(1, "edited")).toBe(1)
       expectRefusal(outputOf(1))
       expect(yield* start(1, "original")).toBe("ready")
@@ -75,21 +74,12 @@ Command.scenario(
     })
 )
 
-Command.scenario("one node on SQLite replays nothing with an edited handler after a clean stop", () =>
-  Effect.gen(function* () {
-    const { bank, start } = yield* stoppedNode("SQLite")
-    expect(yield* start(1, "edited")).toBe("ready")
-    expect(yield* bank.Balance()).toBe(30)
-    expect(yield* bank.Deposit({ amount: 10 })).toBe(39)
-  })
-)
-
 const numbers = [1, 2, 3]
 const ready = numbers.map(() => "ready")
 
 /** Three nodes, and a client that deposits 10 again and again. The test fails if a deposit does. */
-const underTraffic = Effect.fnUntraced(function* (kind: Kind) {
-  const cluster = yield* makeCluster(kind, numbers)
+const underTraffic = Effect.gen(function* () {
+  const cluster = yield* makeCluster(numbers)
   expect(yield* cluster.startAll("original")).toEqual(ready)
   /** By how much each acknowledged balance was above the one before. */
   const gains: Array<number> = []
@@ -136,7 +126,7 @@ Command.scenario(
   "an edited handler in memory stops a rolling restart, with clean stops and with kill -9",
   () =>
     Effect.gen(function* () {
-      const { awaitDeposits, finish, outputOf, roll, start } = yield* underTraffic("Schema")
+      const { awaitDeposits, finish, outputOf, roll, start } = yield* underTraffic
       for (const signal of ["SIGTERM", "SIGKILL"] as const) {
         expect(yield* roll("edited", signal)).toEqual([1])
         expectRefusal(outputOf(1))
@@ -147,16 +137,14 @@ Command.scenario(
     })
 )
 
-for (const kind of ["Schema", "SQLite"] as const) {
-  Command.scenario(`${kind}: a refactoring and a fix roll out, and then all nodes start at once`, () =>
-    Effect.gen(function* () {
-      const { awaitFee, finish, roll, startAll, stop } = yield* underTraffic(kind)
-      expect(yield* roll("refactored", "SIGKILL")).toEqual(ready)
-      expect(yield* roll("versioned", "SIGTERM")).toEqual(ready)
-      yield* awaitFee
-      yield* Effect.all([stop(1, "SIGKILL"), stop(2, "SIGTERM"), stop(3, "SIGKILL")], { concurrency: 3 })
-      expect(yield* startAll("versioned")).toEqual(ready)
-      expect(yield* finish).toEqual([10, 9])
-    })
-  )
-}
+Command.scenario("a refactoring and a fix roll out, and then all nodes start at once", () =>
+  Effect.gen(function* () {
+    const { awaitFee, finish, roll, startAll, stop } = yield* underTraffic
+    expect(yield* roll("refactored", "SIGKILL")).toEqual(ready)
+    expect(yield* roll("versioned", "SIGTERM")).toEqual(ready)
+    yield* awaitFee
+    yield* Effect.all([stop(1, "SIGKILL"), stop(2, "SIGTERM"), stop(3, "SIGKILL")], { concurrency: 3 })
+    expect(yield* startAll("versioned")).toEqual(ready)
+    expect(yield* finish).toEqual([10, 9])
+  })
+)
