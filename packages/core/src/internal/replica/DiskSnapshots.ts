@@ -21,6 +21,10 @@ import type { Applier } from "./Applier.ts"
 /** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
 const commitMillis = 100
 
+/** A restart replays fewer entries than this quickly, so their commit waits for more, for up to `maxIntervals`. */
+const fewEntries = 100
+const maxIntervals = 10
+
 /** Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they write at most 2.5 MB/s. */
 const tableBytesPerCommit = 256 * 1024
 
@@ -97,6 +101,8 @@ export const make = (
     yield* applier.appliedBeyond(replica.lifecycle() === "Absent" ? applier.appliedIndex() : disk.index)
     const tableBytes = disk.position?.tables.byteLength ?? 0
     yield* Effect.sleep(commitMillis * Math.max(1, tableBytes / tableBytesPerCommit))
+    for (let waited = 1; waited < maxIntervals && applier.appliedIndex() - disk.index < fewEntries; waited++)
+      yield* Effect.sleep(commitMillis)
     yield* commit
   })
 
