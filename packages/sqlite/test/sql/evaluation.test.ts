@@ -23,6 +23,25 @@ it("an evaluation leaves no row and no transaction, and only the replay wakes a 
   expect([rowsOf(database), hasChanged()]).toEqual([[1], true])
 })
 
+it("a rejected command without a savepoint leaves the earlier ones of its batch as they were", () => {
+  const database = inMemory(["CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE)"])
+  const hasChanged = database.tracker.track(() => rowsOf(database))
+  evaluation.evaluate(database, () => {
+    for (const seed of [1, 2]) {
+      capture(database, { seed }, (sql) => ({
+        success: sql.run`INSERT INTO t (a) VALUES (date() || random())`
+      }))
+      const before = rowsOf(database)
+      capture(database, {}, (sql) => {
+        sql.run`DELETE FROM t`
+        return { error: "rejected" }
+      })
+      expect([rowsOf(database), before.length]).toEqual([before, seed])
+    }
+  })
+  expect([rowsOf(database), hasChanged(), database.db.isTransaction]).toEqual([[], false, false])
+})
+
 it("an option of FTS5 is forgotten with its batch", () => {
   const database = inMemory([schema])
   execute(database, "INSERT INTO f VALUES ('tea')")

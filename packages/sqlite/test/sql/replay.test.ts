@@ -31,6 +31,10 @@ const schema = `
     INSERT INTO search (search, rowid, body) VALUES ('delete', old.id, old.body);
   END`
 
+/** Without virtual tables, a command has no savepoint until one of its batch was undone. */
+const plainSchema = `${schema}; DROP TABLE notes; DROP TABLE search; DROP TABLE boxes; DROP TRIGGER removed;
+  CREATE TABLE notes (body); CREATE TABLE search (body); CREATE TABLE boxes (id INTEGER PRIMARY KEY, low, high)`
+
 /** `#` stands for a small number, `?` for any value, and `OR_` for a conflict clause. */
 const templates = [
   "INSERT OR_ INTO parents VALUES (#, ?, #), (NULL, ?, #)",
@@ -82,8 +86,9 @@ const dump = (database: Database) =>
       (table) => `* FROM ${table}`
     ),
     "rowid, *, typeof(v), hex(v) FROM loose",
-    "rowid, rank FROM notes('tea')",
-    "rowid FROM search('tea')"
+    ...(database.statements.virtualTables.size > 0
+      ? ["rowid, rank FROM notes('tea')", "rowid FROM search('tea')"]
+      : [])
   ].map((text) => database.executeArrays(`SELECT ${text}`).rows)
 
 const reconnect = (database: Database): Database => {
@@ -110,8 +115,9 @@ it.effect.each(Array.from({ length: scaled(20) }, (_, seed) => seed))("seed %i",
       for (let left = choose(numbers); left > 0; left--) Result.try(() => runStatement(sql, choose))
       return choose(numbers) === 0 ? { error: "refused" } : {}
     }
-    const leader = inMemory([schema])
-    let follower = inMemory([schema])
+    const scripts = [seed % 2 === 0 ? schema : plainSchema]
+    const leader = inMemory(scripts)
+    let follower = inMemory(scripts)
     let violations = 0
     for (let batch = 0; batch < 40; batch++) {
       const overQuota = choose([undefined, undefined, undefined, "Allow", "Refuse"] as const)

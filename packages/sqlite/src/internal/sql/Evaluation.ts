@@ -7,7 +7,7 @@
 import type { CaptureContext, Evaluation } from "@effect-raft/core/OnDisk"
 import { QueryTooExpensive, QuotaExceeded } from "@effect-raft/core/RaftError"
 import { CommandDefect } from "@effect-raft/core/StateMachine"
-import type { Database } from "./Database.ts"
+import type { Batch, Database } from "./Database.ts"
 import { Recording, toLimitError } from "./Recording.ts"
 import { defaultMaxRows } from "./RowBudget.ts"
 import * as Values from "./Values.ts"
@@ -15,7 +15,9 @@ import * as Writes from "./Writes.ts"
 
 const evaluate = (database: Database, batch: () => void): void => {
   database.checkFault()
-  database.batch = { usedBytes: database.maintain(database.transaction.usedBytes) }
+  // FTS5 writes its index at each savepoint, and must do so as in the replay.
+  const kept = database.statements.virtualTables.size > 0 ? undefined : []
+  database.batch = { usedBytes: database.maintain(database.transaction.usedBytes), kept }
   try {
     batch()
   } finally {
@@ -51,21 +53,30 @@ const capture = (database: Database, context: CaptureContext, run: () => boolean
   } finally {
     database.recording = undefined
     database.checkFault()
-    database.maintain(() => transaction.command.close(writes !== undefined))
+    if (batch.kept === undefined) database.maintain(() => transaction.command.close(writes !== undefined))
+    else if (writes !== undefined) batch.kept.push(writes)
+    else if (recording.hasWritten) database.maintain(() => undoWithoutSavepoint(database, batch))
   }
+}
+
+/** Happens at most once in a batch, because its later commands get savepoints. */
+const undoWithoutSavepoint = (database: Database, batch: Batch): void => {
+  database.transaction.batch.close(false)
+  database.transaction.batch.open(false)
+  for (const bytes of batch.kept!) replayStatements(database, Writes.decode(bytes))
+  batch.kept = undefined
 }
 
 /** Without a savepoint, rules or limits: the leader has run these statements on the same rows. */
 const replay = (database: Database, bytes: Uint8Array): void => {
-  const { environment, statements, transaction } = database
+  const { statements, tracker, transaction } = database
   database.checkFault()
   database.maintain(() => {
-    const { isOverQuota, seed, timestampMillis, writes } = Writes.decode(bytes)
-    database.useGuards(isOverQuota)
+    const command = Writes.decode(bytes)
+    database.useGuards(command.isOverQuota)
     transaction.begin()
-    environment.entry = { index: seed, timestampMillis }
-    for (const write of writes) replayStatement(database, write)
-    environment.entry = undefined
+    for (const { text } of command.writes) tracker.onStatement(text, true)
+    replayStatements(database, command)
     // FTS5 holds new terms in memory until a savepoint or a commit. Nodes commit at different times, but must build one index.
     if (statements.virtualTables.size > 0) {
       transaction.command.open(false)
@@ -74,10 +85,15 @@ const replay = (database: Database, bytes: Uint8Array): void => {
   })
 }
 
+const replayStatements = (database: Database, command: ReturnType<typeof Writes.decode>): void => {
+  database.environment.entry = { index: command.seed, timestampMillis: command.timestampMillis }
+  for (const write of command.writes) replayStatement(database, write)
+  database.environment.entry = undefined
+}
+
 const replayStatement = (database: Database, write: Writes.Write): void => {
   const statement = database.statements.getUnchecked(write.text)
   database.environment.draws = write.draws
-  database.tracker.onStatement(write.text, true)
   let changes: number
   let violation = 0
   try {

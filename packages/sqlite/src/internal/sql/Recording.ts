@@ -21,6 +21,8 @@ export class Recording {
   failure: unknown
   /** The handler has returned an error or has thrown. */
   isRejected = false
+  /** A statement that writes has begun. */
+  hasWritten = false
   private readonly context: CaptureContext
   private readonly measureGrowth: () => number
   private encoder: Writes.Encoder | undefined
