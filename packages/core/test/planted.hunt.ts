@@ -10,10 +10,13 @@ import { bugs } from "./planted/bugs.ts"
 import * as Hunters from "./planted/Hunters.ts"
 import * as TypeCheck from "./planted/TypeCheck.ts"
 
-it.each(["core", "storage-file"] as const)("%s has no type error with a planted bug", async (name) => {
-  const ofPackage = bugs.filter((bug) => (bug.package ?? "core") === name)
-  expect(await TypeCheck.errors(name, ofPackage)).toBe("")
-})
+it.each(["core", "sqlite", "storage-file"] as const)(
+  "%s has no type error with a planted bug",
+  async (name) => {
+    const ofPackage = bugs.filter((bug) => (bug.package ?? "core") === name)
+    expect(await TypeCheck.errors(name, ofPackage)).toBe("")
+  }
+)
 
 describe.concurrent("planted bugs", () => {
   let hunters: Hunters.Hunters

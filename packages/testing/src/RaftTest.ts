@@ -196,7 +196,7 @@ interface Within {
 /**
  * Starts a cluster with one machine or a list of them, which runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. The current call
  * dies, with the seed and the last events, if a safety property or an invariant is violated, if two nodes differ, or if
- * a handler reads a clock, takes a random number, mutates the state or returns one that its Schema refuses. When the scope
+ * a handler of a machine in memory reads a clock, takes a random number, mutates the state or returns one that its Schema refuses. When the scope
  * closes, the states of all nodes are compared.
  *
  * @example

@@ -37,7 +37,12 @@ const drawPlan = (bug: Bug | undefined, seed: number): Plan.Plan => {
   return bug?.aim?.(drawn) ?? drawn
 }
 
-const run = (bug: Bug | undefined, seed: number): Simulation.Failed | undefined => {
+const run = async (bug: Bug | undefined, seed: number): Promise<Simulation.Failed | undefined> => {
+  if (bug?.machine === "Chain") {
+    // Each bug loads its own copy of all imports, and only these need SQLite.
+    const ChainRuns = await import("../../../sqlite/test/simulation/ChainRuns.ts")
+    return ChainRuns.run(drawPlan(bug, seed)).failure
+  }
   if (bug?.machine === "Leases")
     return Simulation.run(Leases, LeaseWorkload.workload, LeasePlan.draw(String(seed))).failure
   if (bug?.machine === "Alarms")
@@ -47,9 +52,9 @@ const run = (bug: Bug | undefined, seed: number): Simulation.Failed | undefined 
 }
 
 /** `bug` is the one whose plans are taken, whether or not it is planted in this copy. */
-export const hunt = (bug: Bug | undefined, { firstSeed, runs }: Options): Catch | null => {
+export const hunt = async (bug: Bug | undefined, { firstSeed, runs }: Options): Promise<Catch | null> => {
   for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
-    const failure = run(bug, seed)
+    const failure = await run(bug, seed)
     // No node starts with a plan whose settings do not fit together, which detects nothing.
     if (failure !== undefined && failure.property !== "InvalidOptions")
       return { seed, property: failure.property }

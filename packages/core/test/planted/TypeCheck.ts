@@ -12,7 +12,7 @@ const root = fileURLToPath(new URL("../../../../", import.meta.url))
 
 /** The compiler's errors in the files of one package, by the names of the bugs; empty if there are none. */
 export const errors = async (
-  packageName: "core" | "storage-file",
+  packageName: NonNullable<Bug["package"]>,
   bugs: ReadonlyArray<Bug>
 ): Promise<string> => {
   const source = path.join(root, "packages", packageName, "src")

@@ -1,6 +1,7 @@
 /** All planted bugs. */
 import { applicationBugs } from "./ApplicationBugs.ts"
 import type { Bug } from "./Bug.ts"
+import { evaluationBugs } from "./EvaluationBugs.ts"
 import { leaseBugs } from "./LeaseBugs.ts"
 import { membershipBugs } from "./MembershipBugs.ts"
 import { messageBugs } from "./MessageBugs.ts"
@@ -18,6 +19,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...snapshotBugs,
   ...onDiskBugs,
   ...applicationBugs,
+  ...evaluationBugs,
   ...sessionBugs,
   ...leaseBugs,
   ...membershipBugs,

@@ -54,6 +54,8 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   jobsDone: number
   /** Entries for a scheduled item that had no effect, because it was gone or not due. */
   firingsSuppressed: number
+  /** Commands of a SQL machine whose entry had no effect, because they were not evaluated on the state before it. */
+  staleEvaluations: number
   /** Starts at which a state on disk was ahead of the snapshot, so that the log was replayed for the other machines. */
   replays: number
   /** Of `snapshotsInstalled`, those with several machines. */
@@ -90,6 +92,7 @@ export const zero = (): Counters => ({
   timersFired: 0,
   jobsDone: 0,
   firingsSuppressed: 0,
+  staleEvaluations: 0,
   replays: 0,
   mixedSnapshotsInstalled: 0,
   backupsRestored: 0,

@@ -285,6 +285,7 @@ export const make = (
   const firstStale = (entry: LogEntry): void => {
     modelIndex = entry.index
     staleIndexes.add(entry.index)
+    counters.staleEvaluations += 1
     const expected = model.apply(entry)
     if (expected === undefined) return
     if (expected._tag === "Applied" && !expected.isRepeated)

@@ -116,7 +116,7 @@ export class SimulationFailed extends Error {
 
 /**
  * Runs one machine or a list in whole clusters under random faults, once for each seed, on virtual time. It checks Raft's safety
- * properties, the handlers as `make` does and that none throws,
+ * properties, the handlers as `make` does and that none of a machine in memory throws,
  * that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, that a
  * scheduled command runs exactly once and never early, that a backup restores, and the workloads' own checks. Each call of a
  * client comes from one of the `workloads`, at random; a machine needs none. Dies with `SimulationFailed` at the first failure; the same seed fails on every machine.

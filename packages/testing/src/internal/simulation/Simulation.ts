@@ -18,6 +18,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import type * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
 import type * as Scope from "effect/Scope"
@@ -83,9 +84,13 @@ export interface Application {
   /** At most one for each machine. */
   readonly workloads: ReadonlyArray<WorkloadFor<Any>>
   readonly app?: Layer.Layer<never, unknown, unknown> | undefined
+  /** The machines of a node that starts at this time of the run. Default: `machines`, which the clients always use. */
+  readonly releaseOf?: (nodeId: NodeId, nowMillis: number) => ReadonlyArray<Any>
 }
 
 export interface RunOptions {
+  /** Receives the nodes' log from the level Info. Default: nothing is logged. */
+  readonly logger?: Logger.Logger<unknown, void>
   /** Replaces Raft's rules, to test the simulation itself. */
   readonly rules?: TestCluster.Options["rules"]
   readonly trace?: boolean | undefined
@@ -129,7 +134,12 @@ export const runApplication = (
     disks: options.disks ?? MemoryDisk.make,
     trace: () => []
   }
-  const { exit, events, virtualMillis } = VirtualRuntime.run(simulate(application, plan, notes, alongside), {
+  const { logger } = options
+  const simulation = simulate(application, plan, notes, alongside).pipe(
+    Effect.provideService(References.MinimumLogLevel, logger === undefined ? "None" : "Info")
+  )
+  const logged = logger && Effect.provideService(simulation, Logger.CurrentLoggers, new Set([logger]))
+  const { exit, events, virtualMillis } = VirtualRuntime.run(logged ?? simulation, {
     seed: plan.seed,
     interleave: plan.interleave,
     preemptAfterSteps: plan.preemptAfterSteps
@@ -165,7 +175,7 @@ interface RunState {
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
 const simulate = (
-  { app, machines, workloads }: Application,
+  { app, machines, releaseOf, workloads }: Application,
   plan: Plan.Plan,
   notes: RunState,
   alongside: Alongside<unknown, unknown, unknown> | undefined
@@ -222,7 +232,7 @@ const simulate = (
     )
     const backups: Array<Backups.Backup> = []
 
-    const cluster: TestCluster.Cluster<unknown, unknown> = yield* TestCluster.make(machines as never, {
+    const clusterOptions: TestCluster.Options = {
       app,
       around: schedules.around,
       size: plan.size,
@@ -254,7 +264,13 @@ const simulate = (
         return named === undefined ? {} : { members: named, join: false }
       },
       observe: (nodeId) => RaftTrace.all(watch.map((makeTracer) => makeTracer(nodeId)))
-    })
+    }
+    const worldClock = yield* Clock.Clock
+    const cluster: TestCluster.Cluster<unknown, unknown> = yield* TestCluster.make(
+      machines as never,
+      clusterOptions,
+      (nodeId) => releaseOf?.(nodeId, worldClock.currentTimeMillisUnsafe()) ?? machines
+    )
     notes.trace = cluster.trace
     yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
     const loads = yield* Effect.forEach(workloads, ({ machine, workload }) =>
@@ -343,14 +359,14 @@ const simulate = (
       appliedAt: cluster.appliedAt,
       plan,
       states,
-      clock: new NodeClock(yield* Clock.Clock, 0)
+      clock: new NodeClock(worldClock, 0)
     }
     for (const [number, backup] of backups.entries()) {
       const restored = Backups.restore(backup, number, restoring)
       yield* failIf(yield* Effect.raceFirst(restored, Deferred.await(failed)), "Restore")
       notes.counters.backupsRestored += 1
     }
-  }).pipe(Effect.scoped, Effect.provideService(References.MinimumLogLevel, "None"))
+  }).pipe(Effect.scoped)
 
 const linkSettings = ({ network }: Plan.Plan): LinkSettings => ({
   ...reliable,

@@ -1,0 +1,18 @@
+/** `pnpm hunt chain` does the same for longer. */
+import { RaftTest } from "@effect-raft/testing"
+import { assert, it } from "@effect/vitest"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { Chain } from "./Chain.ts"
+import * as ChainRuns from "./ChainRuns.ts"
+import * as ChainWorkload from "./ChainWorkload.ts"
+
+it("nondeterministic handlers of mixed releases are linearizable under faults", () => {
+  for (const [name, count] of Object.entries(ChainRuns.runSeeds(scaled(30)))) assert.isAbove(count, 0, name)
+})
+
+it("RaftTest simulates a SQL machine whose handler reads the clock and random numbers", () => {
+  const { links, workload } = ChainWorkload.make()
+  const options = { size: 3, duration: "2 seconds", operationsPerSecond: 30, faults: "none" } as const
+  assert.isUndefined(RaftTest.simulateSeed(Chain, workload, 1, options).failure)
+  assert.isNotEmpty(links)
+})
