@@ -88,5 +88,10 @@ it("a query has the same answers with and without a declared error", () => {
 })
 
 it("hand-written codecs are refused", () => {
-  assert.throws(() => define({ codecs: {} }), /has codecs/)
+  const make = SqlMachine.Service<unknown>()
+  const [codecs, apply, read] = [{}, () => {}, () => {}]
+  // @ts-expect-error also by the types
+  assert.throws(() => make("a", { migrations: [], commands: { Do: { codecs, apply } } }), /has codecs/)
+  // @ts-expect-error also by the types
+  assert.throws(() => make("a", { migrations: [], queries: { Get: { codecs, read } } }), /has codecs/)
 })

@@ -277,7 +277,7 @@ export type Commands<
   Payloads<P> &
   Successes<A> &
   Errors<E> &
-  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>>
+  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>, Kind>
 
 interface MetaByKind<Item extends { readonly _tag: string }> {
   readonly Memory: CommandMeta<Item>
@@ -309,7 +309,10 @@ export type Items<Names extends string, P> = {
  * @category models
  * @since 0.1.0
  */
-export type Queries<State, P, A, E, Out> = Payloads<P> & Successes<A> & Errors<E> & Readers<State, P, A, Out>
+export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memory"> = Payloads<P> &
+  Successes<A> &
+  Errors<E> &
+  Readers<State, P, A, Out, Kind>
 
 /**
  * The success of the method `K`, by the parameter `A` of {@link Commands} or {@link Queries}.
@@ -332,9 +335,9 @@ export type Payloads<P> = {
 }
 export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
 type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
-type Appliers<State, P, A, Out, Meta> = {
+type Appliers<State, P, A, Out, Meta, Kind> = {
   readonly [K in keyof Out]: {
-    readonly codecs?: CodecsAt<P, A, K>
+    readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
     /** The role that a client's certificate needs for this command. Default: that of the previous version, or `writer`. */
     readonly role?: CertificateRole
     /**
@@ -345,9 +348,9 @@ type Appliers<State, P, A, Out, Meta> = {
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: Meta) => Out[K]
   }
 }
-type Readers<State, P, A, Out> = {
+type Readers<State, P, A, Out, Kind> = {
   readonly [K in keyof Out]: {
-    readonly codecs?: CodecsAt<P, A, K>
+    readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
     readonly read: (state: State, payload: Payload<At<P, K>>) => Out[K]
   }
 }
