@@ -2,20 +2,21 @@
  * The typed methods of a state machine's service, over any channel. This is the only place that encodes and decodes for
  * callers.
  */
+import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import { fromReason, InvalidReply, messageOf, RaftError } from "../../RaftError.ts"
+import { fromReason, InvalidReply, messageOf, RaftError, ReleaseMismatch } from "../../RaftError.ts"
 import { type Channel, invalidCommand, invalidQuery, releasesDifferKey, tryEager } from "../calls/Channel.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "../live/Answers.ts"
 import * as RemoteState from "../live/RemoteState.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "../machine/Definition.ts"
-import { isSuccess } from "../machine/Codecs.ts"
+import { isSuccess, restoreName } from "../machine/Codecs.ts"
 import { validate } from "./Parameters.ts"
 import { isBuiltIn, type Machine, stateQuery, withoutBuiltIns } from "../machine/Machine.ts"
 import * as RemoteStreams from "../live/RemoteStreams.ts"
@@ -55,6 +56,7 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
       )
     }
   }
+  const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
   return (payload?: object, options?: CommandOptions) =>
     Effect.withFiber((fiber) => {
       const encoded = tryEager(
@@ -69,7 +71,7 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
               propose(command, valid.options)
             )
       )
-      return commandSpan(fiber, span, channel.attributes, Effect.flatMap(sent, toResult))
+      return commandSpan(fiber, span, channel.attributes, Effect.matchCauseEffect(sent, handlers))
     })
 }
 
@@ -99,6 +101,7 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
       return Effect.fail(invalidQuery(cause))
     }
   }
+  const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
   const ask = (payload?: object, options?: QueryOptions) =>
     Effect.withFiber((fiber) => {
       const answered = Effect.flatMapEager(encode(payload), (query) =>
@@ -108,7 +111,7 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
               channel.query(query, valid.options)
             )
       )
-      return querySpan(fiber, span, channel.attributes, Effect.flatMap(answered, toResult))
+      return querySpan(fiber, span, channel.attributes, Effect.matchCauseEffect(answered, handlers))
     })
   const changes = (payload?: object) =>
     Effect.suspend(() => Effect.map(encode(payload), (query) => Answers.follow(channel, query))).pipe(
@@ -159,6 +162,25 @@ const makeStream = (machine: Machine, channel: Channel, tag: string) => {
   return (payload: () => object, options?: StreamOptions<unknown>) =>
     Stream.unwrap(Effect.flatMap(validate("stream", { payload, options }, tag), () => open(payload, options)))
 }
+
+const failWithName =
+  (tag: string) =>
+  (cause: Cause.Cause<RaftError>): Effect.Effect<never, RaftError> => {
+    const reason = Option.getOrUndefined(Cause.findErrorOption(cause))?.reason
+    if (
+      reason?._tag !== "ReleaseMismatch" &&
+      reason?._tag !== "InvalidCommand" &&
+      reason?._tag !== "InvalidQuery"
+    )
+      return Effect.failCause(cause)
+    const detail = restoreName(reason.detail, tag)
+    if (detail === reason.detail) return Effect.failCause(cause)
+    if (reason._tag === "InvalidCommand") return Effect.fail(invalidCommand(detail))
+    if (reason._tag === "InvalidQuery") return Effect.fail(invalidQuery(detail))
+    return Effect.fail(
+      fromReason(new ReleaseMismatch({ machine: reason.machine, nodeId: reason.nodeId, detail }))
+    )
+  }
 
 const toEffect = ({ isError, value }: MethodExit): Effect.Effect<unknown, unknown> =>
   isError ? Effect.fail(value) : Effect.succeed(value)
