@@ -60,7 +60,7 @@ export { Replicas } from "./internal/replica/Replicas.ts"
 export * as Replica from "./internal/replica/Replica.ts"
 export { encodeReply } from "./internal/replica/Replies.ts"
 export { moveItemId, nextItemNumber, toItemId } from "./internal/schedule/Planner.ts"
-export { payloadOf as payloadOfItem } from "./internal/schedule/ScheduleTable.ts"
+export { SortedSet } from "./internal/schedule/SortedSet.ts"
 export * as ScheduleEntry from "./internal/schedule/ScheduleEntry.ts"
 export {
   isProposalRequest,

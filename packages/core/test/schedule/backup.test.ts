@@ -5,13 +5,13 @@ import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Backup from "../../src/Backup.ts"
-import { makeItem } from "../../src/internal/schedule/ScheduleTable.ts"
+import { encodeItem, makeItem } from "../../src/internal/schedule/Item.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
 import { Orders } from "./Orders.ts"
 
 const { bytes: fire } = Orders.internals.machine.encodeItem("Fire", { name: "a" })
 const item = (id: string, payload = fire) =>
-  makeItem({ id, dueMillis: 0, key: undefined, isJob: false, isCancellable: true }, payload).record
+  encodeItem(makeItem({ id, name: "Fire", kind: "Command", dueMillis: 0, payload }))
 
 /** Loads the backup of a node, with this schedule. */
 const load = (items: ReadonlyArray<Uint8Array>) =>
@@ -31,7 +31,7 @@ it.effect("a backup with a valid schedule loads", () =>
 
 it.effect.each([
   ["a command that cannot be decoded", load([item("a", Uint8Array.of(1, 2))]), "the scheduled item a"],
-  ["an id that no entry can name", load([item("éé")]), "the scheduled item at byte 0 is invalid"],
+  ["an id that no entry can name", load([item("éé")]), "a scheduled item is invalid"],
   ["one id twice", load([item("a"), item("a")]), "is invalid"]
 ] as const)("a backup with %s does not load", ([, loading, expected]) =>
   Effect.map(Effect.flip(loading), ({ message }) => assert.include(message, expected))

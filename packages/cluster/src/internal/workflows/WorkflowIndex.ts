@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import { Index } from "../machine/Index.ts"
 import { isWorkflowRun, type Request } from "../machine/Message.ts"
 import { outcomeOf } from "./Outcome.ts"
-import { SortedSet } from "./SortedSet.ts"
+import { SortedSet } from "@effect-raft/core/unstable"
 import { type Count, State } from "./Views.ts"
 
 export const ListRequest = {

@@ -13,7 +13,6 @@ import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { Replica } from "../replica/Replica.ts"
 import { Replicas } from "../replica/Replicas.ts"
-import { payloadOf } from "../schedule/ScheduleTable.ts"
 import { compile } from "../machine/Compiler.ts"
 import { type Machine, intercept } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
@@ -67,10 +66,9 @@ const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
 
 /** A command that cannot be decoded stops every node when it is due. A command of an earlier version only fails. */
 const checkCommands = ({ machine, schedule, version }: Replica): void => {
-  for (const item of schedule.all()) {
-    if (item.isJob) continue
+  for (const item of schedule.iterate({ state: "Pending", kind: "Command" })) {
     try {
-      Versions.decodeCommand(machine, version(), payloadOf(item))
+      Versions.decodeCommand(machine, version(), item.payload)
     } catch (cause) {
       if (!(cause instanceof CommandDefect))
         throw new Error(

@@ -18,7 +18,7 @@ import { evaluatedMarker, type Tagged } from "../model/Handler.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
 import type { StateName } from "../model/Snapshot.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
-import { decodeItems, type Item } from "../schedule/ScheduleTable.ts"
+import { decodeItem, encodeItem, type Item, sizeOf } from "../schedule/Item.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import { Reader, Writer } from "../wire/MessageBytes.ts"
 
@@ -98,12 +98,15 @@ const toParts = ({
   toUtf8(detail),
   reply,
   writes,
-  ...steps.flatMap((step) => (typeof step === "string" ? [noBytes, toUtf8(step)] : [step.record]))
+  ...steps.flatMap((step) => (typeof step === "string" ? [noBytes, toUtf8(step)] : [encodeItem(step)]))
 ]
 
-/** An upper bound on the encoded size of a step. */
+/** An upper bound on the encoded size of a step. A character takes up to six bytes in JSON. */
 export const stepBytes = (step: Item | string): number =>
-  8 + (typeof step === "string" ? 3 * step.length : step.record.byteLength)
+  8 +
+  (typeof step === "string"
+    ? 3 * step.length
+    : sizeOf(step) + 5 * (step.name.length + (step.key?.length ?? 0)))
 
 /** Returns a reader that is at the outcome. */
 const open = (command: Uint8Array): Reader => {
@@ -157,7 +160,7 @@ const readSteps = (reader: Reader): EvaluatedCommand["steps"] => {
   while (reader.remaining() > 0) {
     const record = reader.bytestring()
     if (record.byteLength === 0) steps.push(readText(reader))
-    else steps.push(...decodeItems(record))
+    else steps.push(decodeItem(record))
   }
   return steps
 }

@@ -1,11 +1,13 @@
 /** The schedule as it will be after the commands of a batch that were evaluated so far. The replicated table does not change. */
 import type { PlannedTable } from "../schedule/Planner.ts"
-import type { Item, ScheduleTable } from "../schedule/ScheduleTable.ts"
+import { type Item, sizeOf } from "../schedule/Item.ts"
+import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 
 export class PlannedSchedule implements PlannedTable {
   private readonly table: ScheduleTable
   private readonly addedByKey = new Map<string, Item>()
-  private readonly removed = new Set<Item>()
+  /** The ids of the table's items. Those of added items are not final, and may repeat. */
+  private readonly removed = new Set<string>()
   bytes: number
 
   constructor(table: ScheduleTable) {
@@ -18,7 +20,7 @@ export class PlannedSchedule implements PlannedTable {
   }
 
   withKey(key: string): Item | undefined {
-    return this.unlessRemoved(this.addedByKey.get(key) ?? this.table.withKey(key))
+    return this.addedByKey.get(key) ?? this.unlessRemoved(this.table.withKey(key))
   }
 
   add(item: Item): void {
@@ -26,7 +28,7 @@ export class PlannedSchedule implements PlannedTable {
       this.cancel(item.key)
       this.addedByKey.set(item.key, item)
     }
-    this.bytes += item.record.byteLength
+    this.bytes += sizeOf(item)
   }
 
   cancel(key: string): void {
@@ -35,11 +37,11 @@ export class PlannedSchedule implements PlannedTable {
   }
 
   remove(item: Item): void {
-    this.removed.add(item)
-    this.bytes -= item.record.byteLength
+    if (item.key === undefined || !this.addedByKey.delete(item.key)) this.removed.add(item.id)
+    this.bytes -= sizeOf(item)
   }
 
   private unlessRemoved(item: Item | undefined): Item | undefined {
-    return item !== undefined && this.removed.has(item) ? undefined : item
+    return item !== undefined && this.removed.has(item.id) ? undefined : item
   }
 }

@@ -6,7 +6,7 @@ import type { AppliedState } from "../model/AppliedState.ts"
 import { CommandDefect } from "../model/Handler.ts"
 import { nameStateAt } from "../model/Snapshot.ts"
 import { moveItemId } from "../schedule/Planner.ts"
-import { makeItem, payloadOf, type ScheduleTable } from "../schedule/ScheduleTable.ts"
+import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as EvaluatedCommand from "./EvaluatedCommand.ts"
 
 /** The part of a state on disk's backend that applies commands. */
@@ -30,7 +30,7 @@ export const make = (
       if (writes.byteLength > 0) evaluation.replay(state, writes)
       for (const step of steps) {
         if (typeof step === "string") schedule.cancel(step)
-        else schedule.add(makeItem({ ...step, id: moveItemId(step.id, meta) }, payloadOf(step)))
+        else schedule.add({ ...step, id: moveItemId(step.id, meta) })
       }
       if (writes.byteLength > 0) applied.change(state, meta.index)
       return { tag, version, isError: outcome === "Error", value: { _tag: errorTag, detail }, encoded: reply }

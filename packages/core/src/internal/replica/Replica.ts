@@ -36,7 +36,7 @@ import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 import { Planner } from "../schedule/Planner.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
-import { payloadOf, ScheduleTable } from "../schedule/ScheduleTable.ts"
+import { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionAnswer } from "../sessions/SessionRecord.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
@@ -319,9 +319,9 @@ export const make = (machine: Machine, files?: Files): Replica => {
     liveQueries: () => liveQueries,
     upgrade,
     checkSchedule: (to) => {
-      for (const item of schedule.all()) {
+      for (const item of schedule.iterate({ state: "Pending" })) {
         try {
-          Versions.checkItem(machine, to, item.isJob, payloadOf(item))
+          Versions.checkItem(machine, to, item.kind === "Job", item.payload)
         } catch (cause) {
           throw new Error(
             `the scheduled item ${item.id} could not run: ${messageOf(cause)}. Keep its command or job, or cancel it`,

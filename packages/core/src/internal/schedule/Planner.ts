@@ -9,7 +9,8 @@ import { messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
 import { CommandDefect, isShortage } from "../model/Handler.ts"
 import * as StateDigest from "../model/StateDigest.ts"
-import { type Item, makeItem, maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
+import { type Item, makeItem, sizeOf } from "./Item.ts"
+import { maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 
@@ -40,7 +41,9 @@ export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, ite
 export const moveItemId = (id: string, entry: Pick<ApplyMeta, "index" | "timestampMillis">): string =>
   toItemId(entry, Number.parseInt(id.slice(id.lastIndexOf("-") + 1), 36))
 
-export type PlannedTable = Pick<ScheduleTable, "add" | "bytes" | "cancel" | "withKey">
+export interface PlannedTable extends Pick<ScheduleTable, "add" | "bytes" | "cancel"> {
+  withKey(key: string): Item | undefined
+}
 
 export class Planner {
   private readonly machine: Machine
@@ -95,7 +98,8 @@ export class Planner {
       const dueMillis = timestampMillis + toDelayMillis(after)
       this.counts ??= new Map()
       const id = toItemId({ index, timestampMillis }, nextItemNumber(this.counts, name))
-      this.add(makeItem({ id, dueMillis, key, isJob, isCancellable: cancellable }, bytes))
+      const kind = isJob ? "Job" : "Command"
+      this.add(makeItem({ id, name, kind, dueMillis, key, isCancellable: cancellable, payload: bytes }))
     } catch (cause) {
       if (isShortage(cause) || cause instanceof QuotaExceeded) throw cause
       throw new CommandDefect(`cannot schedule ${Formatter.format(name)}: ${messageOf(cause)}`)
@@ -122,15 +126,16 @@ export class Planner {
   }
 
   private bytesOfKey(key: string): number {
-    return this.bytesByKey.get(key) ?? this.table.withKey(key)?.record.byteLength ?? 0
+    const item = this.table.withKey(key)
+    return this.bytesByKey.get(key) ?? (item === undefined ? 0 : sizeOf(item))
   }
 
   private add(item: Item): void {
-    const { key, record } = item
-    const addedBytes = this.addedBytes + record.byteLength - (key === undefined ? 0 : this.bytesOfKey(key))
+    const { key } = item
+    const addedBytes = this.addedBytes + sizeOf(item) - (key === undefined ? 0 : this.bytesOfKey(key))
     if (this.table.bytes + addedBytes > maxTableBytes) throw new QuotaExceeded({ resource: "schedule" })
     this.addedBytes = addedBytes
-    if (key !== undefined) this.bytesByKey.set(key, record.byteLength)
+    if (key !== undefined) this.bytesByKey.set(key, sizeOf(item))
     this.steps.push(item)
   }
 }

@@ -1,7 +1,8 @@
 /** Describes a machine's schedule for its status, its metrics and operators. */
 import type { ScheduledItem, ScheduleStatus } from "../model/RaftStatus.ts"
 import type { Scheduler } from "./Scheduler.ts"
-import { type Item, payloadOf, type ScheduleTable } from "./ScheduleTable.ts"
+import type { Item } from "./Item.ts"
+import type { ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../machine/Machine.ts"
 
 export interface Sources {
@@ -13,8 +14,8 @@ export interface Sources {
 const describe = ({ failureOf, machine }: Sources, item: Item): ScheduledItem => ({
   id: item.id,
   machine: machine.name,
-  name: machine.nameItem(item.isJob, payloadOf(item)),
-  kind: item.isJob ? "Job" : "Command",
+  name: item.name,
+  kind: item.kind,
   key: item.key ?? null,
   dueMillis: item.dueMillis,
   cancellable: item.isCancellable,
@@ -27,9 +28,9 @@ export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
   const { failureOf, table } = sources
   let [oldest, worst]: Array<Item | undefined> = []
   let [failing, mostAttempts] = [0, 0]
-  for (const item of table.all()) {
+  for (const item of table.scan({ state: "Pending" }, 100)) {
     if (item.dueMillis < (oldest?.dueMillis ?? logMillis)) oldest = item
-    const attempts = item.isJob ? (failureOf(item)?.attempts ?? 0) : 0
+    const attempts = item.kind === "Job" ? (failureOf(item)?.attempts ?? 0) : 0
     if (attempts > 0) failing += 1
     if (attempts > mostAttempts) [worst, mostAttempts] = [item, attempts]
   }
@@ -45,7 +46,4 @@ export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
 
 /** The first items by their due time. */
 export const list = (sources: Sources, limit: number): ReadonlyArray<ScheduledItem> =>
-  Array.from(sources.table.all())
-    .sort((a, b) => a.dueMillis - b.dueMillis)
-    .slice(0, limit)
-    .map((item) => describe(sources, item))
+  sources.table.scan({}, limit).map((item) => describe(sources, item))

@@ -1,151 +1,160 @@
 /**
  * The commands and jobs that a state machine has scheduled. Like the sessions, the table depends only on the log, is the same
- * on every node, and is part of every snapshot.
- *
- * A state on disk stores the whole table with each commit, so every item keeps its encoding, little-endian:
- *
- * | bytes | what |
- * | --- | --- |
- * | 4 | the length of the record |
- * | 8 | when it is due (float64) |
- * | 1 | flags: 1 a job, 2 not cancellable, 4 has a key |
- * | 1 | the length of the id |
- * | 2 | the length of the key |
- * | … | the id and the key in UTF-8, and the encoded command or job |
+ * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
  */
 import * as Bytes from "effect/Bytes"
-
-export interface ItemFields {
-  /** Unique among all machines, also after a restore. */
-  readonly id: string
-  /** In the log's time, in milliseconds since the epoch. */
-  readonly dueMillis: number
-  readonly key: string | undefined
-  readonly isJob: boolean
-  /** Whether an operator may cancel it. */
-  readonly isCancellable: boolean
-}
-
-export interface Item extends ItemFields {
-  readonly record: Uint8Array
-}
+import { decodeItem, encodeItem, type Group, type Item, recordLength, sizeOf } from "./Item.ts"
+import { beforeAll, compare, type Cursor, type StoredItem, toGroupKey } from "./ItemStore.ts"
+import { MemoryStore } from "./MemoryStore.ts"
 
 /** The size of all records of one machine. A constant, because every node must reject the same commands. */
 export const maxTableBytes = 8 * 1024 * 1024
 
-const headBytes = 16
-const flags = { job: 1, notCancellable: 2, key: 4 }
-const [encoder, decoder] = [new TextEncoder(), new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })]
-
-export const makeItem = (fields: ItemFields, payload: Uint8Array): Item => {
-  const { dueMillis, id, isCancellable, isJob, key } = fields
-  const text = encoder.encode(id + (key ?? ""))
-  const record = new Uint8Array(headBytes + text.byteLength + payload.byteLength)
-  const view = new DataView(record.buffer)
-  view.setUint32(0, record.byteLength, true)
-  view.setFloat64(4, dueMillis, true)
-  record[12] =
-    (isJob ? flags.job : 0) | (isCancellable ? 0 : flags.notCancellable) | (key === undefined ? 0 : flags.key)
-  // An id is ASCII.
-  record[13] = id.length
-  view.setUint16(14, text.byteLength - id.length, true)
-  record.set(text, headBytes)
-  record.set(payload, headBytes + text.byteLength)
-  return { id, dueMillis, key, isJob, isCancellable, record }
+/** Selects the items that match all of its fields. */
+export interface Filter {
+  readonly state?: Group["state"] | undefined
+  readonly kind?: Group["kind"] | undefined
+  readonly name?: string | undefined
+  readonly where?: ((group: Group) => boolean) | undefined
 }
 
-/** The encoded command or job. */
-export const payloadOf = ({ record }: Item): Uint8Array =>
-  record.subarray(headBytes + record[13]! + record[14]! + 256 * record[15]!)
+export const matches = (group: Group, { kind, name, state, where }: Filter): boolean =>
+  (state === undefined || state === group.state) &&
+  (kind === undefined || kind === group.kind) &&
+  (name === undefined || name === group.name) &&
+  (where === undefined || where(group))
 
-export const decodeItems = (section: Uint8Array): Iterable<Item> => {
-  const view = new DataView(section.buffer, section.byteOffset, section.byteLength)
-  const items = new Map<string, Item>()
-  for (let at = 0; at < section.byteLength;) {
-    const end = at + view.getUint32(at, true)
-    const keyStart = at + headBytes + view.getUint8(at + 13)
-    const keyEnd = keyStart + view.getUint16(at + 14, true)
-    const dueMillis = view.getFloat64(at + 4, true)
-    const id = decoder.decode(section.subarray(at + headBytes, keyStart))
-    // An entry could not name an id that is not ASCII, so the item would never end.
-    const isIdValid = id.length === keyStart - at - headBytes && !items.has(id)
-    if (keyEnd > end || end > section.byteLength || !Number.isFinite(dueMillis) || !isIdValid)
-      throw new RangeError(`the scheduled item at byte ${at} is invalid`)
-    const bits = view.getUint8(at + 12)
-    items.set(id, {
-      id,
-      dueMillis,
-      key: bits & flags.key ? decoder.decode(section.subarray(keyStart, keyEnd)) : undefined,
-      isJob: (bits & flags.job) !== 0,
-      isCancellable: (bits & flags.notCancellable) === 0,
-      record: section.subarray(at, end)
-    })
-    at = end
-  }
-  return items.values()
+interface Totals {
+  count: number
+  bytes: number
 }
+
+/** Is called while an entry is applied, and must not change the table. */
+type Listener = (item: StoredItem) => void
+
+const pageSize = 256
 
 export class ScheduleTable {
-  /** In the order in which they were scheduled. */
-  private readonly byId = new Map<string, Item>()
-  private readonly byKey = new Map<string, Item>()
-  private readonly listeners = new Set<(item: Item) => void>()
-  /** The size of all records. */
+  private store = new MemoryStore()
+  /** Has no empty groups. */
+  private readonly byGroup = new Map<string, Group & Totals>()
+  private readonly putListeners = new Set<Listener>()
+  private readonly removeListeners = new Set<Listener>()
+  /** The number of all items, pending or failed. */
+  size = 0
+  /** The sum of their {@link sizeOf}. */
   bytes = 0
 
-  get size(): number {
-    return this.byId.size
+  get(id: string): StoredItem | undefined {
+    return this.size === 0 ? undefined : this.store.get(id)
   }
 
-  get(id: string): Item | undefined {
-    return this.byId.get(id)
+  withKey(key: string): StoredItem | undefined {
+    return this.size === 0 ? undefined : this.store.withKey(key)
   }
 
-  withKey(key: string): Item | undefined {
-    return this.byKey.get(key)
+  /** The groups that have items, in an order that may differ between nodes. */
+  groups(filter: Filter = {}): ReadonlyArray<Group & Readonly<Totals>> {
+    return Array.from(this.byGroup.values()).filter((group) => matches(group, filter))
   }
 
-  all(): Iterable<Item> {
-    return this.byId.values()
-  }
-
-  /** Replaces the item that has the same key. */
-  add(item: Item): void {
-    if (item.key !== undefined) {
-      this.remove(this.byKey.get(item.key))
-      this.byKey.set(item.key, item)
+  totals(filter: Filter): Totals {
+    const totals = { count: 0, bytes: 0 }
+    for (const { bytes, count } of this.groups(filter)) {
+      totals.count += count
+      totals.bytes += bytes
     }
-    this.byId.set(item.id, item)
-    this.bytes += item.record.byteLength
-    for (const listener of this.listeners) listener(item)
+    return totals
+  }
+
+  /** The first items by their due time, in the same order on every node. To continue, pass the last one as `after`. */
+  scan(filter: Filter, limit: number, after: Cursor = beforeAll): ReadonlyArray<StoredItem> {
+    return this.groups(filter)
+      .flatMap((group) => this.store.scan(group, after, limit))
+      .sort(compare)
+      .slice(0, limit)
+  }
+
+  /** Continues {@link scan} for as long as the caller reads. */
+  *iterate(filter: Filter): Generator<StoredItem> {
+    let page = this.scan(filter, pageSize)
+    while (page.length > 0) {
+      yield* page
+      page = this.scan(filter, pageSize, page.at(-1))
+    }
+  }
+
+  /** Updates the item with the same id, or adds it. Another item with the same key is removed. */
+  put(item: Item): void {
+    const previous = this.get(item.id)
+    if (previous !== undefined) this.delete(previous)
+    this.add(item)
+  }
+
+  /** {@link put} for an item whose id is new, which saves a lookup. */
+  add(item: Item): void {
+    if (item.key !== undefined) this.cancel(item.key)
+    const stored = this.store.insert(item)
+    this.count(item, 1, sizeOf(item))
+    for (const listener of this.putListeners) listener(stored)
   }
 
   cancel(key: string): void {
-    this.remove(this.byKey.get(key))
+    this.remove(this.withKey(key))
   }
 
-  remove(item: Item | undefined): void {
-    if (item === undefined || !this.byId.delete(item.id)) return
-    if (item.key !== undefined) this.byKey.delete(item.key)
-    this.bytes -= item.record.byteLength
+  /** Removes the item with this id, if there is one. */
+  remove(item: Pick<Item, "id"> | undefined): void {
+    const stored = item && this.get(item.id)
+    if (stored === undefined) return
+    this.delete(stored)
+    for (const listener of this.removeListeners) listener(stored)
   }
 
-  /** Calls `listener` for each new item, while an entry is applied, until the returned function is called. */
-  onAdded(listener: (item: Item) => void): () => void {
-    this.listeners.add(listener)
-    return () => void this.listeners.delete(listener)
+  /** Calls `listener` for each new or updated item, until the returned function is called. */
+  onPut(listener: Listener): () => void {
+    this.putListeners.add(listener)
+    return () => void this.putListeners.delete(listener)
+  }
+
+  /** The same for each item that is removed, or replaced through its key. An update or a restore does not count. */
+  onRemove(listener: Listener): () => void {
+    this.removeListeners.add(listener)
+    return () => void this.removeListeners.delete(listener)
   }
 
   toSection(): Uint8Array {
-    return Bytes.concat(Array.from(this.byId.values(), ({ record }) => record))
+    return Bytes.concat(Array.from(this.store.byId.values(), encodeItem))
   }
 
-  /** Replaces the table with the result of {@link toSection}, which it keeps. Throws if the bytes are invalid. */
+  /** Replaces the table with the result of {@link toSection}. Throws if the bytes are invalid. */
   restore(section: Uint8Array): void {
-    const items = decodeItems(section)
-    this.byId.clear()
-    this.byKey.clear()
+    this.store = new MemoryStore()
+    this.byGroup.clear()
+    this.size = 0
     this.bytes = 0
-    for (const item of items) this.add(item)
+    for (let rest = section; rest.byteLength > 0; rest = rest.subarray(recordLength(rest))) {
+      const item = decodeItem(rest.subarray(0, recordLength(rest)))
+      if (this.get(item.id) !== undefined)
+        throw new RangeError(`a second item with the id ${item.id} is invalid`)
+      this.add(item)
+    }
+  }
+
+  private delete(item: StoredItem): void {
+    this.store.delete(item)
+    this.count(item, -1, -sizeOf(item))
+  }
+
+  private count(group: Group, count: number, bytes: number): void {
+    const { kind, name, state } = group
+    const key = toGroupKey(group)
+    const totals = this.byGroup.get(key) ?? { state, kind, name, count: 0, bytes: 0 }
+    totals.count += count
+    totals.bytes += bytes
+    if (totals.count === 0) this.byGroup.delete(key)
+    else this.byGroup.set(key, totals)
+    this.size += count
+    this.bytes += bytes
   }
 }

@@ -25,7 +25,8 @@ import type { NewEntry } from "../model/LogEntry.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
 import * as DueQueue from "./DueQueue.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
-import { type Item, payloadOf, type ScheduleTable } from "./ScheduleTable.ts"
+import type { Group, Item } from "./Item.ts"
+import type { ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 
@@ -91,7 +92,7 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
   const firstItem = Effect.suspend(() => {
     if (table.size > 0) return Effect.void
     const added = Deferred.makeUnsafe<void>()
-    const stop = table.onAdded(() => Deferred.doneUnsafe(added, Effect.void))
+    const stop = table.onPut(() => Deferred.doneUnsafe(added, Effect.void))
     return Deferred.await(added).pipe(Effect.ensuring(Effect.sync(stop)), Effect.andThen(Effect.yieldNow))
   })
 
@@ -117,14 +118,14 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
   const keepFitting = Effect.fnUntraced(function* (queue: DueQueue.DueQueue, items: ReadonlyArray<Item>) {
     const fitting: Array<Item> = []
     for (const item of items) {
-      const kind = item.isJob ? "job" : "command"
-      const bytes = payloadOf(item)
+      const kind = item.kind === "Job" ? "job" : "command"
+      const bytes = item.payload
       const mismatch = node.releases.checkExact(machine, kind, bytes)
       const decoded = Result.try(() => machine[kind].decode(bytes))
       if (mismatch === undefined && Result.isSuccess(decoded)) fitting.push(item)
       else queue.retry(item, misfitRetryMillis)
       if (mismatch !== undefined || Result.isSuccess(decoded)) continue
-      const name = machine.nameItem(item.isJob, bytes)
+      const name = item.name
       if (warnedNames.has(name)) continue
       warnedNames.add(name)
       yield* Effect.logWarning(
@@ -144,17 +145,20 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
         )
 
   /** No handler takes such a job, so it waits among the commands for its warning. */
-  const isUnknownJob = (item: Item) =>
-    machine.release !== undefined && !machine.variants.job.has(machine.nameItem(true, payloadOf(item)))
+  const isUnknownJob = (item: Group) => machine.release !== undefined && !machine.variants.job.has(item.name)
 
   const fireCommands = Effect.gen(function* () {
-    const queue = yield* DueQueue.make(table, logMillis, (item) => !item.isJob || isUnknownJob(item))
+    const queue = yield* DueQueue.make(
+      table,
+      logMillis,
+      (item) => item.kind === "Command" || isUnknownJob(item)
+    )
     while (true) {
       const items = yield* takeDue(queue, batchSize)
-      const entries = items.map((item) => toEntry(machine, item.id, payloadOf(item)))
+      const entries = items.map((item) => toEntry(machine, item.id, item.payload))
       let hasFailed = false
       yield* node.proposeAll(entries, (_, outcome) => void (hasFailed ||= Exit.isFailure(outcome)))
-      const left = items.filter((item) => table.get(item.id) === item)
+      const left = items.filter((item) => table.get(item.id) !== undefined)
       for (const item of left) queue.retry(item, 1)
       if (hasFailed && left.length > 0) yield* Effect.sleep(retryMillis)
     }
@@ -162,7 +166,7 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
 
   const warnWithoutHandlers = Effect.gen(function* () {
     if (hasHandlers) return
-    const dueJobs = DueQueue.make(table, logMillis, (item) => item.isJob && !isUnknownJob(item))
+    const dueJobs = DueQueue.make(table, logMillis, (item) => item.kind === "Job" && !isUnknownJob(item))
     yield* Effect.scoped(Effect.flatMap(dueJobs, (queue) => queue.take(1)))
     yield* Effect.sleep(handlerGraceMillis)
     if (!hasHandlers)
@@ -184,13 +188,13 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
   }
 
   const runNamed = Effect.fnUntraced(function* (name: string, handler: JobHandler, concurrency: number) {
-    const accepts = (item: Item) => item.isJob && machine.nameItem(true, payloadOf(item)) === name
+    const accepts = (item: Group) => item.kind === "Job" && item.name === name
     const queue = yield* DueQueue.make(table, logMillis, accepts)
     const permits = yield* Semaphore.make(concurrency)
     const fibers = yield* FiberSet.make()
     const attempt = (item: Item) =>
       Effect.suspend(() => {
-        const { _tag, ...payload } = Versions.decodeJob(machine, payloadOf(item))
+        const { _tag, ...payload } = Versions.decodeJob(machine, item.payload)
         return Effect.scoped(
           handler(payload, { id: item.id, attempt: (failures.get(item)?.attempts ?? 0) + 1 })
         )
@@ -198,7 +202,9 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
     // The item may be gone, also with its machine, whose proposals then fail for ever.
     const remove = (item: Item) =>
       Effect.suspend(() =>
-        table.get(item.id) === item ? Effect.asVoid(node.propose(toEntry(machine, item.id))) : Effect.void
+        table.get(item.id) !== undefined
+          ? Effect.asVoid(node.propose(toEntry(machine, item.id)))
+          : Effect.void
       ).pipe(Effect.retry(Schedule.spaced(retryMillis)), Effect.orDie)
     while (true) {
       // The permit first, so that a job that is cancelled while it waits does not begin.

@@ -12,7 +12,6 @@ import {
   type EvaluatedCommand,
   moveItemId,
   nextItemNumber,
-  payloadOfItem,
   stale,
   MissingReply,
   type RaftTrace,
@@ -137,7 +136,7 @@ const readSteps = (
       : {
           ...step,
           id: moveItemId(step.id, meta),
-          name: machine.nameItem(step.isJob, payloadOfItem(step)),
+          isJob: step.kind === "Job",
           key: step.key === undefined ? undefined : `${machine.id}/${step.key}`
         }
   )

@@ -17,6 +17,10 @@ export class SortedSet<A> {
     return this.chunks[0]?.[0]
   }
 
+  last(): A | undefined {
+    return this.chunks.at(-1)?.at(-1)
+  }
+
   /** Adds a value that is not in the set. */
   add(value: A): void {
     if (this.size++ === 0) return void this.chunks.push([value])
@@ -43,6 +47,16 @@ export class SortedSet<A> {
       const chunk = this.chunks[at]!
       for (let index = (at === last ? end : chunk.length) - 1; index >= 0; index--) yield chunk[index]!
     }
+  }
+
+  /** At most `limit` values in ascending order, from the first one that `isPast`. */
+  from(isPast: (value: A) => boolean, limit: number): Array<A> {
+    if (this.size === 0) return []
+    const [first, start] = this.find(isPast)
+    const values = this.chunks[first]!.slice(start, start + limit)
+    for (let at = first + 1; at < this.chunks.length && values.length < limit; at++)
+      values.push(...this.chunks[at]!.slice(0, limit - values.length))
+    return values
   }
 
   /** The chunk and the index of the first value that `isPast`; the end of the last chunk if none is. */

@@ -1,0 +1,40 @@
+/** The items of a machine in memory. */
+import type { Group, Item } from "./Item.ts"
+import { compare, type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "./ItemStore.ts"
+import { SortedSet } from "./SortedSet.ts"
+
+export class MemoryStore implements ItemStore {
+  /** In the order of their sequence numbers. */
+  readonly byId = new Map<string, StoredItem>()
+  private readonly byKey = new Map<string, StoredItem>()
+  private readonly byGroup = new Map<string, SortedSet<StoredItem>>()
+  private sequence = 0
+
+  get(id: string): StoredItem | undefined {
+    return this.byId.get(id)
+  }
+
+  withKey(key: string): StoredItem | undefined {
+    return this.byKey.get(key)
+  }
+
+  insert(item: Item): StoredItem {
+    const stored = toStored(item, ++this.sequence)
+    const group = toGroupKey(item)
+    this.byId.set(item.id, stored)
+    if (item.key !== undefined) this.byKey.set(item.key, stored)
+    if (!this.byGroup.has(group)) this.byGroup.set(group, new SortedSet<StoredItem>(compare))
+    this.byGroup.get(group)!.add(stored)
+    return stored
+  }
+
+  delete(item: StoredItem): void {
+    this.byId.delete(item.id)
+    if (item.key !== undefined) this.byKey.delete(item.key)
+    this.byGroup.get(toGroupKey(item))!.delete(item)
+  }
+
+  scan(group: Group, after: Cursor, limit: number): ReadonlyArray<StoredItem> {
+    return this.byGroup.get(toGroupKey(group))?.from((item) => compare(item, after) > 0, limit) ?? []
+  }
+}
