@@ -91,6 +91,18 @@ it.effect("local and remote callers and subscribers get the error, and authorize
   })
 )
 
+it.effect("maxQueryRows also limits what a command reads", () => {
+  const Counter = SqlMachine.Service<"Counter">()("Counter", {
+    migrations: [schema],
+    maxQueryRows: 100,
+    commands: { Count: { apply: (sql) => void sql.execute(count.text) } }
+  })
+  return Effect.gen(function* () {
+    const { Count } = yield* Counter
+    expect((yield* Effect.flip(Count())).message).toContain("more than 100 rows")
+  }).pipe(Effect.provide(Counter.layerMemory))
+})
+
 it.effect("a query has the time of its node's Clock, unless it is followed", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Numbers, { size: 1 })

@@ -79,7 +79,7 @@ export const make = (name: string, definition: Definition): object => {
     initial: () => inMemory([]),
     ...(authorize && { authorize: failingClosed(authorize, makeHandler("authorize")) }),
     commands: Record.map(commands, (command, tag) => {
-      const handler = makeHandler(tag)
+      const handler = { ...makeHandler(tag), maxRows: maxQueryRows }
       return {
         ...command,
         error: withOwnErrors(command.error),
