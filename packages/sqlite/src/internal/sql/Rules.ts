@@ -156,7 +156,7 @@ export interface Findings {
   /** The tables in which FTS5 and R*Tree keep their index. Their layout is not part of the state. */
   readonly hiddenTables: ReadonlySet<string>
   readonly virtualTables: ReadonlySet<string>
-  /** The functions that the connection has only because a handler of another version has run on it. */
+  /** The functions that the connection has only because a handler has run on it. A migration must not call them. */
   readonly absentFunctions: ReadonlyArray<string>
   /** The functions that the statement calls. */
   readonly functions: Set<string>
