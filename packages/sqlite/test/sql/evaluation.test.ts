@@ -180,6 +180,23 @@ describe("a command fails alone", () => {
     expectFailure("too much time", forever("SELECT 1"), { isOverdue: () => ++checks === 9 })
   })
 
+  it.each<[string, (sql: Sql) => unknown]>([
+    ["run", insert(7)],
+    ["get", (sql) => sql.get`INSERT INTO t (a) VALUES (7) RETURNING id`!["id"]],
+    ["all", (sql) => sql.all`SELECT a FROM t`.length],
+    ["executeArrays", (sql) => sql.executeArrays("INSERT INTO t (a) VALUES (7) RETURNING id").rows[0]![0]]
+  ])("if it is overdue within a loop that retries %s after any error", (_, attempt) => {
+    let checks = 0
+    let attemptsLeft = 10_000
+    const retry = (sql: Sql) => {
+      while (attemptsLeft > 0 && Result.isFailure(catching(attempt)(sql))) attemptsLeft -= 1
+      // A later loop that catches nothing must end too.
+      for (; attemptsLeft > 0; attemptsLeft--) attempt(sql)
+    }
+    expectFailure("too much time", retry, { isOverdue: () => ++checks === 2 })
+    expect(attemptsLeft).toBeGreaterThan(0)
+  })
+
   it("if its statements are too many bytes", () =>
     expectFailure("more than 999 bytes", forever("DELETE FROM f"), { maxBytes: 999 }))
 

@@ -11,6 +11,8 @@ const maxStatements = 100_000
 const maxGrowthBytes = 64 * 2 ** 20
 /** Reading the size of the database costs as much as a statement. */
 const writesPerSizeCheck = 32
+/** See `admitStatement`. */
+const statementsPerPhase = 1000
 
 export const toLimitError = (excess: string): Error =>
   new Error(`the command ${excess}; do less in one command, and schedule another for the rest`)
@@ -27,6 +29,7 @@ export class Recording {
   private readonly measureGrowth: () => number
   private encoder: Writes.Encoder | undefined
   private statements = 0
+  private statementsAfterFailure = 0
   private writes = 0
 
   constructor(context: CaptureContext, measureGrowth: () => number) {
@@ -35,9 +38,20 @@ export class Recording {
     this.entry = { index: context.seed, timestampMillis: context.timestampMillis }
   }
 
-  beforeStatement(): void {
+  /**
+   * Throws if the command has failed, or returns `false` if the statement must be skipped without an error.
+   *
+   * No statement runs after a failure, and all that matters is that the handler returns. Most loops end at an error, but one
+   * that retries after any error ends only at a success. So phases of errors and of skipped statements alternate.
+   */
+  admitStatement(): boolean {
+    if (this.failure !== undefined) {
+      const phase = Math.floor(this.statementsAfterFailure++ / statementsPerPhase)
+      if (phase % 2 === 1) return false
+    }
     if (++this.statements > maxStatements) this.exceed(`has run more than ${maxStatements} statements`)
     this.check()
+    return true
   }
 
   /** Refuses large values before SQLite writes them. */

@@ -30,6 +30,14 @@ export const run: Step<number> = (statement, values, { writes }) => {
   return writes ? Number(changes) : 0
 }
 
+/** An empty result in the shape of that step. Handlers count on a row from RETURNING, so that gets one without columns. */
+export const skip = (step: Step<unknown>, text: Text): unknown => {
+  const rows = /\bRETURNING\b/i.test(textOf(text)) ? [[]] : []
+  if (step === run) return 0
+  if (step === arrays) return { columns: [], rows }
+  return step === get ? rows[0] : rows
+}
+
 const texts = new WeakMap<TemplateStringsArray, string>()
 
 export const textOf = (text: Text): string => {
