@@ -1,7 +1,8 @@
 /** A command that exceeds a limit fails alone, and the evaluator's own work is bounded. */
 import { ErrorText } from "@effect-raft/core/unstable"
-import { expect, it } from "@effect/vitest"
+import { expect, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { Database } from "../../src/internal/sql/Database.ts"
 import type { Sql } from "../../src/SqlMachine.ts"
 import { onAll, start } from "./Notes.ts"
 
@@ -124,5 +125,19 @@ it.effect("a call that has waited for the request timeout fails without effect",
     const { add, block, proposeAll, runs } = yield* start({ a: (): void => block(150) }, { config })
     const [, late] = yield* proposeAll(add("a"), add("b"))
     expect([late, runs]).toMatchObject([{ _tag: "Overloaded", bound: "requestTimeout" }, ["a"]])
+  })
+)
+
+it.effect("the time in which the node prepares a large schema does not count against the first command", () =>
+  Effect.gen(function* () {
+    const { add, block, proposeAll, texts } = yield* start({}, { size: 1 })
+    const spy = vi.spyOn(Database.prototype, "useGuards")
+    spy.mockImplementation(function (this: Database, isOverQuota) {
+      spy.mockRestore()
+      block(260)
+      return this.useGuards(isOverQuota)
+    })
+    yield* proposeAll(add("a"))
+    expect(yield* texts).toEqual(["a"])
   })
 )

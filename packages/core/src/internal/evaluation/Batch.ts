@@ -127,7 +127,8 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     proposal: CheckedEntry,
     bytes: Uint8Array,
     batch: Batch,
-    isOverdue: () => boolean
+    isOverdue: () => boolean,
+    onBegin: () => void
   ): Effects => {
     const { clock, planner } = batch
     const { state, version } = replica.view().current
@@ -139,6 +140,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     try {
       const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue }
       const writes = evaluation.capture(state, context, () => {
+        onBegin()
         const command = takeDecoded(proposal) ?? machine.replicated.command.decode(bytes)
         tag = command._tag
         if (overruns.size > 0 && !mayTryAgain(proposal))
@@ -167,11 +169,13 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     bytes: Uint8Array,
     batch: Batch
   ): EvaluatedCommand | undefined => {
-    const beganMillis = nowMillis()
+    let beganMillis = 0
+    // After the preparation of the state, which is slow for a large schema.
+    const onBegin = () => void (beganMillis = nowMillis())
     const isOverdue = () =>
       nowMillis() - beganMillis > maxMillis &&
       cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * maxMillis
-    const effects = runHandler(proposal, bytes, batch, isOverdue)
+    const effects = runHandler(proposal, bytes, batch, isOverdue, onBegin)
     const endMillis = nowMillis()
     checkDuration("a command", beganMillis, endMillis)
     if (effects.outcome === "Defect" && isOverdue()) {
