@@ -233,7 +233,7 @@ tests:
           - { labels: '{alertname="LogTimeAhead"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 18m, exp_samples: [] }
 
-  - name: an overdue item, a schedule that fills, and a job that fails under two leaders are reported until they are gone
+  - name: an overdue item, a schedule that fills, and a failed job are reported until they are gone
     interval: 30s
     input_series:
       - { series: 'raft_healthy{job="effect-raft",group="default",node="n1"}', values: 1x120 }
@@ -246,11 +246,11 @@ tests:
           values: 6000000+30000x60 100x59
         }
       - {
-          series: 'raft_failing_jobs{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
-          values: 1x23 0x96
+          series: 'raft_failed_items{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
+          values: 0x24 1x35 0x59
         }
       - {
-          series: 'raft_failing_jobs{job="effect-raft",group="default",node="n3",machine="app/Shop"}',
+          series: 'raft_failed_items{job="effect-raft",group="default",node="n3",machine="app/Shop"}',
           values: 0x24 1x35 0x59
         }
       # This node is cut off, and its state is old.

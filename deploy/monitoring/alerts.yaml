@@ -170,12 +170,11 @@ groups:
           summary: The schedule of {{ $labels.machine }} in {{ $labels.job }} uses {{ $value | humanizePercentage }} of its 8 MiB, at which commands that schedule fail
 
       - alert: JobsFail
-        # Only the leader knows them, and a new one has to try each job first.
-        expr: max by (job, group, machine) (max_over_time(raft_failing_jobs[1m])) > 0
-        for: 10m
+        expr: max by (job, group, machine) (raft_failed_items) > 0
+        for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Failing jobs of {{ $labels.machine }} in {{ $labels.job }}: {{ $value }}. `effect-raft status` shows an error"
+          summary: "Failed jobs and timers of {{ $labels.machine }} in {{ $labels.job }}: {{ $value }}. `effect-raft schedule list` shows their errors"
 
       - alert: SnapshotsFail
         # A node tries again after at most 5 minutes.

@@ -186,6 +186,12 @@ export class RaftNode extends Context.Service<
     readonly catchUp: Effect.Effect<void, RaftError>
 
     /**
+     * Prepares a shutdown: this node starts no more jobs, and waits for the running ones for the `gracePeriod` of `layerJobs`.
+     * Then it interrupts them, which does not count as an attempt. `NodeRaft.launch` calls it at SIGTERM.
+     */
+    readonly drainJobs: Effect.Effect<void>
+
+    /**
      * Fails with `AccessDenied` unless the `authorize` of every state machine lets this caller do everything. Linearizable by
      * default. Succeeds at once if no machine has `authorize`.
      */
@@ -212,7 +218,7 @@ export class RaftNode extends Context.Service<
 
     /**
      * The commands and jobs that are scheduled, as far as this node has applied the log, the earliest first. `limit` is 100 by
-     * default, and at most 10,000. Only the leader knows the failed attempts of jobs.
+     * default, and at most 10,000.
      */
     readonly scheduled: (options?: {
       readonly machine?: string | undefined
@@ -220,8 +226,7 @@ export class RaftNode extends Context.Service<
     }) => Effect.Effect<ReadonlyArray<ScheduledItem>, RaftError>
 
     /**
-     * Removes an item from the schedule, and returns whether it was there. A job that has begun is not stopped, but is not
-     * repeated. Fails with `NotLeader` on other nodes, and with `InvalidArgument` for an item that is not `cancellable`.
+     * Removes an item from the schedule, and returns whether it was there. A job that is running is interrupted. Fails with `NotLeader` on other nodes, and with `InvalidArgument` for an item that is not `cancellable`.
      */
     readonly cancelScheduled: (id: string) => Effect.Effect<boolean, RaftError>
 

@@ -24,6 +24,8 @@ import type { RaftClientTransport } from "./internal/ports/RaftClientTransport.t
 import type { RaftStorage } from "./internal/ports/RaftStorage.ts"
 import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
 
+export type { JobOptions } from "./internal/machine/JobPolicy.ts"
+export { PermanentFailure } from "./internal/schedule/JobRunner.ts"
 export type {
   ApplyResult,
   CommandMethods,
@@ -105,15 +107,16 @@ export interface Class<
   readonly layerMemory: Layer.Layer<Self | RaftNode.Of<Self> | RaftNode.RaftNode>
   /**
    * Runs the jobs that commands have scheduled, while this node leads. Provide it on every node. A job is repeated until its
-   * handler succeeds, with a backoff from a second to a minute, and also if the leader fails before it has recorded the
-   * success. So pass `job.id` on as an idempotency key. A handler is interrupted when its node no longer leads.
+   * handler succeeds, fails with {@link PermanentFailure}, or has used up the attempts of its {@link JobOptions}. It is also
+   * repeated if the leader crashes before it has recorded the success, so pass `job.id` on as an idempotency key. A handler is
+   * interrupted at its timeout, when its job is cancelled, and when its node no longer leads.
    *
    * Jobs have no order. At most `concurrency` of each name run at a time; default: 16. Fails with `InvalidOptions` if a job
    * has no handler.
    */
   readonly layerJobs: <const Handlers extends JobHandlers<Job>>(
     handlers: Handlers & { readonly [K in Exclude<keyof Handlers, keyof JobHandlers<Job>>]: "no such job" },
-    options?: { readonly concurrency?: number | undefined }
+    options?: MachineLayers.JobsOptions
   ) => Layer.Layer<never, InvalidOptions, RaftNode.Of<Self> | JobServices<Handlers[keyof Handlers]>>
   /** This machine in the node of this process. A remote client has none. */
   readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.MachineNode<State, Command>>
@@ -134,7 +137,7 @@ type JobHandlers<Job> = {
     job: {
       /** The unique id of the job. It is the same in every attempt, on every node, and after a restore. */
       readonly id: string
-      /** 1 for the first attempt of this leader. */
+      /** 1 for the first attempt. The count is replicated, so the next leader continues it. */
       readonly attempt: number
     }
   ) => Effect.Effect<unknown, unknown, unknown>
@@ -357,7 +360,7 @@ export const Service =
         | D.Inherited<Previous, "command", CN | Without>
         | D.Inherited<Previous, "job", JN | Without>
       >
-      /** Side effects that commands can start with `meta.schedule`. Each has only a `payload`; `layerJobs` has the handlers. */
+      /** Side effects that commands can start with `meta.schedule`. Each has a `payload` and {@link JobOptions}; `layerJobs` has the handlers. */
       readonly jobs?: D.Jobs<JN, JP>
       /** Answered from the state of one node, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: D.Queries<D.StateOf<D.Form<S, Previous>>, QP, QA, QE, QO>

@@ -323,7 +323,10 @@ export const launch = <A, E, R>(
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))
       return yield* Effect.onInterrupt(node.failure, () =>
-        Launch.handOver(node.transferLeadership(), node.config.electionTimeout)
+        Effect.andThen(
+          node.drainJobs,
+          Launch.handOver(node.transferLeadership(), node.config.electionTimeout)
+        )
       )
     }).pipe(
       Effect.provide(app as Layer.Layer<A | RaftNode.RaftNode, E, R>),

@@ -266,7 +266,7 @@ it.effect("an old node's HTTP route refuses an unknown field only while releases
   })
 )
 
-it.effect("scheduled items wait for their release, and after a rollback stay pending with a warning", () => {
+it.effect("scheduled items wait for their release, and after a rollback are failed with a warning", () => {
   const logged: Array<string> = []
   const countWarnings = () => logged.filter((line) => line.includes("does not fit this release")).length
   return Effect.gen(function* () {
@@ -277,6 +277,8 @@ it.effect("scheduled items wait for their release, and after a rollback stay pen
     yield* Effect.andThen(deploy("n3", Old), cluster.advance("3 seconds"))
     assert.deepEqual([yield* notes, countWarnings()], [["a"], 2])
     yield* Effect.all([deploy("n3", New), lead("n3"), cluster.advance("1 second")])
-    assert.deepEqual(yield* notes, ["a", "added"])
+    assert.deepEqual(yield* notes, ["a"])
+    const misfit = { lastError: expect.stringContaining("does not fit this release") as string }
+    expect(yield* cluster.node("n3").scheduled()).toMatchObject([misfit, misfit])
   }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void logged.push(String(message)))])))
 })

@@ -105,8 +105,12 @@ const block = LogEntry.encodeBlock(
     },
     { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(1) },
     { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(UpgradeEntry.removed) },
-    { kind: "Schedule", machine, payload: ScheduleEntry.encode({ id: "mxy3k2-15-0", command: bytes }) },
-    { kind: "Schedule", machine, payload: ScheduleEntry.encode({ id: "mxy3k2-15-1" }) },
+    {
+      kind: "Schedule",
+      machine,
+      payload: ScheduleEntry.encode({ _tag: "Fire", id: "mxy3k2-15-0", command: bytes })
+    },
+    { kind: "Schedule", machine, payload: ScheduleEntry.encode({ _tag: "Done", id: "mxy3k2-15-1" }) },
     { kind: "Check", payload: new Uint8Array() },
     { kind: "Alarm", machine, payload: Uint8Array.of(1) },
     { kind: "Migration", machine, payload: new TextEncoder().encode('"Retry"') }

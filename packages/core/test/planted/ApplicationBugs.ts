@@ -54,9 +54,9 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "the entry of a due command leaves its item in the schedule",
     claim: exactlyOnce,
-    file: "replica/Replica.ts",
-    find: "schedule.remove(item)",
-    replace: ""
+    file: "schedule/ScheduleRules.ts",
+    find: "return stale\n  table.remove(item)",
+    replace: "return stale"
   },
   {
     ...common,

@@ -26,34 +26,32 @@ it.effect.each([
   ["dies", () => Effect.die(new Error("no route"))],
   ["throws", () => assert.fail("no route")]
 ] as const)(
-  "a job that %s is repeated under one id, with a backoff up to a minute, and shows its error",
+  "a job that %s is repeated under one id, with a jittered exponential backoff, and shows its error",
   ([, fail]) =>
     Effect.gen(function* () {
       const attempts: Array<{ id: string; attempt: number; second: number }> = []
       const clock = yield* Effect.clockWith(Effect.succeed)
       let isBroken = true
       const Mail = (_: unknown, job: { id: string; attempt: number }) => {
-        attempts.push({ ...job, second: Math.floor(clock.currentTimeMillisUnsafe() / 1000) })
+        attempts.push({ ...job, second: clock.currentTimeMillisUnsafe() / 1000 })
         return isBroken ? fail() : Effect.void
       }
       yield* Layer.build(Orders.layerJobs({ Pay, Mail }))
       yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
-      yield* TestClock.adjust("200 seconds")
-      assert.deepEqual(
-        attempts.map(({ second }) => second),
-        [0, 1, 3, 7, 15, 31, 63, 123, 183]
-      )
+      yield* TestClock.adjust("300 seconds")
+      const shares = attempts.slice(1).map(({ second }, at) => (second - attempts[at]!.second) / 2 ** at)
+      for (const share of shares) assert.closeTo(share, 0.875, 0.13)
+      assert.isBelow(Math.min(...shares), 0.99)
       assert.deepEqual(
         attempts.map(({ attempt }) => attempt),
         [1, 2, 3, 4, 5, 6, 7, 8, 9]
       )
-      const { failingJobs, mostFailed, oldestOverdue, overdueMillis } = yield* schedule
-      assert.deepEqual([failingJobs, overdueMillis, oldestOverdue], [1, 200_000, mostFailed])
-      assert.deepInclude(mostFailed, { name: "Mail", kind: "Job", attempts: 9, lastError: "no route" })
-      assert.deepEqual(new Set(attempts.map(({ id }) => id)), new Set([mostFailed!.id]))
+      const [item] = yield* (yield* RaftNode).scheduled()
+      assert.deepInclude(item, { name: "Mail", kind: "Job", attempts: 9, lastError: "no route" })
+      assert.deepEqual(new Set(attempts.map(({ id }) => id)), new Set([item!.id]))
 
       isBroken = false
-      yield* TestClock.adjust("1 minute")
+      yield* TestClock.adjust("5 minutes")
       assert.deepInclude(yield* schedule, { count: 0, bytes: 0, failingJobs: 0, oldestOverdue: null })
     }).pipe(inMemory)
 )

@@ -113,12 +113,12 @@ describe("a timer in layerMemory", () => {
       }).pipe(inMemory)
   )
 
-  it.effect("that fails is not repeated, and the next one runs", () =>
+  it.effect("that throws is kept as failed, one that returns an error is done, and the next one runs", () =>
     Effect.gen(function* () {
       const orders = yield* Orders
       for (const name of ["throws", "fails", "next"]) yield* orders.Plan({ name, after: 1 })
       yield* TestClock.adjust("1 minute")
-      assert.deepEqual([yield* orders.Fired(), yield* count], [["next"], 0])
+      assert.deepEqual([yield* orders.Fired(), yield* count], [["next"], 1])
     }).pipe(inMemory)
   )
 

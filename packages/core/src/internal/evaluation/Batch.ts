@@ -93,8 +93,8 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
    */
   const admit = ({ kind, payload }: CheckedEntry, { clock, schedule, seen }: Batch): boolean => {
     if (kind === "Schedule") {
-      const item = schedule.get(ScheduleEntry.decode(payload).id)
-      if (item === undefined || clock.timestampMillis < item.dueMillis) return false
+      const item = schedule.get(ScheduleEntry.readId(payload))
+      if (item?.state !== "Pending" || clock.timestampMillis < item.dueMillis) return false
       schedule.remove(item)
     } else if (kind === "Session") {
       const record = SessionRecord.decode(payload) as SessionRecord.Command

@@ -47,7 +47,7 @@ export interface EvaluatedCommand extends Tagged {
 /** The end of an entry's payload that is its command, evaluated or not; `undefined` if it has none. */
 export const findCommand = ({ kind, payload }: NewEntry): Uint8Array | undefined => {
   if (kind === "Command") return payload
-  if (kind === "Schedule") return ScheduleEntry.decode(payload).command
+  if (kind === "Schedule") return ScheduleEntry.findCommand(payload)
   return kind === "Session" && SessionRecord.isCommand(payload)
     ? payload.subarray(SessionRecord.commandHeadBytes)
     : undefined

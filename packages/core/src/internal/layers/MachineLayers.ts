@@ -1,5 +1,6 @@
 /** The layers of state machines: in a node, in a node in memory, and in a remote client. */
 import * as Context from "effect/Context"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
 import * as Layer from "effect/Layer"
@@ -7,13 +8,13 @@ import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { type ClientOptions, InvalidOptions } from "../../RaftConfig.ts"
-import { decodeOption } from "../model/Options.ts"
+import { decodeOption, toMillis } from "../model/Options.ts"
 import * as RaftNode from "../../RaftNode.ts"
 import type { Channel } from "../calls/Channel.ts"
 import * as RemoteChannel from "../client/RemoteChannel.ts"
 import type { Tagged } from "../model/Handler.ts"
 import { toNumbers } from "../model/Settings.ts"
-import type { JobHandler } from "../schedule/Scheduler.ts"
+import type { JobHandler } from "../schedule/JobRunner.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import * as Session from "../sessions/Session.ts"
 import type { WrittenDefinition, Machine } from "../machine/Machine.ts"
@@ -136,13 +137,20 @@ export const layerClient = (machines: unknown, { exactlyOnce, ...options }: Clie
 const Concurrency = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 10_000 }))
 const defaultConcurrency = 16
 
+export interface JobsOptions {
+  /** How many jobs of each name run at a time. Default: 16. */
+  readonly concurrency?: number | undefined
+  /** How long running jobs may take to finish at SIGTERM. Default: 5 seconds. */
+  readonly gracePeriod?: Duration.Input | undefined
+}
+
 /** The nodes whose jobs are being run. Two runners would each start every job. */
 const withJobs = new WeakSet<object>()
 
 const layerJobs = (
   { internals, Node }: AnyClass,
   handlers: Readonly<Record<string, JobHandler>>,
-  options?: { readonly concurrency?: number }
+  options?: JobsOptions
 ) =>
   Layer.effectDiscard(
     Effect.gen(function* () {
@@ -160,15 +168,19 @@ const layerJobs = (
         Concurrency,
         options?.concurrency ?? defaultConcurrency
       )
+      const gracePeriodMillis = yield* toMillis("gracePeriod", options?.gracePeriod ?? "5 seconds")
       const node = yield* Node
       if (withJobs.has(node)) return yield* invalid("this node runs the jobs already; provide the layer once")
       yield* Effect.acquireRelease(
         Effect.sync(() => withJobs.add(node)),
         () => Effect.sync(() => withJobs.delete(node))
       )
-      return yield* Effect.forkScoped(node["~runJobs"](handlers ?? {}, concurrency), {
-        startImmediately: true
-      })
+      return yield* Effect.forkScoped(
+        node["~runJobs"]({ handlers: handlers ?? {}, concurrency, gracePeriodMillis }),
+        {
+          startImmediately: true
+        }
+      )
     })
   )
 
@@ -183,9 +195,7 @@ export const make = (name: string, written: WrittenDefinition) => {
     layer: (options: RaftNode.Options) => layer(self, options),
     layerClient: (options: ClientOptions) => layerClient(self, options),
     layerMemory: layerMemory(self),
-    layerJobs: (
-      handlers: Readonly<Record<string, JobHandler>>,
-      options?: { readonly concurrency?: number }
-    ) => layerJobs(self, handlers, options)
+    layerJobs: (handlers: Readonly<Record<string, JobHandler>>, options?: JobsOptions) =>
+      layerJobs(self, handlers, options)
   })
 }

@@ -28,7 +28,7 @@ import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
-import * as Scheduler from "../schedule/Scheduler.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as Reads from "../calls/Reads.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
@@ -117,6 +117,10 @@ export const toRaftNode = (
       return ofSnapshot + RaftLog.bytesBetween(log, LogIndex.plus(matchIndex, 1), log.lastIndex)
     },
     catchUp: confirmRead,
+    drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
+      concurrency: "unbounded",
+      discard: true
+    }),
     authorize: Effect.fnUntraced(function* (given, givenOptions) {
       const { caller, options } = yield* validate("authorize", { caller: given, options: givenOptions })
       if (!CallerHeader.isChecked(caller)) return
@@ -140,7 +144,7 @@ export const toRaftNode = (
         (yield* validate("scheduled", { options: given })).options ?? {}
       const selected = machine === undefined ? all : [yield* findReplica("scheduled", machine)]
       return selected
-        .flatMap((replica) => ReplicaStatus.listScheduled(node, replica, limit))
+        .flatMap((replica) => ReplicaStatus.listScheduled(replica, limit))
         .sort((a, b) => a.dueMillis - b.dueMillis)
         .slice(0, limit)
     }),
@@ -154,7 +158,10 @@ export const toRaftNode = (
           "cancelScheduled",
           `${found.machine.name} needs the item ${id}, so it cannot be cancelled`
         )
-      const { reply } = yield* Effect.mapError(node.propose(Scheduler.toEntry(found.machine, id)), fromReason)
+      const { reply } = yield* Effect.mapError(
+        node.propose(ScheduleEntry.toProposal(found.machine, { _tag: "Cancel", id })),
+        fromReason
+      )
       return reply === true
     }),
     removeMachine: Effect.fnUntraced(function* (given) {

@@ -10,6 +10,7 @@ import type { OnDisk } from "../../OnDisk.ts"
 import type { RaftError } from "../../RaftError.ts"
 import type { CommandMeta, EvaluationMeta } from "../model/ApplyMeta.ts"
 import type { Restoration, SnapshotOrigin } from "../model/Handler.ts"
+import type { JobOptions } from "./JobPolicy.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 
 /** A schema without services, because handlers and codecs are synchronous. */
@@ -290,7 +291,7 @@ interface MetaByKind<Item extends { readonly _tag: string }> {
  * @category models
  * @since 0.1.0
  */
-export type Jobs<Names extends string, P> = Record<Names, unknown> & Payloads<P>
+export type Jobs<Names extends string, P> = Record<Names, JobOptions> & Payloads<P>
 
 /**
  * Each of these commands or jobs as a value with its payload. The compiler infers names and payloads before it checks any handler,

@@ -2,6 +2,8 @@
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
+import * as SchemaAST from "effect/SchemaAST"
+import * as JobPolicy from "./JobPolicy.ts"
 import * as Codecs from "./Codecs.ts"
 import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
 import { checkMigrations } from "./MigrationList.ts"
@@ -65,6 +67,27 @@ const checkMethod = (where: string, schemas: AnySchemas): void => {
   for (const key of ["success", "error"] as const)
     if (schemas[key] !== undefined && !Schema.isSchema(schemas[key]))
       throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
+}
+
+const jobKeys = ["payload", "maxAttempts", "backoff", "timeout", "onFailure"]
+
+const checkJobs = (name: string, { commands, jobs = {} }: AnyDefinition): void => {
+  for (const [tag, job] of Object.entries(jobs)) {
+    const subject = `${name}: the job "${tag}"`
+    checkKeys(`${subject}, whose handler belongs in layerJobs,`, job, jobKeys)
+    const { onFailure } = JobPolicy.resolve(subject, job)
+    if (onFailure === undefined) continue
+    if (!Object.hasOwn(commands, onFailure))
+      throw new Error(
+        `${subject} has the onFailure "${onFailure}"; expected the name of a command of this machine`
+      )
+    const offered = ["error", ...Object.keys(Codecs.payloadOf(job).fields)]
+    for (const [field, { ast }] of Object.entries(Codecs.payloadOf(commands[onFailure]!).fields))
+      if (!offered.includes(field) && !SchemaAST.isOptional(ast))
+        throw new Error(
+          `${subject} cannot give the field "${field}" to its onFailure ${onFailure}; it has: ${offered.join(", ")}`
+        )
+  }
 }
 
 /** The previous version schedules its jobs until the switch, and a leader with this version's handlers must run them. */
@@ -131,8 +154,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     if ("_tag" in Codecs.payloadOf(schemas).fields)
       throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
   }
-  for (const [tag, job] of Object.entries(jobs ?? {}))
-    checkKeys(`${name}: the job "${tag}", whose handler belongs in layerJobs,`, job, ["payload"])
+  checkJobs(name, definition)
   checkPreviousJobs(name, definition)
   for (const kind of ["commands", "queries", "streams"] as const)
     for (const [tag, method] of Object.entries<AnySchemas>(definition[kind] ?? {}))

@@ -14,6 +14,7 @@ import type { Migrations, OnDisk } from "../../OnDisk.ts"
 import type { MachineId } from "../model/MachineId.ts"
 import type { Signature } from "../model/Signature.ts"
 import type { StateBackend } from "./StateBackend.ts"
+import type { JobOptions } from "./JobPolicy.ts"
 
 export type MethodKind = "command" | "job" | "query" | "stream"
 
@@ -163,7 +164,7 @@ export interface AnyDefinition {
   readonly migrate?: (previous: unknown) => unknown
   readonly authorize?: (state: unknown, caller: Caller, call?: Tagged) => AccessDenied | undefined
   readonly commands: Readonly<Record<string, AnyCommand>>
-  readonly jobs?: Readonly<Record<string, Pick<AnySchemas, "payload">>>
+  readonly jobs?: Readonly<Record<string, Pick<AnySchemas, "payload"> & JobOptions>>
   readonly queries?: Readonly<Record<string, AnyQuery>>
   readonly streams?: Readonly<Record<string, AnyStream>>
 }

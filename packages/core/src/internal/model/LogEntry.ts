@@ -42,8 +42,8 @@ export const EntryKind = Schema.Literals([
 ])
 export type EntryKind = typeof EntryKind.Type
 
-/** The kinds of entries that clients can propose. */
-export const ProposalKind = Schema.Literals(["Command", "Session"])
+/** The kinds of entries that can be forwarded: those of clients, and the end of a job's attempt. */
+export const ProposalKind = Schema.Literals(["Command", "Session", "Schedule"])
 export type ProposalKind = typeof ProposalKind.Type
 
 /**

@@ -130,7 +130,7 @@ export const register = Effect.fnUntraced(function* (
         machineGauge(RaftMetrics.scheduledItems, () => replica.schedule.size),
         machineGauge(RaftMetrics.scheduleBytes, () => replica.schedule.bytes),
         machineGauge(RaftMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000),
-        machineGauge(RaftMetrics.failingJobs, () => status().schedule.failingJobs)
+        machineGauge(RaftMetrics.failedItems, () => replica.schedule.totals({ state: "Failed" }).count)
       ]
     })
   ]

@@ -142,5 +142,7 @@ export const make = Effect.fnUntraced(function* (options: {
 
 const commandIn = ({ kind, payload }: Proposal): Uint8Array | undefined => {
   if (kind === "Command") return payload
-  return SessionRecord.isCommand(payload) ? payload.subarray(SessionRecord.commandHeadBytes) : undefined
+  return kind === "Session" && SessionRecord.isCommand(payload)
+    ? payload.subarray(SessionRecord.commandHeadBytes)
+    : undefined
 }

@@ -13,6 +13,7 @@ import {
 import type { DecodedCommand, Proposal } from "../calls/Proposals.ts"
 import type { Tagged } from "../model/Handler.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
@@ -73,6 +74,10 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
         lacking: [self]
       })
     if (kind === "Command") return checkCommand(replica, proposal, payload)
+    if (kind === "Schedule")
+      return ScheduleEntry.isReport(payload)
+        ? proposal
+        : new InvalidCommand({ detail: "expected the end of a scheduled item's attempt" })
     const detail = SessionRecord.validate(payload)
     if (detail !== undefined) return new InvalidCommand({ detail })
     return SessionRecord.isCommand(payload)

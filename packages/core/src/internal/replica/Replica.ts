@@ -35,7 +35,7 @@ import * as StateDigest from "../model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 import { Planner } from "../schedule/Planner.ts"
-import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
+import * as ScheduleRules from "../schedule/ScheduleRules.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionAnswer } from "../sessions/SessionRecord.ts"
@@ -94,7 +94,7 @@ export interface Replica {
   readonly advance: (from: LogClock, to: LogClock) => void
   /**
    * Applies an entry of this machine. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for
-   * a session's entry, `true` if it has removed an item of the schedule, `stale`, and otherwise `undefined`.
+   * a session's entry, `true` if it has only changed the schedule, `stale`, and otherwise `undefined`.
    * `decoded` is the entry's command, if the newest version has decoded it.
    */
   readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => unknown
@@ -230,20 +230,10 @@ export const make = (machine: Machine, files?: Files): Replica => {
     return sessions.recordReply(admitted, meta, reply)
   }
 
-  /** The item may be gone: it was fired, cancelled or replaced since the leader has proposed this entry. */
-  const applyScheduled = (
-    payload: Uint8Array,
-    meta: ApplyMeta,
-    decoded: Tagged | undefined
-  ): CommandResult | CommandFailed | typeof stale | true | undefined => {
-    const { command, id } = ScheduleEntry.decode(payload)
-    const item = schedule.get(id)
-    // The leader only estimates the timestamp of its entry. If that is too early, it proposes another one.
-    if (item === undefined || (command !== undefined && meta.timestampMillis < item.dueMillis))
-      return undefined
-    if (command !== undefined && backend.isStale?.(command, meta)) return stale
-    schedule.remove(item)
-    return command === undefined ? true : applyCommand(command, meta, decoded, "Allow")
+  const timers: ScheduleRules.Commands = {
+    isEvaluated: machine.kind === "Disk",
+    isStale: (command, meta) => backend.isStale?.(command, meta) === true,
+    apply: (command, meta, decoded) => applyCommand(command, meta, decoded, "Allow")
   }
 
   const removedMessage = `the state machine ${machine.name} was removed`
@@ -286,7 +276,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
         case "Session":
           return applyOnce(payload, toMeta(clock), decoded)
         case "Schedule":
-          return applyScheduled(payload, toMeta(clock), decoded)
+          return ScheduleRules.apply(schedule, timers, payload, toMeta(clock), decoded)
         case "Upgrade":
           return upgrade(clock, UpgradeEntry.fromPayload(payload))
         case "Migration":

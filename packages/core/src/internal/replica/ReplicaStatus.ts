@@ -1,7 +1,7 @@
 /** Describes a replica for the status of its node, the metrics and the dashboard. */
 import * as Timestamps from "../consensus/Timestamps.ts"
 import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
-import type { Scheduler, SchedulingNode } from "../schedule/Scheduler.ts"
+import type { SchedulingNode } from "../schedule/Scheduler.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import type { Admission } from "./Admission.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
@@ -9,7 +9,6 @@ import type { Replica } from "./Replica.ts"
 
 interface ReportingNode extends Pick<SchedulingNode, "nowMillis" | "state" | "wallMillis"> {
   readonly admission: Admission
-  readonly schedulerOf: (replica: Replica) => Scheduler
 }
 
 export const describe = (node: ReportingNode, replica: Replica): MachineStatus => {
@@ -35,19 +34,15 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
     ...(hasFailed && { failedUpgrade: { version: failure.version, error: failure.error } }),
     ...(pendingUpgrade && { pendingUpgrade }),
     ...(replica.isFull() && { isOverQuota: true }),
-    schedule: ScheduleReport.status(toSources(node, replica), logMillis)
+    schedule: ScheduleReport.status(toSources(replica), logMillis)
   }
 }
 
 /** The scheduled items that are due first. */
-export const listScheduled = (
-  node: ReportingNode,
-  replica: Replica,
-  limit: number
-): ReadonlyArray<ScheduledItem> => ScheduleReport.list(toSources(node, replica), limit)
+export const listScheduled = (replica: Replica, limit: number): ReadonlyArray<ScheduledItem> =>
+  ScheduleReport.list(toSources(replica), limit)
 
-const toSources = (node: ReportingNode, replica: Replica) => ({
+const toSources = (replica: Replica) => ({
   machine: replica.machine,
-  table: replica.schedule,
-  failureOf: node.schedulerOf(replica).failureOf
+  table: replica.schedule
 })

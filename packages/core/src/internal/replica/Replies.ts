@@ -32,7 +32,9 @@ export const encodeApplied = (
   machine: Machine,
   kind: ProposalKind,
   { index, reply }: Applied
-): Uint8Array | CommandFailed =>
-  kind === "Session"
+): Uint8Array | CommandFailed => {
+  if (kind === "Schedule") return new Uint8Array()
+  return kind === "Session"
     ? answerCodec.encode(reply as SessionAnswer)
     : encodeReply(machine, index, reply as CommandResult)
+}

@@ -1,6 +1,5 @@
 /** Describes a machine's schedule for its status, its metrics and operators. */
 import type { ScheduledItem, ScheduleStatus } from "../model/RaftStatus.ts"
-import type { Scheduler } from "./Scheduler.ts"
 import type { Item } from "./Item.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../machine/Machine.ts"
@@ -8,10 +7,9 @@ import type { Machine } from "../machine/Machine.ts"
 export interface Sources {
   readonly machine: Machine
   readonly table: ScheduleTable
-  readonly failureOf: Scheduler["failureOf"]
 }
 
-const describe = ({ failureOf, machine }: Sources, item: Item): ScheduledItem => ({
+const describe = ({ machine }: Sources, item: Item): ScheduledItem => ({
   id: item.id,
   machine: machine.name,
   name: item.name,
@@ -19,18 +17,18 @@ const describe = ({ failureOf, machine }: Sources, item: Item): ScheduledItem =>
   key: item.key ?? null,
   dueMillis: item.dueMillis,
   cancellable: item.isCancellable,
-  attempts: failureOf(item)?.attempts ?? 0,
-  lastError: failureOf(item)?.lastError ?? null
+  attempts: item.attempts,
+  lastError: item.lastError ?? null
 })
 
 /** Items are due by the log's time, which may differ from the wall clock. */
 export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
-  const { failureOf, table } = sources
+  const { table } = sources
   let [oldest, worst]: Array<Item | undefined> = []
   let [failing, mostAttempts] = [0, 0]
   for (const item of table.scan({ state: "Pending" }, 100)) {
     if (item.dueMillis < (oldest?.dueMillis ?? logMillis)) oldest = item
-    const attempts = item.kind === "Job" ? (failureOf(item)?.attempts ?? 0) : 0
+    const attempts = item.kind === "Job" ? item.attempts : 0
     if (attempts > 0) failing += 1
     if (attempts > mostAttempts) [worst, mostAttempts] = [item, attempts]
   }

@@ -164,6 +164,6 @@ export const scheduleOverdueSeconds = Metric.gauge("raft_schedule_overdue_second
   description: "Time since the oldest item of the schedule became due; 0 if none is due"
 })
 
-export const failingJobs = Metric.gauge("raft_failing_jobs", {
-  description: "Jobs whose last attempt has failed; only the leader knows them"
+export const failedItems = Metric.gauge("raft_failed_items", {
+  description: "Jobs and timers that get no more attempts, until they are retried, cancelled or 14 days old"
 })

@@ -9,7 +9,8 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { MalformedMessage, type Reader, textBytes, type Writer } from "./MessageBytes.ts"
 
-const proposalCodes = { Command: 0, Session: 1 } as const
+const proposalCodes = { Command: 0, Session: 1, Schedule: 4 } as const
+const proposalKinds: Readonly<Record<number, ProposalKind>> = { 0: "Command", 1: "Session", 4: "Schedule" }
 /** Added to the code if the caller's span follows. */
 const withTraceParent = 2
 const outcomeCodes = { Applied: 0, Failed: 1 } as const
@@ -37,11 +38,11 @@ export const encodeProposal = (
 export const decodeProposal = (reader: Reader): Omit<ForwardProposal, "_tag" | "term"> => {
   const requestId = reader.natural()
   const code = reader.byte()
-  if (code >= 2 * withTraceParent)
+  const kind = proposalKinds[code & ~withTraceParent]
+  if (kind === undefined)
     throw new MalformedMessage({ detail: `a forwarded command of unknown kind ${code}` })
-  const kind: ProposalKind = code % withTraceParent === proposalCodes.Session ? "Session" : "Command"
   const machine = reader.byte() | (reader.byte() << 8) | (reader.byte() << 16)
-  return code < withTraceParent
+  return (code & withTraceParent) === 0
     ? { requestId, kind, machine, payload: reader.bytestring() }
     : { requestId, kind, machine, traceParent: reader.text(), payload: reader.bytestring() }
 }

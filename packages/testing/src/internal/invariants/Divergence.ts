@@ -77,7 +77,7 @@ export const makeTracer = (
       kind === "Session"
         ? payload.subarray(SessionRecord.commandHeadBytes)
         : kind === "Schedule"
-          ? ScheduleEntry.decode(payload).command!
+          ? ScheduleEntry.findCommand(payload)!
           : payload
     )
     return machine.decodeReply(_tag, reply).value

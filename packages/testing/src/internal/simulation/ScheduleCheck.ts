@@ -1,11 +1,12 @@
 /**
  * Checks that a scheduled command runs exactly once and never early, and that a cancelled or replaced one does not run.
  *
- * The model is built from the calls that handlers make to `meta`, not from a node's table. It predicts for each `Schedule`
+ * The model is built from the calls that handlers make to `meta`, not from a node's table. It predicts for each `Fire`
  * entry whether it finds its item, and every node must agree, also one that was restored from a snapshot.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
+import { CommandFailed } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, CommandMeta } from "@effect-raft/core/StateMachine"
 import {
   type Machine,
@@ -27,6 +28,7 @@ interface Item {
   readonly id: string
   readonly name: string
   readonly isJob: boolean
+  readonly isCancellable: boolean
   readonly dueMillis: number
   /** Begins with the id of its machine. */
   readonly key: string | undefined
@@ -34,8 +36,9 @@ interface Item {
 
 export class ScheduleCheck {
   private readonly pending = new Map<string, Item>()
+  private readonly failed = new Map<string, Item>()
   private readonly byKey = new Map<string, Item>()
-  /** Whether the `Schedule` entry at an index finds its item. */
+  /** Whether the `Fire` entry at an index finds its item. */
   private readonly expected = new Map<number, boolean>()
   /** The last entry that any node has applied. */
   private last = { index: 0, timestampMillis: 0 }
@@ -73,9 +76,9 @@ export class ScheduleCheck {
     onApplied: (entry, reply) => {
       // A stale entry leaves its item in the schedule.
       if (reply === stale) return
-      if (entry.index > this.last.index) this.apply(entry)
-      if (entry.kind !== "Schedule" || this.expected.get(entry.index) === (reply !== undefined)) return
-      const what = `the scheduled item ${ScheduleEntry.decode(entry.payload).id} at index ${entry.index}`
+      if (entry.index > this.last.index) this.apply(entry, reply)
+      if (!this.expected.has(entry.index) || this.expected.get(entry.index) === (reply !== undefined)) return
+      const what = `the scheduled item ${ScheduleEntry.readId(entry.payload)} at index ${entry.index}`
       this.onWrong(
         reply === undefined
           ? `${nodeId} does not run ${what}, which is due`
@@ -92,9 +95,9 @@ export class ScheduleCheck {
     return () => due.find(({ id }) => this.pending.has(id))?.name
   }
 
-  private apply(entry: LogEntry): void {
+  private apply(entry: LogEntry, reply: unknown): void {
     this.last = entry
-    if (entry.kind === "Schedule") this.expected.set(entry.index, this.fire(entry))
+    if (entry.kind === "Schedule") this.applySchedule(entry, reply)
     if (this.steps.length === 0) return
     for (const step of this.steps.splice(0)) {
       const key = typeof step === "string" ? step : step.key
@@ -105,15 +108,45 @@ export class ScheduleCheck {
     }
   }
 
-  private fire({ payload, timestampMillis }: LogEntry): boolean {
-    const { command, id } = ScheduleEntry.decode(payload)
-    const item = this.pending.get(id)
-    if (item === undefined || (command !== undefined && timestampMillis < item.dueMillis)) {
+  /** Only a `Fire` is predicted. Whether another entry has had an effect is taken from the first node that applies it. */
+  private applySchedule(logEntry: LogEntry, reply: unknown): void {
+    const entry = ScheduleEntry.decode(logEntry.payload)
+    if (!("id" in entry)) return
+    const item = this.pending.get(entry.id)
+    const dueMillis = logEntry.timestampMillis
+    if (entry._tag === "Fire") this.expected.set(logEntry.index, this.fire(item, dueMillis, reply))
+    else if (reply === undefined) this.counters.firingsSuppressed += 1
+    else if (entry._tag === "Done" || entry._tag === "Cancel") {
+      this.remove(item)
+      if (entry._tag === "Done") this.counters.jobsDone += 1
+    } else if (entry._tag === "Retry") this.steps.push({ ...this.failed.get(entry.id)!, dueMillis })
+    else if (entry._tag === "Failed" && item !== undefined) {
+      this.remove(item)
+      this.failed.set(item.id, item)
+      if (entry.onFailure === undefined) return
+      const { name } = entry.onFailure
+      this.steps.push({
+        id: toItemId(logEntry, 0),
+        name,
+        isJob: false,
+        isCancellable: true,
+        dueMillis,
+        key: undefined
+      })
+    }
+  }
+
+  private fire(item: Item | undefined, timestampMillis: number, reply: unknown): boolean {
+    if (item === undefined || timestampMillis < item.dueMillis) {
       this.counters.firingsSuppressed += 1
       return false
     }
     this.remove(item)
-    this.counters[item.isJob ? "jobsDone" : "timersFired"] += 1
+    this.counters.timersFired += 1
+    if (reply instanceof CommandFailed && !reply.isApplied) {
+      if (item.isCancellable) this.failed.set(item.id, item)
+      else this.steps.push({ ...item, dueMillis: timestampMillis + 1000 })
+    }
     return true
   }
 
@@ -154,6 +187,7 @@ const record = (
     steps.push({
       id: toItemId(meta, nextItemNumber(counts, name)),
       name,
+      isCancellable: options?.cancellable ?? true,
       isJob: Versions.at(machine, meta.machineVersion).encodeItem(name, payload).isJob,
       dueMillis: meta.timestampMillis + Math.ceil(Duration.toMillis(options?.after ?? 0)),
       key: options?.key === undefined ? undefined : `${machine.id}/${options.key}`

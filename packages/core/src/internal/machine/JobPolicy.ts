@@ -1,0 +1,64 @@
+/** How often and for how long a job is attempted. Only the leader reads this, so a release may change it freely. */
+import * as Duration from "effect/Duration"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+
+/**
+ * The options of a job, beside its `payload`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface JobOptions {
+  /** After this many attempts the job is failed. Default: 20, which take about 7 hours with the default backoff. */
+  readonly maxAttempts?: number | undefined
+  /**
+   * The delay after the first failed attempt. It doubles with each further one, up to an hour or to this value if that is more,
+   * and a random part of up to a quarter is taken off. Default: 1 second.
+   */
+  readonly backoff?: Duration.Input | undefined
+  /** An attempt that takes longer is interrupted, and has failed. Default: 5 minutes. */
+  readonly timeout?: Duration.Input | undefined
+  /**
+   * The name of a command that runs exactly once when the job becomes failed. It gets the fields of the job's payload that it
+   * declares, and the last error if it declares the string `error`.
+   */
+  readonly onFailure?: string | undefined
+}
+
+export interface JobPolicy {
+  readonly maxAttempts: number
+  readonly backoffMillis: number
+  readonly timeoutMillis: number
+  readonly onFailure: string | undefined
+}
+
+const hourMillis = 3_600_000
+/** JavaScript's timers end at 2^31 ms. */
+const maxDurationMillis = 24 * 24 * hourMillis
+
+/** Throws if an option is invalid. The message begins with `subject`. */
+export const resolve = (subject: string, options: JobOptions): JobPolicy => {
+  const { backoff = "1 second", maxAttempts = 20, onFailure, timeout = "5 minutes" } = options
+  const invalid = (option: string, value: unknown, expected: string) =>
+    new Error(`${subject} has the ${option} ${Formatter.format(value)}; expected ${expected}`)
+  const toMillis = (option: string, value: Duration.Input): number => {
+    const millis = Option.match(Duration.fromInput(value), { onNone: () => NaN, onSome: Duration.toMillis })
+    if (millis > 0 && millis <= maxDurationMillis) return Math.ceil(millis)
+    throw invalid(option, value, 'a positive duration of at most 24 days, such as "30 seconds"')
+  }
+  if (!Number.isInteger(maxAttempts) || maxAttempts < 1 || maxAttempts > 10_000)
+    throw invalid("maxAttempts", maxAttempts, "an integer from 1 to 10,000")
+  return {
+    maxAttempts,
+    backoffMillis: toMillis("backoff", backoff),
+    timeoutMillis: toMillis("timeout", timeout),
+    onFailure
+  }
+}
+
+/** The delay after this attempt. `random`, from 0 to 1, keeps jobs that have failed together from returning together. */
+export const toBackoffMillis = ({ backoffMillis }: JobPolicy, attempt: number, random: number): number => {
+  const fullMillis = Math.min(Math.max(hourMillis, backoffMillis), backoffMillis * 2 ** (attempt - 1))
+  return Math.ceil(fullMillis * (1 - random / 4))
+}

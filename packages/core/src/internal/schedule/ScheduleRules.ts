@@ -1,0 +1,171 @@
+/**
+ * What a `Schedule` entry does to the table, on every node alike. Its item may have been fired, cancelled or replaced since the
+ * entry was proposed, and the entry may be in the log twice, so each rule first checks that it still applies.
+ */
+import * as Predicate from "effect/Predicate"
+import { CommandFailed } from "../../RaftError.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import { type CommandResult, stale, type Tagged } from "../model/Handler.ts"
+import type { Item } from "./Item.ts"
+import { toItemId } from "./Planner.ts"
+import * as ScheduleEntry from "./ScheduleEntry.ts"
+import type { ScheduleTable } from "./ScheduleTable.ts"
+
+/** Beyond this size of a machine's failed items the oldest are dropped. A constant, because all nodes must agree. */
+const maxFailedBytes = 4 * 1024 * 1024
+const maxExpiredPerEntry = 256
+const timerRetryMillis = 1_000
+
+export const crashError = "its leader crashed, hung or was cut off during the attempt"
+
+/** UTF-8 cannot store a lone surrogate, so a restored node would have another text. */
+export const toLastError = (message: string): string =>
+  message.slice(0, ScheduleEntry.maxErrorLength).toWellFormed()
+
+const notAttempted = {
+  state: "Pending",
+  attempts: 0,
+  crashes: 0,
+  startedTerm: undefined,
+  lastError: undefined
+} as const
+
+/** How the replica runs the command of a timer. */
+export interface Commands {
+  /** Whether the entry has the outcome of the handler, which then is the same text on every node. */
+  readonly isEvaluated: boolean
+  readonly isStale: (command: Uint8Array, meta: ApplyMeta) => boolean
+  readonly apply: (command: Uint8Array, meta: ApplyMeta, decoded?: Tagged) => CommandResult | CommandFailed
+}
+
+type Entry<Tag> = Extract<ScheduleEntry.ScheduleEntry, { readonly _tag: Tag }>
+
+/** Returns the result of a timer's command or `stale`, `true` for any other change, and `undefined` for no effect. */
+export const apply = (
+  table: ScheduleTable,
+  commands: Commands,
+  payload: Uint8Array,
+  meta: ApplyMeta,
+  decoded: Tagged | undefined
+): CommandResult | CommandFailed | typeof stale | true | undefined => {
+  const entry = ScheduleEntry.decode(payload)
+  if (entry._tag === "ExpireFailed") return expireFailed(table, entry.untilMillis)
+  const item = table.get(entry.id)
+  if (item === undefined) return undefined
+  if (entry._tag !== "Fire") return change(table, item, entry, meta) || undefined
+  // The leader only estimates the timestamp of its entry. If that is too early, it proposes another one.
+  if (item.state !== "Pending" || meta.timestampMillis < item.dueMillis) return undefined
+  if (commands.isStale(entry.command, meta)) return stale
+  table.remove(item)
+  const result = commands.apply(entry.command, meta, decoded)
+  const error = findThrown(result, commands.isEvaluated)
+  if (error !== undefined)
+    onTimerThrown(table, { ...item, attempts: item.attempts + 1, lastError: error }, meta)
+  return result
+}
+
+/** Returns whether the entry has had an effect. */
+const change = (
+  table: ScheduleTable,
+  item: Item,
+  entry: Exclude<ScheduleEntry.ScheduleEntry, Entry<"Fire" | "ExpireFailed">>,
+  meta: ApplyMeta
+): boolean => {
+  switch (entry._tag) {
+    case "Done":
+    case "Cancel":
+      table.remove(item)
+      return true
+    case "Retry":
+      if (item.state !== "Failed") return false
+      table.put({ ...item, ...notAttempted, dueMillis: meta.timestampMillis })
+      return true
+    case "AttemptStarted":
+      if (item.state !== "Pending" || item.startedTerm === meta.term) return false
+      table.put({ ...countCrash(item, meta.term), startedTerm: meta.term })
+      return true
+    case "AttemptReleased":
+      if (item.startedTerm !== entry.term) return false
+      table.put({ ...item, startedTerm: undefined })
+      return true
+    case "AttemptFailed":
+      if (!isCurrent(item, entry)) return false
+      table.put({ ...endAttempt(item, entry), dueMillis: meta.timestampMillis + entry.backoffMillis })
+      return true
+    case "Failed":
+      if (!isCurrent(item, entry)) return false
+      fail(table, endAttempt(item, entry), meta)
+      if (entry.onFailure !== undefined) table.put(makeTimer(entry.onFailure, meta))
+      return true
+    case "ErrorReported":
+      if (item.lastError === undefined) return false
+      table.put({ ...item, lastError: toLastError(entry.error) })
+      return true
+  }
+}
+
+/** An attempt that another leader has started, and whose end nobody has reported, counts as a crash. */
+export const countCrash = (item: Item, term: number): Item =>
+  item.startedTerm === undefined || item.startedTerm === term
+    ? item
+    : { ...item, attempts: item.attempts + 1, crashes: item.crashes + 1, lastError: crashError }
+
+/** A report is outdated if its attempt was counted already, or another leader has started the next one. */
+const isCurrent = (item: Item, { attempt, term }: Entry<"AttemptFailed" | "Failed">): boolean =>
+  item.state === "Pending" && attempt === item.attempts + 1 && (item.startedTerm ?? term) === term
+
+/** Only crashes in a row make an item run alone. */
+const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Failed">): Item => ({
+  ...item,
+  ...notAttempted,
+  attempts: attempt,
+  lastError: toLastError(error)
+})
+
+const makeTimer = (command: Pick<Item, "name" | "payload">, meta: ApplyMeta): Item => ({
+  ...command,
+  ...notAttempted,
+  id: toItemId(meta, 0),
+  kind: "Command",
+  key: undefined,
+  cron: undefined,
+  dueMillis: meta.timestampMillis,
+  isCancellable: true
+})
+
+/**
+ * An error that the command declares is an outcome like a success. The message of an exception in memory may depend on the
+ * node's JavaScript engine, so it must not get into the table here: the leader sends its own in an `ErrorReported`.
+ */
+const findThrown = (result: CommandResult | CommandFailed, isEvaluated: boolean): string | undefined => {
+  if (result instanceof CommandFailed) {
+    if (result.isApplied) return undefined
+    return isEvaluated ? toLastError(result.detail) : `its handler has thrown at index ${result.index}`
+  }
+  return result.isError && Predicate.isTagged(result.value, "RaftError")
+    ? "its handler has exceeded a quota"
+    : undefined
+}
+
+/** A machine does not work without a timer that is not cancellable, such as the expiry of leases, so that one is repeated. */
+const onTimerThrown = (table: ScheduleTable, item: Item, meta: ApplyMeta): void => {
+  if (item.isCancellable) return fail(table, item, meta)
+  table.put({
+    ...item,
+    crashes: 0,
+    startedTerm: undefined,
+    dueMillis: meta.timestampMillis + timerRetryMillis
+  })
+}
+
+const fail = (table: ScheduleTable, item: Item, meta: ApplyMeta): void => {
+  table.put({ ...item, state: "Failed", startedTerm: undefined, dueMillis: meta.timestampMillis })
+  while (table.totals({ state: "Failed" }).bytes > maxFailedBytes)
+    table.remove(table.scan({ state: "Failed" }, 1)[0]!)
+}
+
+const expireFailed = (table: ScheduleTable, untilMillis: number): true => {
+  for (const item of table.scan({ state: "Failed" }, maxExpiredPerEntry))
+    if (item.dueMillis <= untilMillis) table.remove(item)
+  return true
+}
