@@ -39,7 +39,7 @@ export class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
         const holder = sql.get<{ user: string }>`SELECT user FROM seats WHERE seat = ${seat}`
         // A retry after a lost reply succeeds too.
         if (holder !== undefined) return holder.user === user ? undefined : { error: new SeatTaken() }
-        sql.run`INSERT INTO seats VALUES (${seat}, ${user}, 'held')`
+        sql.run`INSERT INTO seats (seat, user, status) VALUES (${seat}, ${user}, 'held')`
         // A timer. It is in the log, so it survives the loss of this node.
         meta.schedule("Release", { seat }, { after: `${seconds} seconds`, key: seat })
         return undefined
