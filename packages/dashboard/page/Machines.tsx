@@ -1,5 +1,5 @@
-/** The state machines, each with its version, its size, its commands and its schedule. */
-import type { Activity, MachineActivity } from "@effect-raft/dashboard/internal/Contract"
+/** The nodes' releases, and the state machines, each with its version or migrations, its size, its commands and its schedule. */
+import type { Activity, MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import * as activity from "./activity.ts"
 import { asSentence, counted, formatCount, inMillis, inShortTime, inTime } from "./sentences.ts"
 
@@ -8,11 +8,16 @@ interface Props {
   readonly answer: Activity
 }
 
-export const Machines = () => {
+interface Nodes {
+  readonly nodes: ReadonlyArray<NodeFrame>
+}
+
+export const Machines = ({ nodes }: Nodes) => {
   const answer = activity.answers.value.at(-1)
   const { value: problem } = activity.problem
   return (
     <>
+      {nodes.some(({ release }) => release !== undefined) && <Releases nodes={nodes} />}
       {problem !== "" && (
         <p class="stale bad">{`The state machines cannot be read: ${asSentence(problem)}`}</p>
       )}
@@ -21,6 +26,27 @@ export const Machines = () => {
       ))}
     </>
   )
+}
+
+/** A node that is not up keeps the release of its last report. */
+const Releases = ({ nodes }: Nodes) => (
+  <section class="releases">
+    <h2>Releases</h2>
+    <ul>
+      {nodes.map(({ id, release, state }) => (
+        <li key={id}>
+          <b>{id}</b> {release === undefined ? "–" : release.label} <code class="soft">{release?.hash}</code>
+          {state !== "up" && <span class="soft">{` (${state})`}</span>}
+        </li>
+      ))}
+    </ul>
+  </section>
+)
+
+const describeSchema = ({ migrations, version }: MachineActivity["status"]): string => {
+  if (migrations === undefined) return `version ${version}`
+  const { applied, lastName } = migrations
+  return `${counted(applied, "migration")} applied${lastName === null ? "" : `, up to ${lastName}`}`
 }
 
 const inactive = { Waiting: "waits until every member has it", Removed: "was removed" }
@@ -33,7 +59,7 @@ const Machine = (props: Props) => {
       <div class="title">
         <h2>
           {`${status.name} `}
-          <span class="soft">{isActive ? `version ${status.version}` : inactive[status.state]}</span>
+          <span class="soft">{isActive ? describeSchema(status) : inactive[status.state]}</span>
         </h2>
         {isActive && size !== null && <Size {...size} />}
       </div>
@@ -83,7 +109,7 @@ const Size = ({ bytes, isPartial, quotaBytes }: NonNullable<MachineActivity["siz
 const minOverdueMillis = 1_000
 
 const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
-  const { failedUpgrade, schedule } = status
+  const { failedUpgrade, migrations, schedule } = status
   const { failingJobs, mostFailed: job, oldestOverdue, overdueMillis } = schedule
   const alarm = (text: string, error?: string | null) => (
     <p class="alarm">
@@ -91,6 +117,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
       {error !== undefined && (answer.isRedacted ? "An operator sees its error." : <code>{error}</code>)}
     </p>
   )
+  const failedMigration = migrations?.failed.at(-1)
   const others = failingJobs > 1 ? `${formatCount(failingJobs)} jobs are failing. ` : ""
   return (
     <>
@@ -98,6 +125,12 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
         alarm(
           `The upgrade to version ${failedUpgrade.version} has failed, and has changed nothing.`,
           failedUpgrade.error
+        )}
+      {migrations &&
+        failedMigration &&
+        alarm(
+          `Migration ${failedMigration.name ?? migrations.applied + 1} has failed, and has changed nothing.`,
+          failedMigration.error
         )}
       {isFull &&
         alarm("It has reached its quota. Commands that need space fail: delete data, or raise the quota.")}

@@ -61,10 +61,10 @@ export const Page = () => {
                 {hello.hasFaults && <Break frame={frame} hello={hello} />}
               </div>
             </section>
-            {frame.keys === null && <Machines />}
+            {frame.keys === null && <Machines nodes={frame.nodes} />}
             <Past frame={frame} />
             {frame.keys !== null && <Keys obstacle={obstacleTo("change keys", hello)} />}
-            {frame.keys !== null && <Machines />}
+            {frame.keys !== null && <Machines nodes={frame.nodes} />}
             <NodeDialog frame={frame} hello={hello} />
           </>
         )}

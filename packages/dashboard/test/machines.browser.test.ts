@@ -10,7 +10,7 @@ import { layerFailingJobs, Orders, Visits } from "../../../apps/demo/test/machin
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it, phone } from "./browser/Browser.ts"
 
-it("the page shows the size, tables, commands and schedule of each machine, and why a job fails", async ({
+it("the page shows the release, the migrations, size, tables, commands and schedule of each machine, and why a job fails", async ({
   onTestFinished,
   open
 }) => {
@@ -18,7 +18,11 @@ it("the page shows the size, tables, commands and schedule of each machine, and 
     Layer.merge(Dashboard.layer, layerFailingJobs).pipe(
       Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
       Layer.provideMerge(
-        StateMachine.layer([Shop, Orders, Visits], { nodeId: "n1", members: { n1: "memory:1" } })
+        StateMachine.layer([Shop, Orders, Visits], {
+          nodeId: "n1",
+          members: { n1: "memory:1" },
+          release: "v42"
+        })
       ),
       Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
     )
@@ -35,6 +39,9 @@ it("the page shows the size, tables, commands and schedule of each machine, and 
   const row = (name: RegExp) => section(Shop.key).getByRole("row", { name }).waitFor()
   await row(/^Hold 0 [\d.]+ m?s [\d.]+ m?s 3 1$/)
   await row(/^seats 2$/)
+  await page.locator(".releases li", { hasText: /^n1 v42 \w+$/ }).waitFor()
+  await section(Shop.key).getByText("1 migration applied").waitFor()
+  await section(Visits.key).getByText("version 0").waitFor()
   await section(Shop.key).locator(".last li", { hasText: 'seat: "a1", user: "bob"SeatTaken' }).waitFor()
   await section(Shop.key)
     .locator(".schedule li", { hasText: /^Releasea2in \d+ min$/ })

@@ -48,6 +48,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
     const status = yield* raft.status
     const log = yield* raft.log
     const members = Admin.toMembers(raft, server.url, status)
+    const release = status.releases?.find(({ nodeId }) => nodeId === status.nodeId)
     const metrics = (yield* server.metrics).filter(
       ({ attributes }) =>
         attributes?.["node"] === raft.nodeId && (attributes["group"] ?? raft.groupId) === raft.groupId
@@ -63,6 +64,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
         term: status.term,
         leader: status.leader,
         health: status.health,
+        ...(release && { release: { label: release.label, hash: release.hash } }),
         commit: status.commitIndex,
         applied: status.appliedIndex,
         durable: log.durableIndex,
