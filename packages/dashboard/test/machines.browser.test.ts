@@ -42,7 +42,7 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   await page.locator(".releases li", { hasText: /^n1 v42 \w+$/ }).waitFor()
   await section(Shop.key).getByText("1 migration applied").waitFor()
   await section(Visits.key).getByText("version 0").waitFor()
-  await section(Shop.key).locator(".last li", { hasText: 'seat: "a1", user: "bob"SeatTaken' }).waitFor()
+  await section(Shop.key).locator(".last li", { hasText: /^Hold.*SeatTaken/ }).waitFor()
   await section(Shop.key)
     .locator(".schedule li", { hasText: /^Releasea2in \d+ min$/ })
     .waitFor()
