@@ -233,17 +233,13 @@ tests:
           - { labels: '{alertname="LogTimeAhead"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 18m, exp_samples: [] }
 
-  - name: an overdue item, a schedule that fills, and a failed job are reported until they are gone
+  - name: an overdue item and a failed job are reported until they are gone
     interval: 30s
     input_series:
       - { series: 'raft_healthy{job="effect-raft",group="default",node="n1"}', values: 1x120 }
       - {
           series: 'raft_schedule_overdue_seconds{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
           values: 0+30x60 0x59
-        }
-      - {
-          series: 'raft_schedule_bytes{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
-          values: 6000000+30000x60 100x59
         }
       - {
           series: 'raft_failed_items{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
@@ -265,6 +261,5 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="ScheduleOverdue",machine="app/Shop"}', value: 1 }
-          - { labels: '{alertname="ScheduleAlmostFull",machine="app/Shop"}', value: 1 }
           - { labels: '{alertname="JobsFail",machine="app/Shop"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: [] }

@@ -162,13 +162,6 @@ groups:
         annotations:
           summary: A scheduled item of {{ $labels.machine }} in {{ $labels.job }} has been due for {{ $value | humanizeDuration }}
 
-      - alert: ScheduleAlmostFull
-        expr: max by (job, group, machine) (raft_schedule_bytes) / (8 * 1024 * 1024) > 0.8
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: The schedule of {{ $labels.machine }} in {{ $labels.job }} uses {{ $value | humanizePercentage }} of its 8 MiB, at which commands that schedule fail
-
       - alert: JobsFail
         expr: max by (job, group, machine) (raft_failed_items) > 0
         for: 1m

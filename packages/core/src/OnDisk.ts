@@ -54,6 +54,57 @@ export interface OnDisk<State> {
   scrub?(this: void, state: State): void
   /** With it only the leader runs handlers, and the log gets what they wrote. */
   readonly evaluation?: Evaluation<State> | undefined
+  /**
+   * A table for the node's own rows, whose `name` consists of lowercase letters. Must be fast. Needs `evaluation`. Without it
+   * the schedule is part of each position, and is limited to 8 MiB.
+   */
+  table?(this: void, state: State, name: string): Table
+}
+
+/**
+ * Rows that the node keeps in a state. They are part of its commits, copies, digest and `usedBytes`, but handlers cannot see
+ * them. Store them with checksums. The node writes only while it applies an entry, and stops if a method throws.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Table {
+  get(id: string): StoredRow | undefined
+  withKey(key: string): StoredRow | undefined
+  /** The first rows of a group after a place in the order by `dueMillis`, and then by `sequence`. */
+  scan(
+    group: string,
+    after: Pick<StoredRow, "dueMillis" | "sequence">,
+    limit: number
+  ): ReadonlyArray<StoredRow>
+  /** Returns the row's `sequence`. No row of the table has its id or its key. */
+  insert(row: Row): number
+  delete(sequence: number): void
+}
+
+/**
+ * A value, and the fields by which a {@link Table} finds it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Row {
+  readonly id: string
+  readonly key: string | undefined
+  readonly group: string
+  readonly dueMillis: number
+  readonly value: Uint8Array
+}
+
+/**
+ * A row in its {@link Table}.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface StoredRow extends Row {
+  /** Positive, and higher than that of all rows that the table had when this one was inserted. */
+  readonly sequence: number
 }
 
 /**

@@ -220,7 +220,7 @@ const Schedule = ({ answer, machine: { scheduled, status } }: Props) => {
   return (
     <div class="schedule">
       <h3>
-        Schedule <span class="soft">{`${counted(count, "item")}, ${formatBytes(bytes)} of 8 MiB`}</span>
+        Schedule <span class="soft">{`${counted(count, "item")}, ${formatBytes(bytes)}`}</span>
       </h3>
       <ol>
         {scheduled.map(({ attempts, dueMillis, id, key, kind, name }) => (

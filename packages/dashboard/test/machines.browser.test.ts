@@ -50,7 +50,7 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   await row(/^seats 3$/)
   for (const text of ["No command since n1 started", "1 B of state"])
     await section(Visits.key).getByText(text).waitFor()
-  for (const text of [/^3 items, \d+ B of 8 MiB$/, "Charge is overdue by", "the card 4242 was declined"])
+  for (const text of [/^3 items, \d+ B$/, "Charge is overdue by", "the card 4242 was declined"])
     await section(Orders.key).getByText(text).waitFor()
   await checkAccess(page)
   await page.setViewportSize(phone)

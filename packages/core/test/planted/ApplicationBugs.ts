@@ -64,7 +64,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 8,
     claim: exactlyOnce,
     file: "replica/Replica.ts",
-    find: "schedule.restore(tables.slice(sessionBytes))",
+    find: "items.install()",
     replace: "",
     aim: Aims.powerCuts
   },

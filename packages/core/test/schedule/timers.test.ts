@@ -94,23 +94,12 @@ describe("a timer in layerMemory", () => {
     }).pipe(inMemory)
   )
 
-  it.effect(
-    "is rejected by a full schedule, which still accepts a replacement, and a new item after a cancel",
-    () =>
-      Effect.gen(function* () {
-        const orders = yield* Orders
-        const plan = (key: string) => orders.Plan({ name: "a".repeat(65_000), after: 1_000, key })
-        const fitting = 128
-        for (let at = 0; at < fitting; at++) yield* plan(`${at}`)
-        assert.nestedInclude(yield* Effect.flip(plan("more")), {
-          "reason._tag": "QuotaExceeded",
-          "reason.resource": "schedule"
-        })
-        yield* plan("0")
-        yield* orders.Cancel({ key: "1" })
-        yield* plan("more")
-        assert.strictEqual(yield* count, fitting)
-      }).pipe(inMemory)
+  it.effect("is accepted by a schedule of more than 8 MiB", () =>
+    Effect.gen(function* () {
+      const orders = yield* Orders
+      for (let at = 0; at < 140; at++) yield* orders.Plan({ name: "a".repeat(65_000), after: 1_000 })
+      assert.strictEqual(yield* count, 140)
+    }).pipe(inMemory)
   )
 
   it.effect("that throws is kept as failed, one that returns an error is done, and the next one runs", () =>

@@ -34,10 +34,19 @@ const makeUsedDatabase = () => {
     for (let row = 0; row < rows; row++) sql.run`INSERT INTO orders DEFAULT VALUES`
     return {}
   })
+  database
+    .nodeTable("schedule")
+    .insert({ id: "a", key: "k", group: "g", dueMillis: 1, value: Buffer.from("a secret") })
   onDisk.scrub!(database)
   database.db.exec(Position.create)
   database.commit()
-  expect(listInternal(database.db)).toEqual(["raft_child", "raft_parent", "raft_position", "raft_scrub"])
+  expect(listInternal(database.db)).toEqual([
+    "raft_child",
+    "raft_parent",
+    "raft_position",
+    "raft_rows_schedule",
+    "raft_scrub"
+  ])
   return database
 }
 
@@ -62,6 +71,7 @@ it.effect("the export of a used database has its rows and no internal table", ()
     const contents = Stream.fromIterable(structure.snapshot(database))
     yield* SqlBackup.toFile({ header, contents, digest: () => new Uint8Array() }, path)
     expect(namesIn(directory)).toEqual(["shop.db"])
+    expect(NodeFs.readFileSync(path).includes("a secret")).toBe(false)
     using db = new DatabaseSync(path)
     expect(listInternal(db)).toEqual([])
     expect(db.prepare("SELECT count(*) AS rows FROM orders").get()).toEqual({ rows })

@@ -32,7 +32,6 @@ import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import { SnapshotMeta } from "../model/Snapshot.ts"
-import { maxTableBytes } from "../schedule/ScheduleTable.ts"
 import * as Sections from "../snapshots/Sections.ts"
 
 /** The next digest of the chain. */
@@ -184,6 +183,8 @@ const readHeader = Effect.fnUntraced(function* <E>(source: Source<E>) {
 const maxIndex = 2 ** 52
 /** The year 2096. A restore derives an index from the time. */
 const maxMillis = 4e12
+/** More than any heap holds. */
+const maxScheduleBytes = 2 ** 36
 /** The sessions are loaded in one buffer. */
 const maxSessionBytes = 2 ** 31
 
@@ -199,7 +200,7 @@ const checkRanges = ({ snapshot, takenAtMillis }: BackupHeader): string | undefi
     ...(snapshot.machines ?? []).flatMap(({ scheduleBytes, sessionBytes, upgradeIndex = 0 }) => [
       ["upgradeIndex", upgradeIndex, snapshot.lastIndex] as const,
       ["sessionBytes", sessionBytes, maxSessionBytes] as const,
-      ["scheduleBytes", scheduleBytes, maxTableBytes] as const
+      ["scheduleBytes", scheduleBytes, maxScheduleBytes] as const
     ]),
     ...(snapshot.removed ?? []).map(
       ({ index }) => ["the index of a removal", index, snapshot.lastIndex] as const

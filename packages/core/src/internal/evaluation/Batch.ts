@@ -148,6 +148,9 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
             `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
           )
         const { result } = machine.runHandler(state, command, meta)
+        const mayGrow = overQuota !== "Refuse" || machine.definition.commands[tag]?.freesSpace === true
+        if (!mayGrow && !result.isError && planner.addedBytes > 0)
+          throw new QuotaExceeded({ resource: "disk" })
         effects = toEffects(proposal, result, result.isError ? [] : planner.steps.slice())
         return !result.isError
       })

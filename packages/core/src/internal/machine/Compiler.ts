@@ -216,6 +216,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     evaluation: onDisk?.evaluation,
     usedBytes: onDisk?.usedBytes,
     scrub: onDisk?.scrub,
+    table: onDisk?.evaluation && onDisk.table,
     validate: structure?.validate,
     interceptors: []
   }

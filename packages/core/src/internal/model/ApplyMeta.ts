@@ -60,8 +60,8 @@ export interface ScheduleOptions {
 /**
  * The third argument of `apply`. `Item` has the names and payloads of the machine's commands and jobs.
  *
- * `schedule` and `cancel` count only if the command succeeds. They throw if an argument is invalid, a payload is larger than
- * 64 KiB, or the machine's schedule has reached 8 MiB; the command then fails with `CommandFailed`. So the handler of a
+ * `schedule` and `cancel` count only if the command succeeds. They throw if an argument is invalid or a payload is larger than
+ * 64 KiB (`CommandFailed`), or if the schedule of a Structure with `hasOwnQuota` has reached 8 MiB (`QuotaExceeded`). So the handler of a
  * Structure calls them before it changes anything.
  *
  * @category models

@@ -118,7 +118,7 @@ export type ScheduledItem = typeof ScheduledItem.Type
 
 export const ScheduleStatus = Schema.Struct({
   count: Schema.Natural,
-  /** Of at most 8 MiB. */
+  /** The approximate size of all items. */
   bytes: Schema.Natural,
   /** For how long `oldestOverdue` has been due by the log's time; 0 if nothing is. It grows if nobody runs the jobs. */
   overdueMillis: Schema.Natural,

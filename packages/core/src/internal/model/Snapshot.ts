@@ -51,6 +51,18 @@ export const Section = Schema.Struct({
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** Only for a state on disk. */
   stateName: Schema.optionalKey(StateName),
+  /** The totals of a schedule whose items are rows of the state, so that a start need not count them. Absent if it is empty. */
+  scheduleRows: Schema.optionalKey(
+    Schema.Array(
+      Schema.Struct({
+        state: Schema.Literals(["Pending", "Failed"]),
+        kind: Schema.Literals(["Command", "Job"]),
+        name: Schema.String,
+        count: Schema.Natural,
+        bytes: Schema.Natural
+      })
+    )
+  ),
   sessionBytes: Schema.Natural,
   scheduleBytes: Schema.Natural
 })

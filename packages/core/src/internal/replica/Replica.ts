@@ -137,8 +137,9 @@ const applyInterceptor = (backend: StateBackend, interceptor: Interceptor): Stat
 })
 
 export const make = (machine: Machine, files?: Files): Replica => {
-  const schedule = new ScheduleTable()
-  let backend = makeBackend(machine, files, schedule)
+  const { table } = machine
+  const schedule = new ScheduleTable(table && (() => table(backend.applied.state, "schedule")))
+  let backend: StateBackend = makeBackend(machine, files, schedule)
   let liveQueries = LiveQueries.make(machine, backend.applied)
   const sessions = new SessionTable()
   const planner = new Planner(machine, schedule)
@@ -324,7 +325,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
       if (lifecycle === "Removed") return
       lifecycle = "Removed"
       sessions.restore(undefined)
-      schedule.restore(new Uint8Array())
+      schedule.clear()
       const { state } = backend.applied
       // Wakes the subscribers, so that they fail.
       backend.applied.upgrade(state, version)
@@ -335,7 +336,8 @@ export const make = (machine: Machine, files?: Files): Replica => {
       liveQueries = LiveQueries.make(machine, backend.applied)
     },
     snapshot: () => {
-      const tables = [sessions.toSection() ?? new Uint8Array(), schedule.toSection()] as const
+      const sessionTable = sessions.toSection() ?? new Uint8Array()
+      const items = schedule.snapshot()
       return {
         section: {
           name: machine.name,
@@ -345,43 +347,45 @@ export const make = (machine: Machine, files?: Files): Replica => {
           ...(isFull && { isFull }),
           ...(backend.stateName && { stateName: backend.stateName.current }),
           signatureHash: Signature.hash(machine.signatures()[version]!),
-          sessionBytes: tables[0].byteLength,
-          scheduleBytes: tables[1].byteLength
+          sessionBytes: sessionTable.byteLength,
+          ...items.section
         },
-        chunks: prepend(
-          tables.filter(({ byteLength }) => byteLength > 0),
-          backend.snapshot()
-        )
+        chunks: concat(sessionTable.byteLength > 0 ? [sessionTable] : [], items.chunks, backend.snapshot())
       }
     },
     encodeState: () => backend.snapshot(),
     digest: () =>
       StateDigest.combine([
-        StateDigest.ofChunks([sessions.toSection() ?? new Uint8Array(), ...toChunks(schedule.toSection())]),
+        StateDigest.ofChunks(concat([sessions.toSection() ?? new Uint8Array()], schedule.snapshot().chunks)),
         backend.digest()
       ]),
     restore: (section, index) => {
       const { scheduleBytes, sessionBytes, version: to } = section
       Versions.checkSupported(machine, to, index)
-      const tables = new Uint8Array(sessionBytes + scheduleBytes)
+      const tableBytes = sessionBytes + scheduleBytes
+      const sessionTable = new Uint8Array(sessionBytes)
+      const items = schedule.restore(section)
       let filled = 0
       const restoration = backend.restore({ index, version: to })
       return {
         add: (chunk) => {
-          const taken = Math.min(tables.byteLength - filled, chunk.byteLength)
-          tables.set(chunk.subarray(0, taken), filled)
+          const taken = Math.min(tableBytes - filled, chunk.byteLength)
+          const ofSessions = chunk.subarray(0, Math.max(0, sessionBytes - filled))
+          if (filled < sessionBytes) sessionTable.set(ofSessions, filled)
+          items.add(chunk.subarray(ofSessions.byteLength, taken))
           filled += taken
           if (taken < chunk.byteLength) restoration.add(chunk.subarray(taken))
         },
-        step: restoration.step,
+        step: () => items.step?.() === true || restoration.step?.() === true,
         finish: () => {
-          if (filled < tables.byteLength)
+          if (filled < tableBytes)
             throw new RangeError(
-              `the snapshot has ${filled} bytes of ${machine.name}, but its metadata says that the sessions and the schedule have ${tables.byteLength}`
+              `the snapshot has ${filled} bytes of ${machine.name}, but its metadata says that the sessions and the schedule have ${tableBytes}`
             )
-          sessions.restore(sessionBytes === 0 ? undefined : tables.subarray(0, sessionBytes))
-          schedule.restore(tables.slice(sessionBytes))
+          items.finish()
+          sessions.restore(sessionBytes === 0 ? undefined : sessionTable)
           restoration.finish()
+          items.install()
           version = to
           setFull(section.isFull === true)
           renameState(section.stateName ?? nameStateAt(0))
@@ -395,17 +399,8 @@ export const make = (machine: Machine, files?: Files): Replica => {
   return replica
 }
 
-const prepend = <A>(first: ReadonlyArray<A>, others: Iterable<A>): Iterable<A> => ({
+const concat = <A>(...parts: ReadonlyArray<Iterable<A>>): Iterable<A> => ({
   *[Symbol.iterator]() {
-    yield* first
-    yield* others
+    for (const part of parts) yield* part
   }
 })
-
-/** The bytes of the schedule that one step of a digest hashes. */
-const digestStepBytes = 256 * 1024
-
-const toChunks = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
-  Array.from({ length: Math.ceil(bytes.byteLength / digestStepBytes) }, (_, at) =>
-    bytes.subarray(at * digestStepBytes, (at + 1) * digestStepBytes)
-  )

@@ -8,6 +8,7 @@
  * | … | the fields, as a JSON array in UTF-8 |
  * | … | the encoded command or job |
  */
+import * as Bytes from "effect/Bytes"
 import * as Predicate from "effect/Predicate"
 
 /** What items are counted and found by. */
@@ -78,6 +79,7 @@ const headBytes = 8
 const flags = { job: 1, notCancellable: 2, failed: 4 }
 const [encoder, decoder] = [new TextEncoder(), new TextDecoder("utf-8", { fatal: true })]
 
+/** The record has a buffer of its own. */
 export const encodeItem = (item: Item): Uint8Array => {
   const { attempts, crashes, cron, dueMillis, id, key, lastError, name, payload, startedTerm } = item
   const bits =
@@ -97,7 +99,7 @@ export const encodeItem = (item: Item): Uint8Array => {
 }
 
 /** The length of the record that `bytes` begin with; infinite if they are too few to tell. */
-export const recordLength = (bytes: Uint8Array): number =>
+const recordLength = (bytes: Uint8Array): number =>
   bytes.byteLength < headBytes ? Infinity : readLength(bytes, 0)
 
 const readLength = (bytes: Uint8Array, at: number): number =>
@@ -133,5 +135,39 @@ export const decodeItem = (record: Uint8Array): Item => {
     lastError: lastError ?? undefined,
     cron: cron ?? undefined,
     payload: record.subarray(payloadStart)
+  }
+}
+
+/** About 2 ms of decoding. */
+const stepBytes = 64 * 1024
+/** Far above any item, so that a wrong length does not make a reader collect the whole snapshot. */
+const maxRecordBytes = 16 * 1024 * 1024
+
+/** Decodes consecutive records from chunks of any size, in steps. Throws if they are invalid. */
+export const makeReader = (onItem: (item: Item) => void) => {
+  const queued: Array<Uint8Array> = []
+  let rest: Uint8Array = new Uint8Array()
+
+  const step = (): boolean => {
+    const chunk = queued.shift()
+    if (chunk === undefined) return false
+    rest = Bytes.concat([rest, chunk])
+    for (let length = recordLength(rest); length <= rest.byteLength; length = recordLength(rest)) {
+      onItem(decodeItem(rest.subarray(0, length)))
+      rest = rest.subarray(length)
+    }
+    if (rest.byteLength > maxRecordBytes) throw new RangeError("a scheduled item is too large")
+    return queued.length > 0
+  }
+
+  return {
+    add: (chunk: Uint8Array): void => {
+      for (let at = 0; at < chunk.byteLength; at += stepBytes) queued.push(chunk.subarray(at, at + stepBytes))
+    },
+    step,
+    finish: (): void => {
+      while (step());
+      if (rest.byteLength > 0) throw new RangeError("the last scheduled item is incomplete")
+    }
   }
 }

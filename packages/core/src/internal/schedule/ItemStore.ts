@@ -17,8 +17,8 @@ export const beforeAll: Cursor = { dueMillis: -Number.MAX_VALUE, sequence: 0 }
 /** Short, because every row has it. */
 export const toGroupKey = ({ kind, name, state }: Group): string => state[0]! + kind[0]! + name
 
-/** Copies the payload, which may be a view of a much larger buffer. */
-export const toStored = (item: Item, sequence: number): StoredItem => ({
+/** Takes the payload from the item's `record`, because the given one may be a view of a much larger buffer. */
+export const toStored = (item: Item, sequence: number, record: Uint8Array): StoredItem => ({
   id: item.id,
   name: item.name,
   kind: item.kind,
@@ -31,7 +31,7 @@ export const toStored = (item: Item, sequence: number): StoredItem => ({
   startedTerm: item.startedTerm,
   lastError: item.lastError,
   cron: item.cron,
-  payload: new Uint8Array(item.payload),
+  payload: record.subarray(record.byteLength - item.payload.byteLength),
   sequence
 })
 

@@ -1,14 +1,17 @@
 /** The items of a machine in memory. */
-import type { Group, Item } from "./Item.ts"
+import * as Bytes from "effect/Bytes"
+import { encodeItem, type Group, type Item } from "./Item.ts"
 import { compare, type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "./ItemStore.ts"
 import { SortedSet } from "./SortedSet.ts"
 
 export class MemoryStore implements ItemStore {
   /** In the order of their sequence numbers. */
-  readonly byId = new Map<string, StoredItem>()
+  private readonly byId = new Map<string, StoredItem>()
   private readonly byKey = new Map<string, StoredItem>()
   private readonly byGroup = new Map<string, SortedSet<StoredItem>>()
   private sequence = 0
+  /** The size of a snapshot. */
+  recordBytes = 0
 
   get(id: string): StoredItem | undefined {
     return this.byId.get(id)
@@ -19,7 +22,9 @@ export class MemoryStore implements ItemStore {
   }
 
   insert(item: Item): StoredItem {
-    const stored = toStored(item, ++this.sequence)
+    const record = encodeItem(item)
+    const stored = toStored(item, ++this.sequence, record)
+    this.recordBytes += record.byteLength
     const group = toGroupKey(item)
     this.byId.set(item.id, stored)
     if (item.key !== undefined) this.byKey.set(item.key, stored)
@@ -29,6 +34,7 @@ export class MemoryStore implements ItemStore {
   }
 
   delete(item: StoredItem): void {
+    this.recordBytes -= recordOf(item).byteLength
     this.byId.delete(item.id)
     if (item.key !== undefined) this.byKey.delete(item.key)
     this.byGroup.get(toGroupKey(item))!.delete(item)
@@ -37,4 +43,29 @@ export class MemoryStore implements ItemStore {
   scan(group: Group, after: Cursor, limit: number): ReadonlyArray<StoredItem> {
     return this.byGroup.get(toGroupKey(group))?.from((item) => compare(item, after) > 0, limit) ?? []
   }
+
+  /** Captures the items. Their records are copied only while the chunks are read. */
+  snapshot(): Iterable<Uint8Array> {
+    const items = Array.from(this.byId.values())
+    return { [Symbol.iterator]: () => toChunks(items) }
+  }
+}
+
+/** The payload of a stored item is the end of its record, which fills the buffer. */
+const recordOf = ({ payload }: StoredItem): Uint8Array => new Uint8Array(payload.buffer)
+
+const chunkBytes = 256 * 1024
+
+function* toChunks(items: ReadonlyArray<StoredItem>): Generator<Uint8Array> {
+  const records: Array<Uint8Array> = []
+  let bytes = 0
+  for (const item of items) {
+    const record = recordOf(item)
+    records.push(record)
+    bytes += record.byteLength
+    if (bytes < chunkBytes) continue
+    yield Bytes.concat(records.splice(0))
+    bytes = 0
+  }
+  if (bytes > 0) yield Bytes.concat(records)
 }

@@ -10,12 +10,14 @@ import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
 import { CommandDefect, isShortage } from "../model/Handler.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import { type Item, makeItem, sizeOf } from "./Item.ts"
-import { maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
+import type { ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 
 /** A command that is due goes into a log entry, which must fit into a message whatever `maxCommandBytes` is. */
 const maxItemBytes = 64 * 1024
+/** For a machine whose schedule no quota of the node covers. A constant, because every node must reject the same commands. */
+const maxTableBytes = 8 * 1024 * 1024
 const maxKeyLength = 1024
 /** A thousand years. A due time stays a valid date. */
 const maxDelayMillis = 1000 * 366 * 86_400_000
@@ -54,7 +56,8 @@ export class Planner {
   steps: Array<Item | string> = []
   /** The size of the item that each of its keys has after these steps. */
   private readonly bytesByKey = new Map<string, number>()
-  private addedBytes = 0
+  /** By how much these steps make the schedule grow. */
+  addedBytes = 0
   /** See {@link nextItemNumber}. */
   private counts: Map<number, number> | undefined
 
@@ -133,7 +136,9 @@ export class Planner {
   private add(item: Item): void {
     const { key } = item
     const addedBytes = this.addedBytes + sizeOf(item) - (key === undefined ? 0 : this.bytesOfKey(key))
-    if (this.table.bytes + addedBytes > maxTableBytes) throw new QuotaExceeded({ resource: "schedule" })
+    const hasQuota = this.machine.hasMemoryQuota || this.machine.table !== undefined
+    if (!hasQuota && this.table.bytes + addedBytes > maxTableBytes)
+      throw new QuotaExceeded({ resource: "schedule" })
     this.addedBytes = addedBytes
     if (key !== undefined) this.bytesByKey.set(key, sizeOf(item))
     this.steps.push(item)

@@ -2,13 +2,13 @@
  * The commands and jobs that a state machine has scheduled. Like the sessions, the table depends only on the log, is the same
  * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
  */
-import * as Bytes from "effect/Bytes"
-import { decodeItem, encodeItem, type Group, type Item, recordLength, sizeOf } from "./Item.ts"
+import type { Table } from "../../OnDisk.ts"
+import type { Restoration } from "../model/Handler.ts"
+import type { Section } from "../model/Snapshot.ts"
+import { type Group, type Item, makeReader, sizeOf } from "./Item.ts"
 import { beforeAll, compare, type Cursor, type StoredItem, toGroupKey } from "./ItemStore.ts"
 import { MemoryStore } from "./MemoryStore.ts"
-
-/** The size of all records of one machine. A constant, because every node must reject the same commands. */
-export const maxTableBytes = 8 * 1024 * 1024
+import { RowStore } from "./RowStore.ts"
 
 /** Selects the items that match all of its fields. */
 export interface Filter {
@@ -32,18 +32,27 @@ interface Totals {
 /** Is called while an entry is applied, and must not change the table. */
 type Listener = (item: StoredItem) => void
 
+type SectionFields = Pick<Section, "scheduleBytes" | "scheduleRows">
+
 const pageSize = 256
 
 export class ScheduleTable {
-  private store = new MemoryStore()
+  private readonly rows: (() => Table) | undefined
+  private store: MemoryStore | RowStore
   /** Has no empty groups. */
-  private readonly byGroup = new Map<string, Group & Totals>()
+  private byGroup = new Map<string, Group & Totals>()
   private readonly putListeners = new Set<Listener>()
   private readonly removeListeners = new Set<Listener>()
   /** The number of all items, pending or failed. */
   size = 0
   /** The sum of their {@link sizeOf}. */
   bytes = 0
+
+  /** Without `rows` the items are in memory. */
+  constructor(rows?: () => Table) {
+    this.rows = rows
+    this.store = rows === undefined ? new MemoryStore() : new RowStore(rows)
+  }
 
   get(id: string): StoredItem | undefined {
     return this.size === 0 ? undefined : this.store.get(id)
@@ -111,7 +120,7 @@ export class ScheduleTable {
     for (const listener of this.removeListeners) listener(stored)
   }
 
-  /** Calls `listener` for each new or updated item, until the returned function is called. */
+  /** Calls `listener` for each new or updated item, and for the first after a restore, until the returned function is called. */
   onPut(listener: Listener): () => void {
     this.putListeners.add(listener)
     return () => void this.putListeners.delete(listener)
@@ -123,22 +132,46 @@ export class ScheduleTable {
     return () => void this.removeListeners.delete(listener)
   }
 
-  toSection(): Uint8Array {
-    return Bytes.concat(Array.from(this.store.byId.values(), encodeItem))
+  /** Later changes do not affect the result. Rows are in the snapshot of their state, so they have no chunks here. */
+  snapshot(): { readonly section: SectionFields; readonly chunks: Iterable<Uint8Array> } {
+    const { byGroup, size, store } = this
+    if (size === 0) return { section: { scheduleBytes: 0 }, chunks: [] }
+    if (store instanceof MemoryStore)
+      return { section: { scheduleBytes: store.recordBytes }, chunks: store.snapshot() }
+    const scheduleRows = Array.from(Array.from(byGroup.keys()).sort(), (key) => ({ ...byGroup.get(key)! }))
+    return { section: { scheduleBytes: 0, scheduleRows }, chunks: [] }
   }
 
-  /** Replaces the table with the result of {@link toSection}. Throws if the bytes are invalid. */
-  restore(section: Uint8Array): void {
-    this.store = new MemoryStore()
-    this.byGroup.clear()
-    this.size = 0
-    this.bytes = 0
-    for (let rest = section; rest.byteLength > 0; rest = rest.subarray(recordLength(rest))) {
-      const item = decodeItem(rest.subarray(0, recordLength(rest)))
-      if (this.get(item.id) !== undefined)
-        throw new RangeError(`a second item with the id ${item.id} is invalid`)
-      this.add(item)
+  /** Reads a {@link snapshot}. Its `finish` throws if that is invalid, and `install` then replaces the table, after its state. */
+  restore({
+    scheduleBytes,
+    scheduleRows = []
+  }: SectionFields): Restoration & { readonly install: () => void } {
+    const next = new ScheduleTable(this.rows)
+    if (this.rows !== undefined) {
+      if (scheduleBytes > 0)
+        throw new RangeError("the snapshot has a schedule in memory, but this binary keeps it in rows")
+      for (const group of scheduleRows) next.count(group, group.count, group.bytes)
     }
+    const reader = makeReader((item) => {
+      if (next.get(item.id) !== undefined)
+        throw new RangeError(`a second item with the id ${item.id} is invalid`)
+      next.add(item)
+    })
+    return { ...reader, install: () => this.replace(next) }
+  }
+
+  /** For a machine that is removed. Rows are deleted only with their state. */
+  clear(): void {
+    this.replace(new ScheduleTable())
+  }
+
+  private replace(next: ScheduleTable): void {
+    this.store = next.store
+    this.byGroup = next.byGroup
+    this.size = next.size
+    this.bytes = next.bytes
+    for (const listener of this.putListeners) for (const first of this.scan({}, 1)) listener(first)
   }
 
   private delete(item: StoredItem): void {

@@ -157,7 +157,7 @@ export const scheduledItems = Metric.gauge("raft_scheduled_items", {
 })
 
 export const scheduleBytes = Metric.gauge("raft_schedule_bytes", {
-  description: "Size of the schedule; at 8 MiB, commands that schedule more fail"
+  description: "Size of the schedule, which counts against the disk or memory quota"
 })
 
 export const scheduleOverdueSeconds = Metric.gauge("raft_schedule_overdue_seconds", {

@@ -4,6 +4,7 @@ import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import { scrubTable } from "../sql/Digest.ts"
+import { selectDropScript } from "../sql/NodeTables.ts"
 import * as CopyFormat from "./CopyFormat.ts"
 import * as Disk from "./Disk.ts"
 import { damaged, ioFailed, messageOf } from "./FileErrors.ts"
@@ -104,10 +105,11 @@ export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
   yield* file.sync
 }, Effect.scoped)
 
-/** Leaves only the machine's tables in an image. A snapshot has no position, but has the scrub, which is replicated state. */
+/** Leaves only the machine's tables in an image. A snapshot has no position, but has the scrub and the schedule, which are replicated. */
 export const dropInternalTables = Effect.fnUntraced(function* (path: string) {
   const thread = yield* Thread.open(path)
   yield* thread.exec(`${asScratch}; DROP TABLE IF EXISTS ${scrubTable}`)
+  yield* thread.exec(String((yield* thread.get(selectDropScript))?.["script"]))
   yield* Disk.sync(path)
 }, Effect.scoped)
 

@@ -3,6 +3,7 @@ import type { DatabaseSync, DatabaseSyncOptions } from "node:sqlite"
 import * as Catalog from "../sql/Catalog.ts"
 import { inMemory } from "../sql/Database.ts"
 import { scrubTable } from "../sql/Digest.ts"
+import { selectDropScript } from "../sql/NodeTables.ts"
 import * as Migration from "../sql/Migration.ts"
 import { reservedNames } from "../sql/Rules.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
@@ -34,6 +35,7 @@ export const copy = (source: string, target: string): void => {
     db.exec(`DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4`)
     // A file from a node's directory has these tables.
     db.exec(`DROP TABLE IF EXISTS ${scrubTable}; ${Position.drop}`)
+    db.exec(String(db.prepare(selectDropScript).get()?.["script"]))
     checkRules(db)
     db.exec(Position.create)
   })

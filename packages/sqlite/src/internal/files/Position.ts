@@ -1,5 +1,5 @@
 /**
- * The table in which each commit stores its position in the log, with the sessions and the schedule. SQLite does not notice
+ * The table in which each commit stores its position in the log, with the sessions and the schedule's totals. SQLite does not notice
  * a changed byte inside a row, so the record has a checksum. Copies and databases in memory need not have the table.
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"

@@ -9,6 +9,7 @@ import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
 import { digestOf } from "@effect-raft/core/StateMachine"
 import * as Iterable from "effect/Iterable"
 import * as Catalog from "./Catalog.ts"
+import * as NodeTables from "./NodeTables.ts"
 import { reservedPrefix } from "./Rules.ts"
 import { sizeOf } from "./Values.ts"
 
@@ -43,9 +44,9 @@ const select = (db: DatabaseSync, [text, values]: Query) =>
   >
 
 const tablesOf = (db: DatabaseSync) =>
-  Catalog.tablesOf(db).filter(
-    (table) => (table.type === "table" || table.type === "shadow") && !Catalog.isHidden(table)
-  )
+  Catalog.tablesOf(db)
+    .filter((table) => (table.type === "table" || table.type === "shadow") && !Catalog.isHidden(table))
+    .concat(NodeTables.list(db).map((name) => ({ name, type: "table", withoutRowid: 0 })))
 
 /** The terms of the primary key, with their collations, so that SQLite uses it. */
 const keyOf = (db: DatabaseSync, { name, withoutRowid }: Catalog.Table) =>

@@ -21,6 +21,7 @@ export const make = (
     usedBytes: (database) => database.usedBytes(),
     countRows,
     evaluation,
+    table: (database, name) => database.nodeTable(name),
     scrub: (database) => database.maintain((db) => Digest.scrub(db, () => database.begin())),
     migrations: makeMigrations(migrations)
   },
