@@ -10,7 +10,10 @@ import * as Option from "effect/Option"
  * @since 0.1.0
  */
 export interface JobOptions {
-  /** After this many attempts the job is failed. Default: 20, which take about 7 hours with the default backoff. */
+  /**
+   * The job is failed when this attempt, or a later one, fails. Default: 20, which take about 7 hours with the default backoff.
+   * A crash of the leader uses up an attempt too. Another job may have caused it, so only the third recorded one in a row fails the job.
+   */
   readonly maxAttempts?: number | undefined
   /**
    * The delay after the first failed attempt. It doubles with each further one, up to an hour or to this value if that is more,

@@ -53,7 +53,7 @@ export interface ScheduleOptions {
   readonly after?: Duration.Input | undefined
   /** Names the item for `meta.cancel`, and replaces the item that has this key. At most 1,024 characters. */
   readonly key?: string | undefined
-  /** `false` keeps operators from cancelling an item without which the machine would not work. Default: true. */
+  /** `false` keeps operators from cancelling an item without which the machine would not work. If such a timer throws, it is repeated every second. Default: true. */
   readonly cancellable?: boolean | undefined
 }
 

@@ -110,7 +110,7 @@ export const ScheduledItem = Schema.Struct({
   /** In milliseconds since the epoch. */
   dueMillis: Schema.Finite,
   cancellable: Schema.Boolean,
-  /** The failed attempts of a job, and the message of the last one. Only the leader knows them, and only for its own term. */
+  /** The failed attempts of a job, and the message of the last one. */
   attempts: Schema.Natural,
   lastError: Schema.NullOr(Schema.String)
 })

@@ -161,7 +161,7 @@ const onTimerThrown = (table: ScheduleTable, item: Item, meta: ApplyMeta): void 
 const fail = (table: ScheduleTable, item: Item, meta: ApplyMeta): void => {
   table.put({ ...item, state: "Failed", startedTerm: undefined, dueMillis: meta.timestampMillis })
   while (table.totals({ state: "Failed" }).bytes > maxFailedBytes)
-    table.remove(table.scan({ state: "Failed" }, 1)[0]!)
+    table.remove(table.scan({ state: "Failed" }, 1)[0])
 }
 
 const expireFailed = (table: ScheduleTable, untilMillis: number): true => {

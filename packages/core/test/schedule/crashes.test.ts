@@ -1,0 +1,87 @@
+/** How attempts are counted while leaders crash, hand over, or are cut off. */
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { assert, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import { crashError } from "../../src/internal/schedule/ScheduleRules.ts"
+import { makeJobs, Tasks, withLog, type Work } from "./Tasks.ts"
+
+const start = Effect.fnUntraced(function* (names: ReadonlyArray<string>, work: Work) {
+  const { layer, runs } = makeJobs(work)
+  const cluster = yield* RaftTest.make(Tasks, { app: layer })
+  yield* cluster.client(Tasks).Add({ names })
+  yield* cluster.advance(50)
+  const leader = Effect.map(cluster.awaitLeader(), cluster.node)
+  const crash = Effect.flatMap(cluster.awaitLeader(), (id) =>
+    Effect.andThen(cluster.kill(id), cluster.start(id))
+  )
+  return { cluster, crash, leader, runs, items: Effect.flatMap(leader, (node) => node.scheduled()) }
+})
+
+it.effect("the next leader continues the count and the backoff, and onFailure runs once", () =>
+  Effect.gen(function* () {
+    const { cluster, crash, runs } = yield* start(["a"], () => Effect.fail("refused"))
+    yield* Effect.andThen(crash, cluster.advance("2 seconds"))
+    assert.deepEqual(runs, ["a 1"])
+    for (let round = 0; round < 3; round++) yield* Effect.andThen(crash, cluster.advance("6 seconds"))
+    assert.deepEqual([runs, yield* cluster.client(Tasks).state()], [["a 1", "a 2", "a 3"], ["a: refused"]])
+  })
+)
+
+it.effect(
+  "a job that crashes every leader runs alone at last, and is failed without its neighbours",
+  withLog((lines) =>
+    Effect.gen(function* () {
+      const { cluster, crash, items, runs } = yield* start(["a", "bad", "b"], () => Effect.sleep("1 second"))
+      const badRuns = () => runs.filter((run) => run.startsWith("bad"))
+      for (const count of [1, 2, 3, 4]) {
+        yield* cluster.until("the bad job runs", () => badRuns().length === count)
+        yield* crash
+      }
+      yield* cluster.advance("6 seconds")
+      assert.deepEqual(badRuns(), ["bad 1", "bad 1", "bad 2", "bad 3"])
+      assert.deepEqual(yield* cluster.client(Tasks).state(), [`bad: ${crashError}`])
+      expect(yield* items).toMatchObject([{ key: "bad", attempts: 3 }])
+      assert.include(lines.join("\n"), `the job Work (${(yield* items)[0]!.id}) begins alone`)
+    })
+  )
+)
+
+it.effect("a handover does not count as an attempt", () =>
+  Effect.gen(function* () {
+    const { cluster, leader, runs } = yield* start(["a"], () => Effect.never)
+    for (let round = 0; round < 4; round++) {
+      yield* cluster.drive((yield* leader).transferLeadership())
+      yield* cluster.advance("2 seconds")
+    }
+    assert.deepEqual(runs, ["a 1", "a 1", "a 1", "a 1", "a 1"])
+  })
+)
+
+it.effect("a success is recorded although its node has lost the leadership", () =>
+  Effect.gen(function* () {
+    const mayEnd = yield* Latch.make()
+    const { cluster, items } = yield* start(["a"], () => (mayEnd.isOpen() ? Effect.never : mayEnd.await))
+    yield* cluster.isolate(yield* cluster.awaitLeader())
+    yield* Effect.andThen(mayEnd.open, cluster.advance("3 seconds"))
+    assert.lengthOf(yield* items, 1)
+    yield* Effect.andThen(cluster.heal, cluster.advance("3 seconds"))
+    assert.isEmpty(yield* items)
+  })
+)
+
+it.effect(
+  "a new leader records only as many starts as jobs may have been running",
+  withLog((lines) =>
+    Effect.gen(function* () {
+      const names = Array.from({ length: 50 }, (_, at) => String(at))
+      const { cluster, crash, items } = yield* start(names, () => Effect.sleep(200))
+      yield* Effect.andThen(crash, cluster.advance("5 seconds"))
+      assert.isEmpty(yield* items)
+      assert.lengthOf(
+        lines.filter((line) => line.includes("may have been running")),
+        16
+      )
+    })
+  )
+)
