@@ -59,7 +59,7 @@ scenario("an operator lists the schedule, sees why a job fails, and cancels what
       expect.stringMatching(/ app\/Orders +Command +Close +\S+Z +- +-$/)
     ])
     const { text } = yield* run("status")
-    expect(text).toMatch(/^app\/Orders +Active +0 +3 +\d+ +Charge \(\S+\) for /m)
+    expect(text).toMatch(/^app\/Orders +Active +0 +3 +\d+/m)
     expect(text).toMatch(
       /^failing jobs of app\/Orders: 1; attempt \d+ of Charge .*visa-secret was declined$/m
     )

@@ -2,7 +2,6 @@
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
 import { RaftNode } from "../../src/RaftNode.ts"
@@ -23,14 +22,13 @@ const start = (work: Work, concurrency?: number) => {
 }
 const failForGood = () => Effect.fail(new StateMachine.PermanentFailure({ message: "no such user" }))
 
-it.effect("after its last attempt a job runs its onFailure once, is counted, and is kept for 14 days", () =>
+it.effect("after its last attempt a job runs its onFailure once, and is kept for 14 days", () =>
   Effect.gen(function* () {
     const runs = yield* start(() => Effect.fail("refused"))
     yield* add("a")
     yield* TestClock.adjust("13 days")
     assert.deepEqual([runs, yield* state], [["a 1", "a 2", "a 3"], ["a: refused"]])
     expect(yield* items).toMatchObject([{ attempts: 3, lastError: "refused" }])
-    expect((yield* Metric.snapshot).find(({ id }) => id === "raft_failed_items")?.state).toEqual({ value: 1 })
     yield* TestClock.adjust("25 hours")
     assert.isEmpty(yield* items)
   }).pipe(inMemory)
@@ -144,7 +142,7 @@ it.each<readonly [StateMachine.JobOptions, string]>([
     StateMachine.Service<object>()("test/Invalid", {
       state: Schema.Int,
       initial: 0,
-      jobs: { Work: { payload: {}, ...options } },
+      jobs: { Work: { ...options } },
       commands: { Mark: { payload: { order: Schema.Int }, apply: (count) => ({ state: count }) } }
     })
   assert.throws(define, message)

@@ -136,7 +136,8 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     )
   const methods = [commands, jobs, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
-    checkMethod(`${name}: "${tag}"`, schemas)
+    // `checkJobs` checks the other fields of a job.
+    checkMethod(`${name}: "${tag}"`, schemas === jobs?.[tag] ? { payload: schemas?.payload ?? {} } : schemas)
     if (isOnDisk && schemas.codecs !== undefined)
       throw new Error(
         `${name}: "${tag}" has codecs, but a machine on disk sends the JSON of its Schemas; remove them`

@@ -123,7 +123,7 @@ export const ScheduleStatus = Schema.Struct({
   /** For how long `oldestOverdue` has been due by the log's time; 0 if nothing is. It grows if nobody runs the jobs. */
   overdueMillis: Schema.Natural,
   oldestOverdue: Schema.NullOr(ScheduledItem),
-  /** The jobs whose last attempt has failed, and the one with the most attempts. Only the leader knows them. */
+  /** The jobs whose last attempt has failed, and the one with the most attempts. */
   failingJobs: Schema.Natural,
   mostFailed: Schema.NullOr(ScheduledItem)
 })
