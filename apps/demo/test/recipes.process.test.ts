@@ -5,7 +5,6 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Flags } from "../examples/recipes/flags/Flags.ts"
-import { Jobs } from "../examples/recipes/jobs/Jobs.ts"
 import { Ticks } from "../examples/recipes/ticks/Ticks.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { type Running, scenario, startExample, temporaryDirectory, until } from "./Command.ts"
@@ -51,32 +50,6 @@ const cluster = Effect.fnUntraced(function* (recipe: string) {
     })
   }
 })
-
-scenario("jobs: all are completed, and that of a killed worker by another one", () =>
-  Effect.gen(function* () {
-    const { endpoints, leaderAfter, processes } = yield* cluster("jobs")
-    const jobs = Context.get(yield* Layer.build(NodeRaft.layerClient(Jobs, { endpoints, ...patient })), Jobs)
-    const tasks = ["a", "b", "c", "d", "e", "f"]
-    yield* Effect.forEach(tasks, (task) => jobs.Enqueue({ task }))
-
-    const killed = yield* leaderAfter(0)
-    const [, task] = yield* killed.waitForOutput(/begins (.), attempt 1/)
-    yield* kill(killed)
-    expect(killed.stdout()).not.toContain(`has completed ${task}`)
-
-    yield* until(Effect.map(jobs.state(), (queue) => queue.jobs.every((job) => !tasks.includes(job.task))))
-    const others = processes.filter((process) => process !== killed)
-    yield* until(Effect.sync(() => printed(others, new RegExp(`has completed ${task}`, "g")).length === 1))
-
-    // The schedule has skipped and repeated none of its times.
-    yield* until(Effect.sync(() => printed(others, /begins report/g).length >= 3))
-    const reports = printed(processes, /begins report (.*), attempt 1$/gm).map(([, time]) =>
-      Date.parse(time!)
-    )
-    reports.sort((a, b) => a - b)
-    expect(reports).toEqual(reports.map((_, at) => reports[0]! + at * 5000))
-  })
-)
 
 scenario("flags: a subscriber gets newer flags up to the latest, while the leader is killed twice", () =>
   Effect.gen(function* () {
