@@ -34,6 +34,7 @@ export type {
   Commands,
   CommandUnion,
   Consistency,
+  Crons,
   Cursor,
   Droppable,
   ErrorAt,
@@ -368,6 +369,19 @@ export const Service =
       readonly streams?: D.Payloads<SP> &
         D.Successes<SA> &
         D.Openers<D.StateOf<D.Form<S, Previous>>, SP, SA, SO>
+      /**
+       * Commands and jobs that run periodically. Each due time runs once, also if the last run has failed or the machine is over
+       * its quota. The times that were missed in an outage or a pause run once in all. Those of the leader are in force, so they may
+       * change without a new version. Default: those of the previous version.
+       */
+      readonly crons?: NoInfer<
+        D.Crons<
+          | D.Items<CN, CP>
+          | D.Items<JN, JP>
+          | D.Inherited<Previous, "command", CN | Without>
+          | D.Inherited<Previous, "job", JN | Without>
+        >
+      >
     } & NoInfer<D.Origin<S, Previous, Without>>
   ): Class<
     Self,

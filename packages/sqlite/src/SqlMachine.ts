@@ -145,6 +145,8 @@ export const Service =
       readonly jobs?: StateMachine.Jobs<JN, JP>
       /** Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO, "Disk">
+      /** As in `StateMachine.Service`. */
+      readonly crons?: NoInfer<StateMachine.Crons<StateMachine.Items<CN, CP> | StateMachine.Items<JN, JP>>>
       /**
        * How many rows of tables and recursions one query may visit before it fails with `QueryTooExpensive`. Default:
        * 250,000. It also limits the reading statements of a command. The guide lists what is not counted.

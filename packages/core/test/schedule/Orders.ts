@@ -86,13 +86,18 @@ export const invalidCalls: ReadonlyArray<readonly [ReadonlyArray<unknown>, strin
   [["Mail", { to: 1 }], "Expected string"],
   [["Fire"], "Expected object"],
   [["Fire", { name: "a".repeat(70_000) }], "at most 65536 are allowed"],
-  ...[-1, Number.NaN, Infinity, "soon", "-5 seconds", null, true, 1e300].map(
-    (after) => [fire({ after }), "expected a duration from 0 to 1,000 years"] as const
+  ...[Number.NaN, Infinity, "soon", null, true, 1e300].map(
+    (after) => [fire({ after }), "expected a duration of up to 1,000 years"] as const
   ),
   // `Duration` takes each of these for zero.
   ...[{ minutes: Number.NaN }, { minuts: 5 }, [Number.NaN, 0], new Date(0)].map(
-    (after) => [fire({ after }), "expected a duration from 0 to 1,000 years"] as const
+    (after) => [fire({ after }), "expected a duration of up to 1,000 years"] as const
   ),
+  ...["2030-01-01", Number.NaN, new Date(Number.NaN), null, 1e300].map(
+    (at) => [fire({ at }), "expected a DateTime, a Date or milliseconds"] as const
+  ),
+  [fire({ at: 1, after: 1 }), "give after or at, not both"],
+  [fire({ key: "~cron/a" }), "reserved for crons"],
   [fire({ key: 1 }), "the key must be a well-formed string"],
   [fire({ key: "\ud800" }), "the key must be a well-formed string"],
   [fire({ delay: 5 }), "unknown option delay"]

@@ -1,6 +1,8 @@
 /** The schedule of a `SqlMachine` changes together with its rows, or not at all. */
 import { RaftNode } from "@effect-raft/core"
 import { assert, it } from "@effect/vitest"
+import * as Cron from "effect/Cron"
+import * as TestClock from "effect/testing/TestClock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -33,16 +35,42 @@ it.effect("a violated constraint and an invalid delay each undo both the rows an
     const { Add } = yield* Rows
     yield* Add({ id: 1, after: 0, catches: false })
     const violated = yield* Effect.flip(Add({ id: 1, after: 0, catches: false }))
-    const { message } = yield* Effect.flip(Add({ id: 2, after: -1, catches: false }))
+    const { message } = yield* Effect.flip(Add({ id: 2, after: 1e15, catches: false }))
     assert.strictEqual(violated._tag, "ConstraintViolated")
-    assert.include(message, "after is -1")
+    assert.include(message, "after is 1000000000000000")
     assert.deepEqual(yield* counts, [1, 2])
   }).pipe(Effect.provide(Rows.layerMemory))
 )
 
 it.effect("a handler that catches the exception of meta.schedule keeps its row and its other item", () =>
   Effect.gen(function* () {
-    yield* (yield* Rows).Add({ id: 1, after: -1, catches: true })
+    yield* (yield* Rows).Add({ id: 1, after: 1e15, catches: true })
     assert.deepEqual(yield* counts, [1, 1])
   }).pipe(Effect.provide(Rows.layerMemory))
+)
+
+class Ticks extends SqlMachine.Service<Ticks>()("test/Ticks", {
+  migrations: ["CREATE TABLE ticks (minute INTEGER PRIMARY KEY)"],
+  crons: { hourly: { cron: Cron.parseUnsafe("0 * * * *"), run: "Tick", payload: { failsAt: 120 } } },
+  commands: {
+    Tick: {
+      payload: { failsAt: Schema.Int },
+      apply: (sql, { failsAt }, meta) => {
+        const minute = Math.floor(meta.timestampMillis / 60_000)
+        sql.run`INSERT INTO ticks VALUES (${minute})`
+        if (minute === failsAt) throw new Error("as asked")
+      }
+    }
+  }
+}) {}
+
+it.effect("a cron of a SQL machine continues after a run that has thrown", () =>
+  Effect.gen(function* () {
+    yield* TestClock.adjust("250 minutes")
+    const rows = yield* Ticks.Node.use((node) => node.read((sql) => sql.all`SELECT minute FROM ticks`))
+    assert.deepEqual(
+      rows.map(({ minute }) => minute),
+      [60, 180, 240]
+    )
+  }).pipe(Effect.provide(Ticks.layerMemory))
 )

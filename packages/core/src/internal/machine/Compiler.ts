@@ -25,6 +25,7 @@ import {
   stateQuery,
   withoutBuiltIns
 } from "./Machine.ts"
+import * as Crons from "../model/Crons.ts"
 import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
 import * as Inheritance from "./Inheritance.ts"
 import * as JsonFormat from "./JsonFormat.ts"
@@ -186,6 +187,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     hasGuard: needsCaller || hasRoles || previous?.hasGuard === true,
     hasAuthorize: authorize !== undefined,
     needsCaller,
+    crons: Crons.compile(name, unchecked.crons ?? {}, encodeItem),
     runHandler,
     runQuery,
     openStream,

@@ -2,6 +2,7 @@
  * The types of a state machine's definition. A command or query has its schemas and its handler in one place, and the
  * handler's types are inferred from the schemas.
  */
+import type * as Cron from "effect/Cron"
 import type * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
@@ -303,6 +304,25 @@ export type Jobs<Names extends string, P> = Record<Names, JobOptions> & Payloads
 export type Items<Names extends string, P> = {
   readonly [K in Names]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
 }[Names]
+
+/**
+ * The `crons` of a definition, by names of your choice. `Item` has the machine's commands and jobs.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Crons<Item extends { readonly _tag: string }> = Readonly<Record<string, CronOf<Item>>>
+
+type CronOf<Item extends { readonly _tag: string }> = Item extends unknown
+  ? {
+      /** When it is due, such as `Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")`. Without a time zone, in UTC. */
+      readonly cron: Cron.Cron
+      /** The command or job. */
+      readonly run: Item["_tag"]
+    } & ({} extends Omit<Item, "_tag">
+      ? { readonly payload?: Omit<Item, "_tag"> }
+      : { readonly payload: Omit<Item, "_tag"> })
+  : never
 
 /**
  * The same for its `queries`.

@@ -20,6 +20,7 @@ const definitionKeys = [
   "authorize",
   "commands",
   "jobs",
+  "crons",
   "queries",
   "streams"
 ]

@@ -50,6 +50,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
     ...(hook && { authorize: hook }),
     commands: { ...keep(commands), ...withRoles },
     jobs: { ...keep(jobs), ...own.jobs },
+    crons: own.crons ?? before.crons ?? {},
     queries: { ...keep(queries), ...own.queries },
     streams: { ...keep(streams), ...own.streams }
   }

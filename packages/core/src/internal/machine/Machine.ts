@@ -7,6 +7,7 @@ import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { AccessDenied } from "../../RaftError.ts"
 import type { HandlerMeta } from "../model/ApplyMeta.ts"
+import type { AnyCron, CompiledCron } from "../model/Crons.ts"
 import type { Tagged, CommandResult, Exit, Subscription } from "../model/Handler.ts"
 import type { AnyStruct, MethodCodecs, Cursor, PlainSchema, Structure } from "./Definition.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
@@ -33,6 +34,7 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   readonly hasAuthorize: boolean
   /** With `authorize` or built-in methods, a client's commands and requests for streams begin with a `CallerHeader`. */
   readonly needsCaller: boolean
+  readonly crons: ReadonlyArray<CompiledCron>
 
   // --- handlers ---
 
@@ -168,6 +170,7 @@ export interface AnyDefinition {
   readonly jobs?: Readonly<Record<string, Pick<AnySchemas, "payload"> & JobOptions>>
   readonly queries?: Readonly<Record<string, AnyQuery>>
   readonly streams?: Readonly<Record<string, AnyStream>>
+  readonly crons?: Readonly<Record<string, AnyCron>>
 }
 
 interface AnyCommand extends AnySchemas {

@@ -1,4 +1,5 @@
 /** The context in which a command is applied, and the expiry of leases by its clock. */
+import type * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
 import type { LogIndex } from "./LogIndex.ts"
 import type { Term } from "./Term.ts"
@@ -48,9 +49,11 @@ export type LogClock = Omit<ApplyMeta, "machineVersion" | "overQuota">
 export interface ScheduleOptions {
   /**
    * The delay after `meta.timestampMillis`, up to 1,000 years. The item never runs earlier by the log's time. What has become
-   * due during an outage runs as soon as there is a leader. Default: none.
+   * due during an outage runs as soon as there is a leader. A negative delay means now. Default: none.
    */
   readonly after?: Duration.Input | undefined
+  /** Instead of `after`: when the item is due. A number is milliseconds since the epoch. A time in the past means now. */
+  readonly at?: DateTime.DateTime | Date | number | undefined
   /** Names the item for `meta.cancel`, and replaces the item that has this key. At most 1,024 characters. */
   readonly key?: string | undefined
   /** `false` keeps operators from cancelling an item without which the machine would not work. If such a timer throws, it is repeated every second. Default: true. */

@@ -38,6 +38,10 @@ const MigrationHistory = Schema.Struct({
 })
 export type MigrationHistory = typeof MigrationHistory.Type
 
+/** What operators have paused in a schedule: everything, or the commands and jobs with these names. */
+export const Paused = Schema.Union([Schema.Literal("All"), Schema.Array(Schema.String)])
+export type Paused = typeof Paused.Type
+
 /** One state machine in a snapshot. Its bytes are the sessions, the schedule, and then the state. */
 export const Section = Schema.Struct({
   name: Schema.String,
@@ -47,6 +51,7 @@ export const Section = Schema.Struct({
   migrations: Schema.optionalKey(MigrationHistory),
   /** Whether the alarm of its quota is raised. Absent if not. */
   isFull: Schema.optionalKey(Schema.Boolean),
+  paused: Schema.optionalKey(Paused),
   /** The hash of that version's Schemas, so that a backup is not read with other ones. Absent for an imported state. */
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** Only for a state on disk. */
@@ -55,7 +60,7 @@ export const Section = Schema.Struct({
   scheduleRows: Schema.optionalKey(
     Schema.Array(
       Schema.Struct({
-        state: Schema.Literals(["Pending", "Failed"]),
+        state: Schema.Literals(["Pending", "Failed", "Cron"]),
         kind: Schema.Literals(["Command", "Job"]),
         name: Schema.String,
         count: Schema.Natural,

@@ -345,6 +345,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           ...(upgradeIndex !== undefined && { upgradeIndex }),
           ...(migrations !== MigrationHistory.empty && { migrations }),
           ...(isFull && { isFull }),
+          ...(schedule.pauses.current && { paused: schedule.pauses.current }),
           ...(backend.stateName && { stateName: backend.stateName.current }),
           signatureHash: Signature.hash(machine.signatures()[version]!),
           sessionBytes: sessionTable.byteLength,
@@ -387,6 +388,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           restoration.finish()
           items.install()
           version = to
+          schedule.pauses.set(section.paused)
           setFull(section.isFull === true)
           renameState(section.stateName ?? nameStateAt(0))
           upgradeIndex = section.upgradeIndex

@@ -60,10 +60,13 @@ export const make = Effect.fnUntraced(function* (
   logMillis: () => number,
   accepts: (group: Group) => boolean
 ): Effect.fn.Return<DueQueue, never, Scope.Scope> {
-  const filter: Filter = { state: "Pending", where: accepts }
+  const filter: Filter = {
+    state: "Pending",
+    where: (group) => accepts(group) && !table.pauses.has(group.name)
+  }
   const changed = Latch.makeUnsafe(false)
   const taken = new Set<string>()
-  const delayed = new Window()
+  let delayed = new Window()
   let upcoming = new Window()
   /** The items after it are only in the table; `undefined` if there are none. */
   let horizon: Cursor | undefined = beforeAll
@@ -136,21 +139,28 @@ export const make = Effect.fnUntraced(function* (
 
   const retry: DueQueue["retry"] = ({ id }, delayMillis) => {
     const item = table.get(id)
+    forget({ id })
     if (item === undefined || !matches(item, filter)) return
-    forget(item)
     const dueMillis = Math.max(item.dueMillis, logMillis() + delayMillis)
     if (delayed.sorted.size < windowSize) delayed.add({ id, dueMillis, sequence: item.sequence })
     else rescanMillis = dueMillis
     if (dueMillis < wakeMillis) changed.openUnsafe()
   }
 
+  const onPauseChanged = (): void => {
+    upcoming = new Window()
+    delayed = new Window()
+    horizon = beforeAll
+    changed.openUnsafe()
+  }
+
   yield* Effect.acquireRelease(
-    Effect.sync(() => [table.onPut(offer), table.onRemove(forget)]),
+    Effect.sync(() => [table.onPut(offer), table.onRemove(forget), table.pauses.onChange(onPauseChanged)]),
     (stops) => Effect.sync(() => stops.forEach((stop) => stop()))
   )
   return { take, retry }
 })
 
 /** The log's time runs faster than the monotonic clock while it catches up with a wall clock that has jumped. */
-const toSleepMillis = (remainingMillis: number): number =>
+export const toSleepMillis = (remainingMillis: number): number =>
   Math.ceil(remainingMillis > 100 ? remainingMillis / fastest : remainingMillis)

@@ -13,7 +13,8 @@ import * as Predicate from "effect/Predicate"
 
 /** What items are counted and found by. */
 export interface Group {
-  readonly state: "Pending" | "Failed"
+  /** A "Cron" never runs itself: at each due time it adds a pending item (see CronRules). */
+  readonly state: "Pending" | "Failed" | "Cron"
   readonly kind: "Command" | "Job"
   readonly name: string
 }
@@ -125,7 +126,7 @@ export const decodeItem = (record: Uint8Array): Item => {
     id,
     name,
     kind: bits & flags.job ? "Job" : "Command",
-    state: bits & flags.failed ? "Failed" : "Pending",
+    state: bits & flags.failed ? "Failed" : Predicate.isString(cron) ? "Cron" : "Pending",
     key: key ?? undefined,
     dueMillis,
     isCancellable: (bits & flags.notCancellable) === 0,

@@ -2,9 +2,11 @@
  * Implements `meta.schedule` and `meta.cancel`. It collects the calls of one handler, and changes the table only if the
  * command succeeds.
  */
+import * as DateTime from "effect/DateTime"
 import * as Duration from "effect/Duration"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
+import * as Predicate from "effect/Predicate"
 import { messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
 import { CommandDefect, isShortage } from "../model/Handler.ts"
@@ -21,6 +23,9 @@ const maxTableBytes = 8 * 1024 * 1024
 const maxKeyLength = 1024
 /** A thousand years. A due time stays a valid date. */
 const maxDelayMillis = 1000 * 366 * 86_400_000
+
+/** The keys of crons begin with it, so handlers cannot use it. */
+export const cronKeyPrefix = "~cron/"
 
 const encoder = new TextEncoder()
 
@@ -88,9 +93,9 @@ export class Planner {
   readonly schedule = (name: string, payload: object, options?: ScheduleOptions): void => {
     const { index, machineVersion, timestampMillis } = this.running("schedule")
     try {
-      const { after = 0, cancellable = true, key, ...unknown } = options ?? {}
+      const { after, at, cancellable = true, key, ...unknown } = options ?? {}
       for (const option in unknown)
-        throw new Error(`unknown option ${option}; expected after, key or cancellable`)
+        throw new Error(`unknown option ${option}; expected after, at, key or cancellable`)
       if (typeof cancellable !== "boolean") throw new Error("cancellable must be true or false")
       if (key !== undefined) validateKey(key)
       const { bytes, isJob } = Versions.at(this.machine, machineVersion).encodeItem(name, payload)
@@ -98,7 +103,7 @@ export class Planner {
         throw new Error(
           `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
         )
-      const dueMillis = timestampMillis + toDelayMillis(after)
+      const dueMillis = toDueMillis({ after, at }, timestampMillis)
       this.counts ??= new Map()
       const id = toItemId({ index, timestampMillis }, nextItemNumber(this.counts, name))
       const kind = isJob ? "Job" : "Command"
@@ -149,6 +154,8 @@ export class Planner {
 const validateKey = (key: unknown): void => {
   if (typeof key !== "string" || key.length > maxKeyLength || !key.isWellFormed())
     throw new Error(`the key must be a well-formed string of at most ${maxKeyLength} characters`)
+  if (key.startsWith(cronKeyPrefix))
+    throw new Error(`keys that begin with ${cronKeyPrefix} are reserved for crons`)
 }
 
 const units = ["weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds", "nanoseconds"]
@@ -166,8 +173,20 @@ const isMistakenForZero = (after: unknown): boolean => {
 const toDelayMillis = (after: Duration.Input): number => {
   const duration = isMistakenForZero(after) ? undefined : Option.getOrUndefined(Duration.fromInput(after))
   const millis = duration === undefined ? NaN : Duration.toMillis(duration)
-  if (millis >= 0 && millis <= maxDelayMillis) return Math.ceil(millis)
+  if (Number.isFinite(millis) && millis <= maxDelayMillis) return Math.max(0, Math.ceil(millis))
   throw new Error(
-    `after is ${Formatter.format(after)}; expected a duration from 0 to 1,000 years, such as "10 minutes" or a number of milliseconds`
+    `after is ${Formatter.format(after)}; expected a duration of up to 1,000 years, such as "10 minutes" or a number of milliseconds`
+  )
+}
+
+/** `at` cannot be a string, because one without an offset would depend on the time zone of the node. */
+const toDueMillis = ({ after, at }: ScheduleOptions, nowMillis: number): number => {
+  if (at === undefined) return after === undefined ? nowMillis : nowMillis + toDelayMillis(after)
+  if (after !== undefined) throw new Error("give after or at, not both")
+  const millis = DateTime.isDateTime(at) ? DateTime.toEpochMillis(at) : Predicate.isDate(at) ? at.getTime() : at
+  if (Number.isFinite(millis) && millis <= nowMillis + maxDelayMillis)
+    return Math.max(nowMillis, Math.ceil(millis))
+  throw new Error(
+    `at is ${Formatter.format(at)}; expected a DateTime, a Date or milliseconds since the epoch, up to 1,000 years ahead`
   )
 }

@@ -22,6 +22,18 @@ const JsonEntry = Schema.TaggedUnion({
   Cancel: { id },
   /** An operator makes a failed item due again, with all its attempts. */
   Retry: { id },
+  /** An operator pauses or resumes a command or job, or without a name, all of them. */
+  SetPaused: { name: Schema.optionalKey(Schema.String), isPaused: Schema.Boolean },
+  /** The leader records a cron that its release has added or changed. It removes one with a `Cancel`. */
+  SetCron: {
+    label: Schema.String,
+    text: Schema.String,
+    name: Schema.String,
+    kind: Schema.Literals(["Command", "Job"]),
+    payload: Schema.Uint8Array,
+    nextMillis: Schema.Finite
+  },
+  FireCron: { id, dueMillis: Schema.Finite, nextMillis: Schema.Finite },
   /** The leader is about to run an item that may have ended an earlier leader. */
   AttemptStarted: { id },
   /** The attempt that was started in `term` was stopped in order, and does not count. */

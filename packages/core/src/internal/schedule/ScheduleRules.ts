@@ -7,6 +7,7 @@ import { CommandFailed } from "../../RaftError.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import { type CommandResult, stale, type Tagged } from "../model/Handler.ts"
 import type { Item } from "./Item.ts"
+import * as CronRules from "./CronRules.ts"
 import { toItemId } from "./Planner.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
@@ -50,6 +51,11 @@ export const apply = (
 ): CommandResult | CommandFailed | typeof stale | true | undefined => {
   const entry = ScheduleEntry.decode(payload)
   if (entry._tag === "ExpireFailed") return expireFailed(table, entry.untilMillis)
+  if (entry._tag === "SetCron") return CronRules.set(table, entry, meta) || undefined
+  if (entry._tag === "SetPaused") {
+    table.pauses.change(entry.name, entry.isPaused)
+    return true
+  }
   const item = table.get(entry.id)
   if (item === undefined) return undefined
   if (entry._tag !== "Fire") return change(table, item, entry, meta) || undefined
@@ -68,7 +74,7 @@ export const apply = (
 const change = (
   table: ScheduleTable,
   item: Item,
-  entry: Exclude<ScheduleEntry.ScheduleEntry, Entry<"Fire" | "ExpireFailed">>,
+  entry: Exclude<ScheduleEntry.ScheduleEntry, Entry<"Fire" | "ExpireFailed" | "SetCron" | "SetPaused">>,
   meta: ApplyMeta
 ): boolean => {
   switch (entry._tag) {
@@ -76,6 +82,8 @@ const change = (
     case "Cancel":
       table.remove(item)
       return true
+    case "FireCron":
+      return CronRules.fire(table, entry, meta)
     case "Retry":
       if (item.state !== "Failed") return false
       table.put({ ...item, ...notAttempted, dueMillis: meta.timestampMillis })

@@ -7,6 +7,7 @@ import type { Restoration } from "../model/Handler.ts"
 import type { Section } from "../model/Snapshot.ts"
 import { type Group, type Item, makeReader, sizeOf } from "./Item.ts"
 import { beforeAll, compare, type Cursor, type StoredItem, toGroupKey } from "./ItemStore.ts"
+import { Pauses } from "./Pauses.ts"
 import { MemoryStore } from "./MemoryStore.ts"
 import { RowStore } from "./RowStore.ts"
 
@@ -39,6 +40,7 @@ const pageSize = 256
 export class ScheduleTable {
   private readonly rows: (() => Table) | undefined
   private store: MemoryStore | RowStore
+  readonly pauses = new Pauses()
   /** Has no empty groups. */
   private byGroup = new Map<string, Group & Totals>()
   private readonly putListeners = new Set<Listener>()

@@ -16,6 +16,7 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import type { ReadingNode } from "../calls/Reads.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
 import * as Attempts from "./Attempts.ts"
+import * as CronRunner from "./CronRunner.ts"
 import * as DueQueue from "./DueQueue.ts"
 import type { Group, Item } from "./Item.ts"
 import * as JobRunner from "./JobRunner.ts"
@@ -31,6 +32,8 @@ export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNod
 export interface Scheduler {
   /** Fires the commands. Until the table has its first item, it only waits. */
   readonly runCommands: Effect.Effect<void>
+  /** Records and fires the crons. For a machine that has none and has had none, it only waits. */
+  readonly runCrons: (activeVersion: CronRunner.Options["activeVersion"]) => Effect.Effect<void>
   readonly runJobs: (options: JobRunner.Options) => Effect.Effect<void>
   /** See `RaftNode.drainJobs`. */
   readonly drainJobs: Effect.Effect<void>
@@ -65,7 +68,8 @@ export const make = (
 
   /** The read makes sure that the table has the removals of earlier leaders, so that no job is repeated needlessly. */
   const whileLeading = (
-    task: (leadership: Attempts.Leadership) => Effect.Effect<never>
+    task: (leadership: Attempts.Leadership) => Effect.Effect<void>,
+    awaitWork: Effect.Effect<void> = awaitItem({})
   ): Effect.Effect<void> => {
     const lead = (term: number) =>
       node.confirmRead({ mayUseLease: false }).pipe(
@@ -78,7 +82,7 @@ export const make = (
       Stream.changes,
       Stream.switchMap((term) => (term === undefined ? Stream.never : Stream.fromEffect(lead(term))))
     )
-    return Effect.andThen(awaitItem({}), Stream.runDrain(terms))
+    return Effect.andThen(awaitWork, Stream.runDrain(terms))
   }
 
   /** No handler takes such a job, so it waits among the commands until it is failed. */
@@ -198,6 +202,11 @@ export const make = (
 
   return {
     runCommands: whileLeading(fireCommands),
+    runCrons: (activeVersion) =>
+      whileLeading(
+        () => CronRunner.run({ node, machine, table, logMillis, activeVersion }),
+        CronRunner.hasCrons(machine) ? Effect.void : awaitItem({})
+      ),
     runJobs: Effect.fnUntraced(function* (options: JobRunner.Options) {
       const runner = yield* JobRunner.make(node, replica, attempts, isolation, options)
       drainJobs = runner.drain

@@ -34,12 +34,22 @@ export interface Definition {
   readonly authorize?: Authorize | undefined
   readonly commands?: Readonly<Record<string, Command>>
   readonly jobs?: Readonly<Record<string, object>>
+  readonly crons?: Readonly<Record<string, object>>
   readonly queries?: Readonly<Record<string, Query>>
   readonly functions?: Readonly<Record<string, (...values: Array<never>) => Value>>
   readonly maxQueryRows?: number
 }
 
-const definitionKeys = ["migrations", "authorize", "commands", "jobs", "queries", "functions", "maxQueryRows"]
+const definitionKeys = [
+  "migrations",
+  "authorize",
+  "commands",
+  "jobs",
+  "crons",
+  "queries",
+  "functions",
+  "maxQueryRows"
+]
 
 const scansKey = "~effect-raft/sqlite/fullScans"
 
@@ -49,7 +59,7 @@ export const fullScans = (machine: object): ReadonlyArray<Scans.FullScan> => {
 }
 
 export const make = (name: string, definition: Definition): object => {
-  const { authorize, jobs, maxQueryRows = defaultMaxRows } = definition
+  const { authorize, crons, jobs, maxQueryRows = defaultMaxRows } = definition
   const commands: Record<string, Command> = { ...definition.commands, ...BuiltIns.commands }
   const queries: Record<string, Query> = { ...definition.queries, ...BuiltIns.queries }
   const unknown = Object.keys(definition).find((key) => !definitionKeys.includes(key))
@@ -91,6 +101,7 @@ export const make = (name: string, definition: Definition): object => {
       }
     }),
     jobs,
+    crons,
     queries: Record.map(queries, (query, tag) => {
       const handler = makeHandler(tag)
       return {
