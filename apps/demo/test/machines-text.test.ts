@@ -7,6 +7,7 @@ const schedule = {
   bytes: 0,
   oldestOverdue: null,
   overdueMillis: 0,
+  failed: 0,
   failingJobs: 0,
   mostFailed: null
 }

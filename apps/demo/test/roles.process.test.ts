@@ -111,7 +111,7 @@ describe("a client", () => {
       const questions = yield* Requests.httpQuestions
       const readable = /^(GET|HEAD|OPTIONS) /
       // Keys and errors of scheduled items may contain the application's data.
-      const forOperators = /^(GET|HEAD) \/(schedule|machines)$/
+      const forOperators = /^(GET|HEAD) \/(schedule|schedule\/item|machines)$/
       for (const { clientsPort, httpPort } of places) {
         const asReader = Requests.makeHttp(httpPort, reader)
         yield* Effect.forEach(

@@ -10,10 +10,11 @@ import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import { scenario, until } from "./Command.ts"
+import { scenario, temporaryDirectory, until } from "./Command.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import { layerFailingJobs, Orders } from "./machines/Machines.ts"
+import { layerDelivery, Post, secret } from "./machines/Post.ts"
 import * as Serving from "./Serving.ts"
 
 /** It is in the key, the payload and the error of the job. */
@@ -53,13 +54,15 @@ scenario("an operator lists the schedule, sees why a job fails, and cancels what
   Effect.gen(function* () {
     const { run } = yield* start
     expect((yield* run("schedule", "list")).text.split("\n")).toEqual([
-      expect.stringMatching(/^ID +MACHINE +KIND +NAME +DUE +KEY +FAILED +LAST ERROR$/),
-      expect.stringMatching(/ app\/Orders +Job +Charge +\S+Z +charge visa-secret +\d+ .*was declined$/),
-      expect.stringMatching(/ app\/Orders +Command +Close +\S+Z +- +-$/),
-      expect.stringMatching(/ app\/Orders +Command +Close +\S+Z +- +-$/)
+      expect.stringMatching(/^ID +MACHINE +KIND +NAME +STATE +TIME +KEY +ATTEMPTS +LAST ERROR$/),
+      expect.stringMatching(
+        / app\/Orders +Job +Charge +pending +\S+Z +charge visa-secret +\d+ .*was declined$/
+      ),
+      expect.stringMatching(/ app\/Orders +Command +Close +pending +\S+Z +- +-$/),
+      expect.stringMatching(/ app\/Orders +Command +Close +pending +\S+Z +- +-$/)
     ])
     const { text } = yield* run("status")
-    expect(text).toMatch(/^app\/Orders +Active +0 +3 +\d+/m)
+    expect(text).toMatch(/^app\/Orders +Active +0 +3 +\d+ /m)
     expect(text).toMatch(
       /^failing jobs of app\/Orders: 1; attempt \d+ of Charge .*visa-secret was declined$/m
     )
@@ -101,6 +104,91 @@ scenario("the routes that readers may use show a failing job without its key and
     }
     expect(yield* get(`${leader.url}/metrics`)).not.toContain(card)
     expect(yield* get(`${follower.url}/leader/activity`)).toContain(`the card ${card} was declined`)
-    expect((yield* Http.request("GET", `${follower.url}/schedule`)).status).toBe(421)
+    expect((yield* Http.request("GET", `${follower.url}/schedule`)).status).toBe(200)
   }).pipe(Effect.provide(FetchHttpClient.layer))
+)
+
+scenario(
+  "an operator shows and retries a failed job, and a copy that is restored with --paused runs nothing until it is resumed",
+  () =>
+    Effect.gen(function* () {
+      const { httpPort, id, peerPort, url } = (yield* Serving.places(1))[0]!
+      const root = yield* temporaryDirectory
+      const [backup, address] = [`${root}/backup`, `127.0.0.1:${peerPort}`]
+      const server = { isDown: true, delivered: [] }
+      const layerNode = (folder: string) =>
+        NodeRaft.layer(Post, {
+          nodeId: id,
+          members: { [id]: address },
+          directory: `${root}/${folder}`,
+          http: `127.0.0.1:${httpPort}`
+        })
+      const withJobs = (folder: string) =>
+        Effect.provide(Layer.provideMerge(layerDelivery(server), layerNode(folder)))
+      const run = (...args: ReadonlyArray<string>) =>
+        Effect.map(InProcess.run(args), ({ outputLines }) => outputLines.join("\n"))
+      const schedule = (...args: ReadonlyArray<string>) => run("schedule", ...args, "-e", url)
+      const exitCode = (...args: ReadonlyArray<string>) =>
+        Effect.map(InProcess.run(["schedule", ...args, "-e", url]), ({ code }) => code)
+      const send = (to: string) =>
+        Effect.andThen(
+          Http.awaitReady(url),
+          Post.use((post) => post.Send({ to }))
+        )
+      const awaitCount = (state: ScheduledItem["state"], count: number) =>
+        RaftNode.use((node) => until(Effect.map(node.scheduled({ state }), ({ length }) => length === count)))
+
+      yield* Effect.gen(function* () {
+        yield* send("ann")
+        yield* awaitCount("Failed", 1)
+        yield* awaitCount("Cron", 1)
+        const [, line, ...others] = (yield* schedule("list", "--state", "failed")).split("\n")
+        expect([line, ...others]).toEqual([expect.stringMatching(/ Deliver +failed .* answered 503$/)])
+        expect(yield* schedule("list", "--name", "Sweep")).toMatch(/^ID.*\n.* Sweep +cron .*$/)
+        const job = line!.split(" ")[0]!
+        const shown = yield* schedule("show", job)
+        expect(shown).toMatch(/^last error: .*503\npayload: .*"to":"ann"/m)
+        expect(shown).not.toContain(secret)
+        server.isDown = false
+        yield* schedule("retry", job)
+        yield* awaitCount("Pending", 0)
+        expect(server.delivered).toEqual(["ann"])
+        expect([
+          yield* exitCode("retry", job),
+          yield* exitCode("show", job),
+          yield* exitCode("pause", "--name", "Delivr")
+        ]).toEqual([1, 1, 2])
+      }).pipe(withJobs("original"))
+
+      // Without handlers the job stays pending.
+      yield* Effect.andThen(send("bob"), run("backup", backup, "-e", url)).pipe(
+        Effect.provide(layerNode("original"))
+      )
+      const restore = (folder: string, ...flags: ReadonlyArray<string>) =>
+        run(
+          "restore",
+          backup,
+          "--node-id",
+          id,
+          "--member",
+          `${id}=${address}`,
+          "--directory",
+          `${root}/${folder}`,
+          ...flags
+        )
+      expect(yield* run("inspect", backup)).toContain("pending 1, failed 0, crons 1")
+      expect(yield* restore("unpaused")).toMatch(/pending 1, .*restore with --paused/s)
+      yield* restore("copy", "--paused")
+
+      yield* send("eve").pipe(withJobs("copy"))
+      yield* Effect.gen(function* () {
+        yield* Http.awaitReady(url)
+        expect(yield* run("status", "-e", url)).toContain("paused in the schedule of app/Post: all items")
+        expect(yield* exitCode("resume", "--name", "Deliver")).toBe(2)
+        expect(server.delivered).toEqual(["ann"])
+        yield* schedule("resume")
+        yield* awaitCount("Pending", 0)
+        expect(server.delivered).toEqual(["ann", "bob", "eve"])
+      }).pipe(withJobs("copy"))
+    }).pipe(Effect.provide(Logger.layer([])))
 )

@@ -28,7 +28,12 @@ import type { LogSummary } from "./internal/trace/LogSummary.ts"
 import type { QueryOptions } from "./internal/machine/Definition.ts"
 import type { EntryId } from "./internal/model/LogEntry.ts"
 import type { Membership, MembershipChange } from "./internal/model/Membership.ts"
-import type { MachineStatus, RaftStatus, ScheduledItem } from "./internal/model/RaftStatus.ts"
+import type {
+  MachineStatus,
+  RaftStatus,
+  ScheduledItem,
+  ScheduledItemDetails
+} from "./internal/model/RaftStatus.ts"
 import type { Committed } from "./internal/replica/CommittedCommands.ts"
 import type { ClientListener, RaftClientService } from "./internal/ports/RaftClientTransport.ts"
 import type { StorageError } from "./internal/ports/RaftStorage.ts"
@@ -46,9 +51,36 @@ export {
   MachineStatus,
   RaftStatus,
   Role,
-  ScheduledItem
+  ScheduledItem,
+  ScheduledItemDetails
 } from "./internal/model/RaftStatus.ts"
 export type { Committed } from "./internal/replica/CommittedCommands.ts"
+
+/**
+ * Selects items of the schedule. By default, all of them.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ScheduleSelector {
+  /** Only those of this state machine. */
+  readonly machine?: string | undefined
+  /** Only the command or job with this name, and the crons that run it. */
+  readonly name?: string | undefined
+}
+
+/**
+ * The options of `scheduled`.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ScheduleQuery extends ScheduleSelector {
+  /** Default: all states. */
+  readonly state?: ScheduledItem["state"] | undefined
+  /** At most 10,000. Default: 100. */
+  readonly limit?: number | undefined
+}
 
 /**
  * The place of a node in its cluster.
@@ -216,19 +248,33 @@ export class RaftNode extends Context.Service<
      */
     readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
 
-    /**
-     * The commands and jobs that are scheduled, as far as this node has applied the log, the earliest first. `limit` is 100 by
-     * default, and at most 10,000.
-     */
-    readonly scheduled: (options?: {
-      readonly machine?: string | undefined
-      readonly limit?: number | undefined
-    }) => Effect.Effect<ReadonlyArray<ScheduledItem>, RaftError>
+    /** The scheduled commands, jobs and crons, as far as this node has applied the log, the earliest first. */
+    readonly scheduled: (options?: ScheduleQuery) => Effect.Effect<ReadonlyArray<ScheduledItem>, RaftError>
+
+    /** One of those items with its payload, or `null` if there is none with this id. */
+    readonly scheduledItem: (id: string) => Effect.Effect<ScheduledItemDetails | null, RaftError>
 
     /**
-     * Removes an item from the schedule, and returns whether it was there. A job that is running is interrupted. Fails with `NotLeader` on other nodes, and with `InvalidArgument` for an item that is not `cancellable`.
+     * Removes an item from the schedule, and returns whether it was there. A job that is running is interrupted. Fails with
+     * `NotLeader` on other nodes, and with `InvalidArgument` for an item that is not `cancellable`.
      */
     readonly cancelScheduled: (id: string) => Effect.Effect<boolean, RaftError>
+
+    /**
+     * Makes a failed item due now, with the same id and all its attempts. Returns whether a failed item had this id. Fails with
+     * `NotLeader` on other nodes.
+     */
+    readonly retryScheduled: (id: string) => Effect.Effect<boolean, RaftError>
+
+    /**
+     * Keeps the selected items from starting until `resumeSchedule`, also under later leaders, and also those that are not
+     * `cancellable`. Running jobs finish, and commands can still schedule items. Fails with `NotLeader` on other nodes, and with
+     * `InvalidArgument` for an unknown machine or name.
+     */
+    readonly pauseSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
+
+    /** Ends the pause of a name, or without one, every pause. Fails like `pauseSchedule`, and for a name while all are paused. */
+    readonly resumeSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
 
     /**
      * Deletes a state machine with its state and schedule, for good: its calls fail with `MachineNotActive`, and its name cannot

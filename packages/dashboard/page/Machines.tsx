@@ -1,7 +1,10 @@
 /** The nodes' releases, and the state machines, each with its version or migrations, its size, its commands and its schedule. */
 import type { Activity, MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
+import { useState } from "preact/hooks"
+import { ScheduleDialog } from "./ScheduleDialog.tsx"
+import * as state from "./state.ts"
 import * as activity from "./activity.ts"
-import { asSentence, counted, formatCount, inMillis, inShortTime, inTime } from "./sentences.ts"
+import { asSentence, counted, formatCount, inMillis, inShortTime, inTime, obstacleTo } from "./sentences.ts"
 
 interface Props {
   readonly machine: MachineActivity
@@ -52,7 +55,10 @@ const describeSchema = ({ migrations, version }: MachineActivity["status"]): str
 const inactive = { Waiting: "waits until every member has it", Removed: "was removed" }
 
 const Machine = (props: Props) => {
-  const { commands, size, status, tables } = props.machine
+  const { commands, itemNames, size, status, tables } = props.machine
+  const [isManaging, setManaging] = useState(false)
+  const { count, paused } = status.schedule
+  const hasSchedule = count > 0 || paused !== undefined
   const isActive = status.state === "Active"
   return (
     <section class="machine">
@@ -74,14 +80,15 @@ const Machine = (props: Props) => {
               <Last {...props} />
             </>
           )}
-          {tables.length + status.schedule.count > 0 && (
+          {(tables.length > 0 || hasSchedule) && (
             <div class="contents">
               {tables.length > 0 && <Tables tables={tables} />}
-              {status.schedule.count > 0 && <Schedule {...props} />}
+              {hasSchedule && <Schedule {...props} onManage={() => setManaging(true)} />}
             </div>
           )}
         </div>
       )}
+      {isManaging && <ScheduleDialog status={status} names={itemNames} onClose={() => setManaging(false)} />}
     </section>
   )
 }
@@ -132,6 +139,13 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
           `Migration ${failedMigration.name ?? migrations.applied + 1} has failed, and has changed nothing.`,
           failedMigration.error
         )}
+      {schedule.paused !== undefined &&
+        alarm(
+          schedule.paused === "All"
+            ? "Its schedule is paused."
+            : `Paused in its schedule: ${schedule.paused.join(", ")}.`
+        )}
+      {schedule.failed > 0 && alarm(`${counted(schedule.failed, "scheduled item")} failed for good.`)}
       {isFull &&
         alarm("It has reached its quota. Commands that need space fail: delete data, or raise the quota.")}
       {job !== null &&
@@ -215,7 +229,12 @@ const Tables = ({ tables }: Pick<MachineActivity, "tables">) => (
   </table>
 )
 
-const Schedule = ({ answer, machine: { scheduled, status } }: Props) => {
+const Schedule = ({
+  answer,
+  machine: { scheduled, status },
+  onManage
+}: Props & { readonly onManage: () => void }) => {
+  const obstacle = state.hello.value && obstacleTo("manage the schedule", state.hello.value)
   const { bytes, count } = status.schedule
   return (
     <div class="schedule">
@@ -223,21 +242,32 @@ const Schedule = ({ answer, machine: { scheduled, status } }: Props) => {
         Schedule <span class="soft">{`${counted(count, "item")}, ${formatBytes(bytes)}`}</span>
       </h3>
       <ol>
-        {scheduled.map(({ attempts, dueMillis, id, key, kind, name }) => (
+        {scheduled.map(({ attempts, dueMillis, id, key, kind, name, state: itemState }) => (
           <li key={id}>
             <b>{name}</b>
             <span class="data soft" title={key ?? ""}>
               {key}
             </span>
             <span class={attempts > 0 ? "bad" : "soft"}>
-              {attempts > 0 ? "failing" : kind === "Job" && "job"}
+              {itemState !== "Pending"
+                ? itemState.toLowerCase()
+                : attempts > 0
+                  ? "failing"
+                  : kind === "Job" && "job"}
             </span>
             <span class="soft">
-              {dueMillis > answer.atMillis ? `in ${inShortTime(dueMillis - answer.atMillis)}` : "due"}
+              {dueMillis > answer.atMillis
+                ? `in ${inShortTime(dueMillis - answer.atMillis)}`
+                : itemState !== "Failed" && "due"}
             </span>
           </li>
         ))}
       </ol>
+      {obstacle === undefined ? (
+        <button onClick={onManage}>Manage the schedule</button>
+      ) : (
+        <p class="soft">{obstacle}</p>
+      )}
     </div>
   )
 }

@@ -49,7 +49,7 @@ export const post = <A>(path: string, body: unknown, limits: RequestInit = {}): 
     ...limits
   })
 
-/** Changes a workflow. */
+/** Changes a workflow or the schedule. */
 export const write = <A>(path: string, body: unknown): Promise<Answer<A>> =>
   post(path, body, { signal: AbortSignal.timeout(storeMillis) })
 

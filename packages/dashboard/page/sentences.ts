@@ -156,6 +156,7 @@ export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = fram
 const roles = {
   "change keys": "writer",
   "change workflows": "writer",
+  "manage the schedule": "operator",
   "change the members and the leader": "operator"
 }
 

@@ -74,6 +74,7 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
       "events",
       "reports",
       "leader",
+      "leaderSchedule",
       "activity",
       "leaderActivity"
     ] as const)

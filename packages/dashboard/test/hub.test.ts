@@ -16,7 +16,15 @@ const shop = (failingJobs: number): Report["machines"][number] => ({
   state: "Active",
   oldestVersion: 0,
   version: 0,
-  schedule: { count: 1, bytes: 80, oldestOverdue: null, overdueMillis: 0, failingJobs, mostFailed: null }
+  schedule: {
+    count: 1,
+    bytes: 80,
+    oldestOverdue: null,
+    overdueMillis: 0,
+    failed: 0,
+    failingJobs,
+    mostFailed: null
+  }
 })
 
 const report = (id: string, changes: Partial<Report["node"]> = {}, others: Partial<Report> = {}): Report => ({

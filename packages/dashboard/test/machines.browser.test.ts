@@ -5,8 +5,10 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as ManagedRuntime from "effect/ManagedRuntime"
+import { expect } from "vitest"
 import { Shop } from "../../../apps/demo/examples/shop/src/Shop.ts"
 import { layerFailingJobs, Orders, Visits } from "../../../apps/demo/test/machines/Machines.ts"
+import { layerDelivery, Post, secret } from "../../../apps/demo/test/machines/Post.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it, phone } from "./browser/Browser.ts"
 
@@ -42,7 +44,9 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   await page.locator(".releases li", { hasText: /^n1 v42 \w+$/ }).waitFor()
   await section(Shop.key).getByText("1 migration applied").waitFor()
   await section(Visits.key).getByText("version 0").waitFor()
-  await section(Shop.key).locator(".last li", { hasText: /^Hold.*SeatTaken/ }).waitFor()
+  await section(Shop.key)
+    .locator(".last li", { hasText: /^Hold.*SeatTaken/ })
+    .waitFor()
   await section(Shop.key)
     .locator(".schedule li", { hasText: /^Releasea2in \d+ min$/ })
     .waitFor()
@@ -50,10 +54,63 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   await row(/^seats 3$/)
   for (const text of ["No command since n1 started", "1 B of state"])
     await section(Visits.key).getByText(text).waitFor()
-  for (const text of [/^3 items, \d+ B$/, "Charge is overdue by", "the card 4242 was declined"])
+  for (const text of [/^3 items, \d+ B$/, "the card 4242 was declined"])
     await section(Orders.key).getByText(text).waitFor()
   await checkAccess(page)
   await page.setViewportSize(phone)
   await checkAccess(page)
+  await page.close()
+})
+
+it("an operator reads why a job has failed, retries it, cancels another, and pauses and resumes their name", async ({
+  onTestFinished,
+  open
+}) => {
+  const server = { isDown: true, delivered: [] }
+  const node = ManagedRuntime.make(
+    Layer.merge(Dashboard.layer, layerDelivery(server)).pipe(
+      Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
+      Layer.provideMerge(Post.layer({ nodeId: "n1", members: { n1: "memory:1" } })),
+      Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
+    )
+  )
+  onTestFinished(() => node.dispose())
+  const send = (to: string) => node.runPromise(Post.use((post) => post.Send({ to })))
+  for (const to of ["ann", "bob"]) await send(to)
+
+  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
+  const dialog = page.getByRole("dialog")
+  const click = (name: string) => page.getByRole("button", { name, exact: true }).click()
+  const row = (text: string) => dialog.locator("summary", { hasText: text })
+  await click("Manage the schedule")
+  await dialog.getByLabel("State").selectOption("Cron")
+  await row("30 2 29 2 * Europe/Berlin").waitFor()
+  await dialog.getByLabel("State").selectOption("Failed")
+  await row("the mail server of ann answered 503").click()
+  await dialog.getByText('"to": "ann"').waitFor()
+  expect(await page.content()).not.toContain(secret)
+  await checkAccess(page)
+
+  await row("bob").waitFor()
+  server.isDown = false
+  await click("Retry")
+  await row("ann").waitFor({ state: "detached" })
+  await page.setViewportSize(phone)
+  await row("bob").click()
+  await click("Cancel item…")
+  await checkAccess(page)
+  await click("Cancel it")
+  await dialog.getByText("No item matches.").waitFor()
+
+  await dialog.getByLabel("State").selectOption("Pending")
+  await dialog.getByLabel("Name").selectOption("Deliver")
+  await click("Pause Deliver")
+  await dialog.getByText("Paused Deliver.").waitFor()
+  await send("eve")
+  await row("paused").waitFor()
+  expect(server.delivered).toEqual(["ann"])
+  await click("Resume Deliver")
+  await dialog.getByText("No item matches.").waitFor()
+  expect(server.delivered).toEqual(["ann", "eve"])
   await page.close()
 })

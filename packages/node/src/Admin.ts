@@ -6,7 +6,13 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { MembershipChange } from "@effect-raft/core/Membership"
-import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
+import type {
+  MachineStatus,
+  ScheduledItem,
+  ScheduledItemDetails,
+  ScheduleQuery,
+  ScheduleSelector
+} from "@effect-raft/core/RaftNode"
 import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -82,11 +88,16 @@ export interface Admin {
   readonly removeMachine: (name: string) => Effect.Effect<void, AdminError>
   /** Lets a failed migration run again (see `RaftNode.retryMigration`). Returns whether one had failed. */
   readonly retryMigration: (machine: string) => Effect.Effect<boolean, AdminError>
-  /** The scheduled commands and jobs, the earliest first. `limit` is 100 by default, and at most 10,000. */
-  readonly scheduled: (options?: {
-    readonly machine?: string | undefined
-    readonly limit?: number | undefined
-  }) => Effect.Effect<ReadonlyArray<ScheduledItem>, AdminError>
+  /** The scheduled commands, jobs and crons, the earliest first. */
+  readonly scheduled: (options?: ScheduleQuery) => Effect.Effect<ReadonlyArray<ScheduledItem>, AdminError>
+  /** One of those items with its payload, or `null` if there is none with this id. */
+  readonly scheduledItem: (id: string) => Effect.Effect<ScheduledItemDetails | null, AdminError>
+  /** Runs a failed item again, and returns whether a failed item had this id. */
+  readonly retryScheduled: (id: string) => Effect.Effect<boolean, AdminError>
+  /** Keeps items from starting (see `RaftNode.pauseSchedule`). `Invalid` for an unknown machine or name. */
+  readonly pauseSchedule: (options?: ScheduleSelector) => Effect.Effect<void, AdminError>
+  /** Ends the pause of a name, or without one, every pause. */
+  readonly resumeSchedule: (options?: ScheduleSelector) => Effect.Effect<void, AdminError>
   /** Removes an item from the schedule, and returns whether it was there. `Invalid` for one that is not `cancellable`. */
   readonly cancelScheduled: (id: string) => Effect.Effect<boolean, AdminError>
   /** Calls a command or query, with at most 64 KiB of JSON. `Invalid` for an unknown name or an invalid payload. */
@@ -279,6 +290,18 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         retry(atLeader((operator) => Effect.asVoid(operator.removeMachine({ payload: { name } })))),
       scheduled: (query = {}) =>
         readAtLeader((operator) => Effect.map(operator.scheduled({ query }), ({ items }) => items)),
+      scheduledItem: (id) =>
+        readAtLeader((operator) => Effect.map(operator.scheduledItem({ query: { id } }), ({ item }) => item)),
+      retryScheduled: (id) =>
+        retry(
+          atLeader((operator) =>
+            Effect.map(operator.retryScheduled({ payload: { id } }), ({ retried }) => retried)
+          )
+        ),
+      pauseSchedule: (payload = {}) =>
+        retry(atLeader((operator) => Effect.asVoid(operator.pauseSchedule({ payload })))),
+      resumeSchedule: (payload = {}) =>
+        retry(atLeader((operator) => Effect.asVoid(operator.resumeSchedule({ payload })))),
       cancelScheduled: (id) =>
         retry(
           atLeader((operator) =>

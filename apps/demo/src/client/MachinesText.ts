@@ -1,6 +1,6 @@
 /** The state machines of a cluster, a directory or a backup, as text. */
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
-import type { MachineStatus } from "@effect-raft/core/RaftNode"
+import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
 import * as Duration from "effect/Duration"
 import * as Table from "./Table.ts"
 
@@ -49,9 +49,11 @@ export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
     table,
     ...machines.flatMap(formatMigrations),
     ...machines.flatMap(formatQuota),
+    ...machines.flatMap(({ name, schedule }) => formatPaused(name, schedule.paused)),
     ...machines.flatMap(formatPending),
     ...machines.flatMap(formatOldest),
     ...machines.flatMap(formatFailedUpgrade),
+    ...machines.flatMap(formatFailed),
     ...machines.flatMap(formatFailing)
   ].join("\n")
 }
@@ -90,6 +92,11 @@ const formatFailedUpgrade = ({ failedUpgrade: failed, name }: MachineStatus): Re
         )
       ]
 
+const formatFailed = ({ name, schedule: { failed } }: MachineStatus): ReadonlyArray<string> =>
+  failed > 0
+    ? [Table.sanitize(`failed items of ${name}: ${failed}; see \`effect-raft schedule list --state failed\``)]
+    : []
+
 const formatFailing = ({
   name,
   schedule: { failingJobs, mostFailed: job }
@@ -103,7 +110,31 @@ const formatFailing = ({
         )
       ]
 
-/** One line for each machine of a snapshot, and for those of `names` that have had no entry up to it. */
+type Section = NonNullable<SnapshotMeta["machines"]>[number]
+
+const formatPaused = (machine: string, paused: Section["paused"]): ReadonlyArray<string> =>
+  paused === undefined
+    ? []
+    : [
+        Table.sanitize(
+          `paused in the schedule of ${machine}: ${paused === "All" ? "all items" : paused.join(", ")}`
+        )
+      ]
+
+export const countItems = (section: Section, state: ScheduledItem["state"]): number =>
+  section.itemCounts?.[state] ?? 0
+
+const formatStoredSchedule = (section: Section): ReadonlyArray<string> => {
+  const pending = countItems(section, "Pending")
+  const failed = countItems(section, "Failed")
+  const crons = countItems(section, "Cron")
+  const counts = Table.sanitize(
+    `schedule of ${section.name} in the snapshot: pending ${pending}, failed ${failed}, crons ${crons}`
+  )
+  return [...(pending + failed + crons > 0 ? [counts] : []), ...formatPaused(section.name, section.paused)]
+}
+
+/** The machines of a snapshot with their schedules, and those of `names` that have had no entry up to it. */
 export const formatStored = (
   { machines = [], removed = [] }: Pick<SnapshotMeta, "machines" | "removed">,
   names: ReadonlyArray<string> = []
@@ -117,5 +148,7 @@ export const formatStored = (
     ),
     ...names.filter((name) => !known.has(name)).map((name) => `${name}, in no snapshot yet`),
     ...removed.map(({ index, name }) => `${name}, removed at index ${index}`)
-  ].map((line) => Table.sanitize(`machine: ${line}`))
+  ]
+    .map((line) => Table.sanitize(`machine: ${line}`))
+    .concat(machines.flatMap(formatStoredSchedule))
 }

@@ -45,15 +45,30 @@ const flags = {
     ),
     Flag.optional
   ),
+  paused: Flag.Boolean("paused").pipe(
+    Flag.withDescription(
+      "Run no job, timer or cron until `effect-raft schedule resume`, as suits a copy for staging. Give it for every member"
+    ),
+    Flag.withDefault(false)
+  ),
   json: Flags.json(
-    'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"machines":[NAME],"lastIndex":N,"lastTerm":N,"continuesAfter":N}'
+    'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"machines":[NAME],"lastIndex":N,"lastTerm":N,"continuesAfter":N,"pendingItems":N}'
   )
 }
 
 export const restore = Command.make(
   "restore",
   flags,
-  Effect.fnUntraced(function* ({ clusterName, continueAfter, directory, file, json, members, nodeId }) {
+  Effect.fnUntraced(function* ({
+    clusterName,
+    continueAfter,
+    directory,
+    file,
+    json,
+    members,
+    nodeId,
+    paused
+  }) {
     // All of it is checked before anything is written.
     const { header } = yield* BackupFile.check(file, knownMachines)
     const owner = {
@@ -61,11 +76,15 @@ export const restore = Command.make(
       groupId: header.groupId,
       nodeId: NodeId.make(nodeId)
     }
+    const sections = (header.snapshot.machines ?? []).map((section) =>
+      paused ? { ...section, paused: "All" as const } : section
+    )
+    const snapshot = { ...header.snapshot, ...(sections.length > 0 && { machines: sections }) }
     const continuesAfter = yield* BackupFile.use(file, ({ contents }) =>
       FileAdmin.restore({
         directory,
         owner,
-        meta: { ...header.snapshot, membership: Membership.ofVoters(members) },
+        meta: { ...snapshot, membership: Membership.ofVoters(members) },
         contents,
         isImport: header.isImport,
         continueAfter: Option.getOrUndefined(continueAfter)
@@ -84,17 +103,34 @@ export const restore = Command.make(
         `effect-raft: the backup's log is ${Duration.format(Duration.minutes(aheadMinutes))} ahead of this machine's clock. ` +
           "If this clock is wrong, correct it and restore again, or fencing tokens may repeat"
       )
-    const machines = (header.snapshot.machines ?? []).map(({ name }) => name)
+    const machines = sections.map(({ name }) => name)
+    const pendingItems = sections.reduce(
+      (sum, section) => sum + MachinesText.countItems(section, "Pending"),
+      0
+    )
+    const willRunItems = sections.some(
+      (section) =>
+        section.paused !== "All" &&
+        MachinesText.countItems(section, "Pending") + MachinesText.countItems(section, "Cron") > 0
+    )
     const unknown = machines.filter((name) => !knownMachines.some(({ key }) => key === name))
     if (json)
       return yield* Console.log(
-        JSON.stringify({ directory, owner, machines, lastIndex, lastTerm, continuesAfter })
+        JSON.stringify({ directory, owner, machines, lastIndex, lastTerm, continuesAfter, pendingItems })
       )
     yield* Console.log(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
-        ...MachinesText.formatStored(header.snapshot),
+        ...MachinesText.formatStored(snapshot),
+        ...(willRunItems
+          ? [
+              "schedule: its jobs, timers and crons run when the cluster starts. For a copy that must not run them, restore with --paused"
+            ]
+          : []),
+        ...(paused
+          ? ["schedule: nothing runs until `effect-raft schedule resume`; every member needs --paused"]
+          : []),
         ...(unknown.length === 0
           ? []
           : [

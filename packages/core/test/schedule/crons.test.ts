@@ -183,3 +183,22 @@ it("a mistake in a cron is a type error, and is named when the class is defined"
   assert.throws(() => makeRelease("* * * * *" as never), "with a Cron such as")
   assert.throws(() => makeRelease(Cron.parseUnsafe("0 0 30 2 *")), "no date matches")
 })
+
+it.effect("a pause holds timers and crons also under the next leader, and afterwards a cron fires once", () =>
+  Effect.gen(function* () {
+    const Runs = makeRelease(everyMinute)
+    const cluster = yield* RaftTest.make(Runs, { config: slow, trace: false })
+    const runs = cluster.client(Runs)
+    const first = yield* cluster.awaitLeader()
+    yield* cluster.drive(cluster.node(first).pauseSchedule({ name: "Run" }))
+    yield* runs.Plan()
+    yield* cluster.kill(first)
+    yield* cluster.advance("130 seconds")
+    assert.isEmpty(yield* runs.state())
+    const leader = cluster.node(yield* cluster.awaitLeader())
+    assert.strictEqual((yield* leader.status).machines[0]!.schedule.overdueMillis, 0)
+    yield* cluster.drive(leader.resumeSchedule({ name: "Run" }))
+    yield* cluster.advance("5 seconds")
+    assert.lengthOf(yield* runs.state(), 5 + 1)
+  })
+)

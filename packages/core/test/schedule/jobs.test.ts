@@ -52,7 +52,13 @@ it.effect.each([
 
       isBroken = false
       yield* TestClock.adjust("5 minutes")
-      assert.deepInclude(yield* schedule, { count: 0, bytes: 0, failingJobs: 0, oldestOverdue: null })
+      assert.deepInclude(yield* schedule, {
+        count: 0,
+        bytes: 0,
+        failed: 0,
+        failingJobs: 0,
+        oldestOverdue: null
+      })
     }).pipe(inMemory)
 )
 

@@ -1,5 +1,10 @@
 /** What a node tells a page about its state machines: `Activity` in the contract. */
-import { CommittedCommands, ReplicaStatus, type MachineService } from "@effect-raft/core/unstable"
+import {
+  CommittedCommands,
+  ReplicaStatus,
+  toReadableJson,
+  type MachineService
+} from "@effect-raft/core/unstable"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -44,7 +49,7 @@ const measure = Effect.fnUntraced(function* ({ machine, node, replica }: Machine
   return {
     size,
     tables: Array.from(tables.values()),
-    scheduled: ReplicaStatus.listScheduled(node, replica, shownItems)
+    scheduled: ReplicaStatus.listScheduled(replica, shownItems)
   } satisfies Measured
 })
 
@@ -78,14 +83,6 @@ const keepMeasuring = Effect.fnUntraced(function* (sources: ReadonlyArray<Source
 
 const [maxPayloadBytes, maxPayloadLength] = [16 * 1024, 200]
 
-/** A `Redacted` hides itself. Bytes are hidden too, because they are unreadable, and often keys or hashes. */
-function toReadable(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
-  const original = this[key]
-  if (ArrayBuffer.isView(original)) return `<${original.byteLength} bytes>`
-  if (original instanceof Map || original instanceof Set) return Array.from(original as Iterable<unknown>)
-  return typeof value === "bigint" ? String(value) : value
-}
-
 const readPayload = ({ machine, node }: MachineService, index: number): string | null => {
   try {
     const command = CommittedCommands.at(node, machine, index, maxPayloadBytes)
@@ -93,7 +90,7 @@ const readPayload = ({ machine, node }: MachineService, index: number): string |
     const { _tag, "~caller": caller, ...rest } = command
     // The log has no payload of an evaluated command.
     const payload = machine.kind === "Disk" ? { caller: caller?.id } : rest
-    const fields = Object.entries(JSON.parse(JSON.stringify(payload, toReadable)) as object)
+    const fields = Object.entries(toReadableJson(payload))
     // Sorted, because a decoder returns the fields in any order.
     const text = fields
       .map(([name, value]) => `${name}: ${JSON.stringify(value)}`)
@@ -120,6 +117,7 @@ export const make = Effect.fnUntraced(function* (nodeId: string, sources: Readon
         status: isRedacted ? Admin.redactMachine(status) : status,
         isFull: service.replica.isFull(),
         commands,
+        itemNames: ReplicaStatus.listItemNames(service.replica),
         last: isRedacted
           ? last
           : last.map((each) => ({ ...each, payload: readPayload(service, each.index) })),

@@ -238,6 +238,8 @@ export interface MachineActivity {
   }>
   /** The first items of the schedule. */
   readonly scheduled: ReadonlyArray<ScheduledItem>
+  /** The commands and jobs by which its schedule can be filtered and paused. */
+  readonly itemNames: ReadonlyArray<string>
 }
 
 /** The errors of `/faults`, and of `/leader` if the leader cannot be asked. */

@@ -74,7 +74,8 @@ export const make = Effect.fnUntraced(function* (notes: Notes, sources: Readonly
     events: Events.make(server, hub),
     // A limit of its own: many open pages here must not make other nodes take this one for down.
     reports: Events.limited(Effect.sync(() => server.stream(lines, "application/x-ndjson"))),
-    leader: operate(raft, server),
+    leader: operate(raft, server, "", ["membership", "leadership"]),
+    leaderSchedule: operate(raft, server, "schedule/", ["retry", "cancel", "pause", "resume"]),
     activity,
     leaderActivity
   }
@@ -112,21 +113,24 @@ const sourcesOf = (
     ]
   })
 
-/** The operations that only the leader accepts. */
-const operations: ReadonlyArray<string> = ["membership", "leadership"]
-
 /** An operation takes at most this time; the leader answers sooner. */
 const operationTimeout = "30 seconds"
 
-const operate = (raft: RaftNode["Service"], server: Server) =>
+/** Passes on the `operations` below the path `prefix`, which only the leader accepts. */
+const operate = (
+  raft: RaftNode["Service"],
+  server: Server,
+  prefix: string,
+  operations: ReadonlyArray<string>
+) =>
   Effect.gen(function* () {
     const { operation = "" } = yield* HttpRouter.params
     if (!operations.includes(operation)) {
-      const message = `${leaderPath}/${operation} does not exist; there are ${operations.join(" and ")}`
+      const message = `${leaderPath}/${prefix}${operation} does not exist; there are ${operations.join(" and ")}`
       const body = { error: "NoSuchPath", message, outcome: "none" } satisfies Refusal
       return HttpServerResponse.jsonUnsafe(body, { status: 404 })
     }
-    return yield* atLeader(raft, server, operation)
+    return yield* atLeader(raft, server, prefix + operation)
   })
 
 const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: Server, operation: string) =>

@@ -29,6 +29,7 @@ const routes = {
   // Nodes have no password for each other. A report has nothing beyond `/status` and `/metrics`.
   reports: ["GET", "/reports", { ...stream, access: "open" }],
   leader: ["POST", "/leader/:operation", json],
+  leaderSchedule: ["POST", "/leader/schedule/:operation", json],
   activity: ["GET", "/activity", { crossSite: false }],
   leaderActivity: ["GET", "/leader/activity", { crossSite: false }],
   faults: ["POST", "/faults", json],

@@ -184,7 +184,12 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     transferLeadership: () => unsupported,
     changeMembership: () => unsupported,
     scheduled: () => attempt(() => []),
+    scheduledItem: () => unsupported,
+    retryScheduled: () => unsupported,
+    pauseSchedule: () => unsupported,
+    resumeSchedule: () => unsupported,
     cancelScheduled: () => unsupported,
+    drainJobs: Effect.void,
     retryMigration: () => unsupported,
     removeMachine: () => unsupported,
     // Of no machine: `kv-backup.test.ts` tests the contents, on a real node.

@@ -41,6 +41,7 @@ describe("the node", () => {
                 bytes: 0,
                 overdueMillis: 0,
                 oldestOverdue: null,
+                failed: 0,
                 failingJobs: 0,
                 mostFailed: null
               }

@@ -28,7 +28,7 @@ import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
-import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
+import * as ScheduleOperations from "./ScheduleOperations.ts"
 import * as Reads from "../calls/Reads.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
@@ -45,8 +45,6 @@ const statusChanges = (node: RunningNode): Stream.Stream<AnnouncedStatus, RaftEr
   )
 
 const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
-
-const defaultListLimit = 100
 
 export const toRaftNode = (
   { attributes, channels, clientService, listener, running: node }: LocalNode,
@@ -139,31 +137,7 @@ export const toRaftNode = (
       Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
         Effect.mapError(node.transferLeadership(valid.options?.to ?? null), fromReason)
       ),
-    scheduled: Effect.fnUntraced(function* (given) {
-      const { limit = defaultListLimit, machine } =
-        (yield* validate("scheduled", { options: given })).options ?? {}
-      const selected = machine === undefined ? all : [yield* findReplica("scheduled", machine)]
-      return selected
-        .flatMap((replica) => ReplicaStatus.listScheduled(replica, limit))
-        .sort((a, b) => a.dueMillis - b.dueMillis)
-        .slice(0, limit)
-    }),
-    cancelScheduled: Effect.fnUntraced(function* (given) {
-      const { id } = yield* validate("cancelScheduled", { id: given })
-      yield* confirmLeadership
-      const found = all.find((replica) => replica.schedule.get(id) !== undefined)
-      if (found === undefined) return false
-      if (!found.schedule.get(id)!.isCancellable)
-        return yield* invalid(
-          "cancelScheduled",
-          `${found.machine.name} needs the item ${id}, so it cannot be cancelled`
-        )
-      const { reply } = yield* Effect.mapError(
-        node.propose(ScheduleEntry.toProposal(found.machine, { _tag: "Cancel", id })),
-        fromReason
-      )
-      return reply === true
-    }),
+    ...ScheduleOperations.make(node, findReplica, confirmLeadership),
     removeMachine: Effect.fnUntraced(function* (given) {
       const found = yield* findReplica(
         "removeMachine",

@@ -14,6 +14,7 @@ import { fromReason, InvalidArgument, messageOf, type RaftError } from "../../Ra
 import { LogIndex } from "../model/LogIndex.ts"
 import { MembershipChange } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
+import { ScheduledItem } from "../model/RaftStatus.ts"
 
 const Callback = Schema.declare(Predicate.isFunction, { expected: "a function" })
 
@@ -37,6 +38,9 @@ const Caller = Schema.Struct({
   role: Schema.optional(CertificateRole)
 })
 
+const scheduleSelector = { machine: Schema.optional(Schema.String), name: Schema.optional(Schema.String) }
+const itemId = Schema.Struct({ id: Schema.String.check(Schema.isMaxLength(100)) })
+
 export const parameters = {
   // RaftNode and MachineNode
   read: Schema.Struct({ f: Callback, ...query.fields }),
@@ -47,11 +51,16 @@ export const parameters = {
   transferLeadership: Schema.Struct({ options: options({ to: Schema.optional(NodeId) }) }),
   scheduled: Schema.Struct({
     options: options({
-      machine: Schema.optional(Schema.String),
+      ...scheduleSelector,
+      state: Schema.optional(ScheduledItem.fields.state),
       limit: Schema.optional(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 10_000 })))
     })
   }),
-  cancelScheduled: Schema.Struct({ id: Schema.String.check(Schema.isMaxLength(100)) }),
+  scheduledItem: itemId,
+  cancelScheduled: itemId,
+  retryScheduled: itemId,
+  pauseSchedule: Schema.Struct({ options: options(scheduleSelector) }),
+  resumeSchedule: Schema.Struct({ options: options(scheduleSelector) }),
   retryMigration: Schema.Struct({ machine: Schema.String }),
   removeMachine: Schema.Struct({ name: Schema.String }),
 

@@ -7,6 +7,7 @@ import { ClusterId } from "./ClusterIdentity.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
 import { ClusterName, GroupId, NodeId } from "./NodeId.ts"
+import { Paused } from "./Snapshot.ts"
 import { Term } from "./Term.ts"
 
 /**
@@ -106,8 +107,13 @@ export const ScheduledItem = Schema.Struct({
   machine: Schema.String,
   name: Schema.String,
   kind: Schema.Literals(["Command", "Job"]),
+  /** A "Failed" item gets no more attempts unless it is retried. A "Cron" adds a pending item at each of its times. */
+  state: Schema.Literals(["Pending", "Failed", "Cron"]),
+  paused: Schema.Boolean,
+  /** The expression and the time zone of a cron. */
+  cron: Schema.NullOr(Schema.String),
   key: Schema.NullOr(Schema.String),
-  /** In milliseconds since the epoch. */
+  /** When it is due, or when it has failed, in milliseconds since the epoch. */
   dueMillis: Schema.Finite,
   cancellable: Schema.Boolean,
   /** The failed attempts of a job, and the message of the last one. */
@@ -116,6 +122,19 @@ export const ScheduledItem = Schema.Struct({
 })
 export type ScheduledItem = typeof ScheduledItem.Type
 
+/**
+ * A scheduled item with its payload.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const ScheduledItemDetails = Schema.Struct({
+  ...ScheduledItem.fields,
+  /** `Redacted` values and bytes are replaced by placeholders. `null` if this node's release cannot decode it. */
+  payload: Schema.NullOr(Schema.Record(Schema.String, Schema.Json))
+})
+export type ScheduledItemDetails = typeof ScheduledItemDetails.Type
+
 export const ScheduleStatus = Schema.Struct({
   count: Schema.Natural,
   /** The approximate size of all items. */
@@ -123,6 +142,10 @@ export const ScheduleStatus = Schema.Struct({
   /** For how long `oldestOverdue` has been due by the log's time; 0 if nothing is. It grows if nobody runs the jobs. */
   overdueMillis: Schema.Natural,
   oldestOverdue: Schema.NullOr(ScheduledItem),
+  /** How many of `count` get no more attempts unless an operator retries them. */
+  failed: Schema.Natural,
+  /** "All", or the names of the paused commands and jobs, which do not count as overdue. Absent if nothing is paused. */
+  paused: Schema.optionalKey(Paused),
   /** The jobs whose last attempt has failed, and the one with the most attempts. */
   failingJobs: Schema.Natural,
   mostFailed: Schema.NullOr(ScheduledItem)

@@ -52,6 +52,10 @@ export const Section = Schema.Struct({
   /** Whether the alarm of its quota is raised. Absent if not. */
   isFull: Schema.optionalKey(Schema.Boolean),
   paused: Schema.optionalKey(Paused),
+  /** The scheduled items by state, for tools that do not load the snapshot. Absent if there are none. */
+  itemCounts: Schema.optionalKey(
+    Schema.Struct({ Pending: Schema.Natural, Failed: Schema.Natural, Cron: Schema.Natural })
+  ),
   /** The hash of that version's Schemas, so that a backup is not read with other ones. Absent for an imported state. */
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** Only for a state on disk. */

@@ -325,5 +325,9 @@ const describeMissing = (
   missing.map((nodeId) => `${nodeId} (${refusalFrom(nodeId) ?? "not connected"})`).join(", ")
 
 /** Names the backup that a node was restored from, with the index: one backup can be restored to different indexes. */
-const describeOrigin = (snapshot: SnapshotMeta | undefined): string | null =>
-  snapshot === undefined ? null : `${snapshot.id} at index ${snapshot.lastIndex}`
+const describeOrigin = (snapshot: SnapshotMeta | undefined): string | null => {
+  if (snapshot === undefined) return null
+  // A member that was restored without the pause would run the jobs of a copy as soon as it leads.
+  const isPaused = snapshot.machines?.every(({ paused }) => paused === "All") === true
+  return `${snapshot.id} at index ${snapshot.lastIndex}${isPaused ? " with a paused schedule" : ""}`
+}

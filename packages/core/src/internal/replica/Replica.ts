@@ -35,6 +35,7 @@ import * as StateDigest from "../model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 import { Planner } from "../schedule/Planner.ts"
+import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import * as ScheduleRules from "../schedule/ScheduleRules.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
@@ -345,7 +346,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           ...(upgradeIndex !== undefined && { upgradeIndex }),
           ...(migrations !== MigrationHistory.empty && { migrations }),
           ...(isFull && { isFull }),
-          ...(schedule.pauses.current && { paused: schedule.pauses.current }),
+          ...ScheduleReport.summarize(schedule),
           ...(backend.stateName && { stateName: backend.stateName.current }),
           signatureHash: Signature.hash(machine.signatures()[version]!),
           sessionBytes: sessionTable.byteLength,

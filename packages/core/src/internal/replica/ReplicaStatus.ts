@@ -1,8 +1,10 @@
 /** Describes a replica for the status of its node, the metrics and the dashboard. */
 import * as Timestamps from "../consensus/Timestamps.ts"
-import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
+import type { MachineStatus, ScheduledItem, ScheduledItemDetails } from "../model/RaftStatus.ts"
 import type { SchedulingNode } from "../schedule/Scheduler.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
+import type { Filter } from "../schedule/ScheduleTable.ts"
+import { withoutBuiltIns } from "../machine/Machine.ts"
 import type { Admission } from "./Admission.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
 import type { Replica } from "./Replica.ts"
@@ -39,8 +41,26 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
 }
 
 /** The scheduled items that are due first. */
-export const listScheduled = (replica: Replica, limit: number): ReadonlyArray<ScheduledItem> =>
-  ScheduleReport.list(toSources(replica), limit)
+export const listScheduled = (
+  replica: Replica,
+  limit: number,
+  filter: Filter = {}
+): ReadonlyArray<ScheduledItem> => ScheduleReport.list(toSources(replica), limit, filter)
+
+export const describeScheduled = (replica: Replica, id: string): ScheduledItemDetails | null =>
+  ScheduleReport.details(toSources(replica), id)
+
+/** The names by which operators can select items: those of this release, and those that another one has left. */
+export const listItemNames = ({ machine, schedule }: Replica): ReadonlyArray<string> => {
+  const { commands, jobs } = machine.definition
+  const { current: paused = [] } = schedule.pauses
+  const names = new Set([
+    ...Object.keys({ ...withoutBuiltIns(commands), ...jobs }),
+    ...schedule.groups().map(({ name }) => name),
+    ...(paused === "All" ? [] : paused)
+  ])
+  return Array.from(names).sort()
+}
 
 const toSources = (replica: Replica) => ({
   machine: replica.machine,

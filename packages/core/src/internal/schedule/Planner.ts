@@ -183,7 +183,11 @@ const toDelayMillis = (after: Duration.Input): number => {
 const toDueMillis = ({ after, at }: ScheduleOptions, nowMillis: number): number => {
   if (at === undefined) return after === undefined ? nowMillis : nowMillis + toDelayMillis(after)
   if (after !== undefined) throw new Error("give after or at, not both")
-  const millis = DateTime.isDateTime(at) ? DateTime.toEpochMillis(at) : Predicate.isDate(at) ? at.getTime() : at
+  const millis = DateTime.isDateTime(at)
+    ? DateTime.toEpochMillis(at)
+    : Predicate.isDate(at)
+      ? at.getTime()
+      : at
   if (Number.isFinite(millis) && millis <= nowMillis + maxDelayMillis)
     return Math.max(nowMillis, Math.ceil(millis))
   throw new Error(

@@ -166,6 +166,7 @@ export class ScheduleTable {
   /** For a machine that is removed. Rows are deleted only with their state. */
   clear(): void {
     this.replace(new ScheduleTable())
+    this.pauses.set(undefined)
   }
 
   private replace(next: ScheduleTable): void {

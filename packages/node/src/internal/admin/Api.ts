@@ -178,9 +178,15 @@ const retryMigration = HttpApiEndpoint.post("retryMigration", "/machines/retry-m
   error: operationErrors
 }).annotate(OpenApi.Summary, "Let the failed migration of a SQL machine run again when a node with it starts")
 
+const scheduleSelector = {
+  machine: Schema.optional(Schema.String.annotate({ description: "Only the items of this state machine" })),
+  name: Schema.optional(Schema.String.annotate({ description: "Only this command or job" }))
+}
+
 const scheduled = HttpApiEndpoint.get("scheduled", "/schedule", {
   query: {
-    machine: Schema.optional(Schema.String.annotate({ description: "Only the items of this state machine" })),
+    ...scheduleSelector,
+    state: Schema.optional(RaftNode.ScheduledItem.fields.state),
     limit: Schema.optional(
       Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 10_000 })).annotate({
         description: "100 by default"
@@ -190,8 +196,37 @@ const scheduled = HttpApiEndpoint.get("scheduled", "/schedule", {
   success: Schema.Struct({ items: Schema.Array(RaftNode.ScheduledItem) }),
   error: operationErrors
 })
-  .annotate(OpenApi.Summary, "The scheduled commands and jobs, the earliest first, without their payloads")
+  .annotate(
+    OpenApi.Summary,
+    "The scheduled commands, jobs and crons, the earliest first, without their payloads"
+  )
   .annotateMerge(operatorsOnly)
+
+const scheduledItem = HttpApiEndpoint.get("scheduledItem", "/schedule/item", {
+  query: { id: Schema.String },
+  success: Schema.Struct({ item: Schema.NullOr(RaftNode.ScheduledItemDetails) }),
+  error: operationErrors
+})
+  .annotate(OpenApi.Summary, "One item of the schedule with its payload, or null")
+  .annotateMerge(operatorsOnly)
+
+const retryScheduled = HttpApiEndpoint.post("retryScheduled", "/schedule/retry", {
+  payload: Schema.Struct({ id: Schema.String }),
+  success: Schema.Struct({ retried: Schema.Boolean }),
+  error: operationErrors
+}).annotate(OpenApi.Summary, "Run a failed item again. Returns whether a failed item had this id")
+
+const pauseSchedule = HttpApiEndpoint.post("pauseSchedule", "/schedule/pause", {
+  payload: Schema.Struct(scheduleSelector),
+  success: Schema.Struct({ paused: Schema.Boolean }),
+  error: operationErrors
+}).annotate(OpenApi.Summary, "Keep scheduled items from starting; by default all of them")
+
+const resumeSchedule = HttpApiEndpoint.post("resumeSchedule", "/schedule/resume", {
+  payload: Schema.Struct(scheduleSelector),
+  success: Schema.Struct({ paused: Schema.Boolean }),
+  error: operationErrors
+}).annotate(OpenApi.Summary, "End a pause of the schedule; by default every pause")
 
 const cancelScheduled = HttpApiEndpoint.post("cancelScheduled", "/schedule/cancel", {
   payload: Schema.Struct({ id: Schema.String }),
@@ -235,8 +270,9 @@ const follow = HttpApiEndpoint.post("follow", "/call/changes", {
 
 /**
  * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`. The others need the role `operator`, and only the
- * leader accepts them: `GET /machines` and `/schedule`; `POST /membership`, `/leadership`, `/machines/remove`,
- * `/machines/retry-migration` and `/schedule/cancel`. Any node accepts an operator's `POST /call` and `/call/changes`.
+ * leader accepts them: `GET /machines`; `POST /membership`, `/leadership`, `/machines/remove`,
+ * `/machines/retry-migration` and `/schedule/{cancel,retry,pause,resume}`. Any node accepts an operator's
+ * `GET /schedule` and `/schedule/item`, and `POST /call` and `/call/changes`.
  *
  * @category api
  * @since 0.1.0
@@ -251,7 +287,11 @@ export const api = HttpApi.make("effect-raft-admin").add(
       removeMachine,
       retryMigration,
       scheduled,
+      scheduledItem,
       cancelScheduled,
+      retryScheduled,
+      pauseSchedule,
+      resumeSchedule,
       call,
       follow
     )

@@ -121,7 +121,7 @@ const layerOperator = ({ node, url }: Options) => {
         return ApiError.unavailable(error)
     }
   }
-  /** Only the leader knows the failed attempts of jobs. */
+  /** Only the leader knows why an upgrade has failed. */
   const readAsLeader = <A>(read: Effect.Effect<A, RaftError>) =>
     Effect.gen(function* () {
       const { leader, role } = yield* node.status
@@ -129,6 +129,8 @@ const layerOperator = ({ node, url }: Options) => {
       yield* node.catchUp
       return yield* read
     }).pipe(Effect.mapError((error) => toFailure(error, "query")))
+  const readCurrent = <A>(read: Effect.Effect<A, RaftError>) =>
+    Effect.mapError(Effect.andThen(node.catchUp, read), (error) => toFailure(error, "query"))
   return HttpApiBuilder.group(Api.api, "operator", (handlers) =>
     handlers.handleAll({
       changeMembership: ({ payload }) =>
@@ -151,7 +153,24 @@ const layerOperator = ({ node, url }: Options) => {
           onSuccess: (hadFailed) => ({ hadFailed }),
           onFailure: toFailure
         }),
-      scheduled: ({ query }) => readAsLeader(Effect.map(node.scheduled(query), (items) => ({ items }))),
+      scheduled: ({ query }) => readCurrent(Effect.map(node.scheduled(query), (items) => ({ items }))),
+      scheduledItem: ({ query }) =>
+        readCurrent(Effect.map(node.scheduledItem(query.id), (item) => ({ item }))),
+      retryScheduled: ({ payload: { id } }) =>
+        Effect.mapBoth(node.retryScheduled(id), {
+          onSuccess: (retried) => ({ retried }),
+          onFailure: toFailure
+        }),
+      pauseSchedule: ({ payload }) =>
+        Effect.mapBoth(node.pauseSchedule(payload), {
+          onSuccess: () => ({ paused: true }),
+          onFailure: toFailure
+        }),
+      resumeSchedule: ({ payload }) =>
+        Effect.mapBoth(node.resumeSchedule(payload), {
+          onSuccess: () => ({ paused: false }),
+          onFailure: toFailure
+        }),
       cancelScheduled: ({ payload: { id } }) =>
         Effect.mapBoth(node.cancelScheduled(id), {
           onSuccess: (cancelled) => ({ cancelled }),
