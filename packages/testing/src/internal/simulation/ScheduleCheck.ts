@@ -7,7 +7,7 @@
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import { CommandFailed } from "@effect-raft/core/RaftError"
-import type { ApplyMeta, CommandMeta } from "@effect-raft/core/StateMachine"
+import type { ApplyMeta, CommandMeta, ScheduleOptions } from "@effect-raft/core/StateMachine"
 import {
   type Machine,
   type EvaluatedCommand,
@@ -21,6 +21,7 @@ import {
   intercept,
   Versions
 } from "@effect-raft/core/unstable"
+import * as DateTime from "effect/DateTime"
 import * as Duration from "effect/Duration"
 import type * as Coverage from "./Coverage.ts"
 
@@ -38,6 +39,8 @@ export class ScheduleCheck {
   private readonly pending = new Map<string, Item>()
   private readonly failed = new Map<string, Item>()
   private readonly byKey = new Map<string, Item>()
+  /** What each cron runs, by its id, and the last time for which it has fired. */
+  private readonly crons = new Map<string, Pick<Item, "name" | "isJob"> & { firedMillis: number }>()
   /** Whether the `Fire` entry at an index finds its item. */
   private readonly expected = new Map<number, boolean>()
   /** The last entry that any node has applied. */
@@ -111,11 +114,18 @@ export class ScheduleCheck {
   /** Only a `Fire` is predicted. Whether another entry has had an effect is taken from the first node that applies it. */
   private applySchedule(logEntry: LogEntry, reply: unknown): void {
     const entry = ScheduleEntry.decode(logEntry.payload)
+    if (entry._tag === "SetCron")
+      this.crons.set(toItemId(logEntry, 0), {
+        name: entry.name,
+        isJob: entry.kind === "Job",
+        firedMillis: -Infinity
+      })
     if (!("id" in entry)) return
     const item = this.pending.get(entry.id)
     const dueMillis = logEntry.timestampMillis
     if (entry._tag === "Fire") this.expected.set(logEntry.index, this.fire(item, dueMillis, reply))
     else if (reply === undefined) this.counters.firingsSuppressed += 1
+    else if (entry._tag === "FireCron") this.fireCron(entry, logEntry)
     else if (entry._tag === "Done" || entry._tag === "Cancel") {
       this.remove(item)
       if (entry._tag === "Done") this.counters.jobsDone += 1
@@ -123,17 +133,21 @@ export class ScheduleCheck {
     else if (entry._tag === "Failed" && item !== undefined) {
       this.remove(item)
       this.failed.set(item.id, item)
-      if (entry.onFailure === undefined) return
-      const { name } = entry.onFailure
-      this.steps.push({
-        id: toItemId(logEntry, 0),
-        name,
-        isJob: false,
-        isCancellable: true,
-        dueMillis,
-        key: undefined
-      })
+      if (entry.onFailure !== undefined) this.addDueItem(logEntry, entry.onFailure.name, false)
     }
+  }
+
+  private addDueItem(entry: LogEntry, name: string, isJob: boolean): void {
+    const dueMillis = entry.timestampMillis
+    this.steps.push({ id: toItemId(entry, 0), name, isJob, isCancellable: true, dueMillis, key: undefined })
+  }
+
+  private fireCron({ dueMillis, id }: Pick<Item, "id" | "dueMillis">, entry: LogEntry): void {
+    const cron = this.crons.get(id)!
+    if (dueMillis <= cron.firedMillis || entry.timestampMillis < dueMillis)
+      this.onWrong(`the cron of ${cron.name} fires twice or early at index ${entry.index}`)
+    cron.firedMillis = dueMillis
+    this.addDueItem(entry, cron.name, cron.isJob)
   }
 
   private fire(item: Item | undefined, timestampMillis: number, reply: unknown): boolean {
@@ -174,6 +188,11 @@ const readSteps = (
         }
   )
 
+const toDueMillis = ({ after = 0, at }: ScheduleOptions, nowMillis: number): number => {
+  if (at === undefined) return nowMillis + Math.ceil(Duration.toMillis(after))
+  return DateTime.isDateTime(at) ? DateTime.toEpochMillis(at) : Number(at)
+}
+
 /** Each call goes to the node first, which throws if it is invalid. */
 const record = (
   machine: Machine,
@@ -189,7 +208,7 @@ const record = (
       name,
       isCancellable: options?.cancellable ?? true,
       isJob: Versions.at(machine, meta.machineVersion).encodeItem(name, payload).isJob,
-      dueMillis: meta.timestampMillis + Math.ceil(Duration.toMillis(options?.after ?? 0)),
+      dueMillis: Math.ceil(toDueMillis(options ?? {}, meta.timestampMillis)),
       key: options?.key === undefined ? undefined : `${machine.id}/${options.key}`
     })
   },
