@@ -7,6 +7,7 @@ import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation
 import * as Logger from "effect/Logger"
 import { releases, Chain } from "./Chain.ts"
 import * as ChainWorkload from "./ChainWorkload.ts"
+import * as Seeds from "./Seeds.ts"
 
 /** Two rollouts, each of which may leave out some nodes. The nodes begin with the first two releases. */
 const drawDeploys = ({ durationMillis, seed, size, spares = 0 }: Plan) => {
@@ -79,17 +80,4 @@ const drawPlan = (seed: number): Plan => {
   }
 }
 
-/** Runs at least `runs` seeds, and goes on until each situation was reached. Throws at the first failure. */
-export const runSeeds = (runs: number): Readonly<Record<string, number>> => {
-  const totals: Record<string, number> = {}
-  for (let seed = 1; seed <= Math.max(runs, 100); seed++) {
-    const { failure, reached } = run(drawPlan(seed))
-    if (failure !== undefined) {
-      const events = run(drawPlan(seed), true).trace.slice(-60).join("\n")
-      throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}\n${events}`, { cause: failure })
-    }
-    for (const [name, count] of Object.entries(reached)) totals[name] = (totals[name] ?? 0) + count
-    if (seed >= runs && !Object.values(totals).includes(0)) break
-  }
-  return totals
-}
+export const runSeeds = (runs: number) => Seeds.runSeeds(runs, (seed, trace) => run(drawPlan(seed), trace))
