@@ -5,12 +5,16 @@ import { TestClock } from "effect/testing"
 
 // guide: machine
 import { StateMachine } from "@effect-raft/core"
-import { Context, Effect, Layer, Record, Schema } from "effect"
+import { Context, Cron, Effect, Layer, Record, Schema } from "effect"
 
 class Signups extends StateMachine.Service<Signups>()("app/Signups", {
   state: Schema.Record(Schema.String, Schema.Literals(["pending", "confirmed"])),
   initial: {},
-  jobs: { Welcome: { payload: { email: Schema.String } } },
+  jobs: {
+    Welcome: { payload: { email: Schema.String }, maxAttempts: 5, onFailure: "Expire" },
+    Report: {}
+  },
+  crons: { nightly: { cron: Cron.parseUnsafe("30 2 * * *", "Europe/Berlin"), run: "Report" } },
   commands: {
     Register: {
       payload: { email: Schema.String },
@@ -44,7 +48,8 @@ class Mailer extends Context.Service<
 >()("app/Mailer") {}
 
 const Jobs = Signups.layerJobs({
-  Welcome: ({ email }, job) => Mailer.use((mailer) => mailer.send(email, job.id))
+  Welcome: ({ email }, job) => Mailer.use((mailer) => mailer.send(email, job.id)),
+  Report: (_, job) => Mailer.use((mailer) => mailer.send("team@example.com", job.id))
 })
 // guide: end
 
@@ -59,10 +64,21 @@ it.effect("a signup expires after a day, unless it is confirmed", () => {
     yield* signups.Confirm({ email: "ann@example.com" })
     yield* TestClock.adjust("1 day")
     assert.deepEqual(yield* signups.state(), { "ann@example.com": "confirmed" })
-    assert.deepEqual(sent, ["ann@example.com"])
+    assert.deepEqual(sent, ["ann@example.com", "team@example.com"])
   }).pipe(Effect.provide(Jobs.pipe(Layer.provide(mailer), Layer.provideMerge(Signups.layerMemory))))
 })
 // guide: end
+
+it.effect("a signup whose mail keeps failing is removed", () => {
+  const mailer = Layer.succeed(Mailer, { send: () => Effect.die("no such mailbox") })
+  return Effect.gen(function* () {
+    const signups = yield* Signups
+    yield* signups.Register({ email: "ann@example.com" })
+    yield* signups.Confirm({ email: "ann@example.com" })
+    yield* TestClock.adjust("1 minute")
+    assert.deepEqual(yield* signups.state(), {})
+  }).pipe(Effect.provide(Jobs.pipe(Layer.provide(mailer), Layer.provideMerge(Signups.layerMemory))))
+})
 
 it.effect("the same layer runs in the nodes of a test cluster", () =>
   Effect.gen(function* () {
