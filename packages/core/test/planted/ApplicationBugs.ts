@@ -74,7 +74,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 2,
     claim: exactlyOnce,
     file: "schedule/Planner.ts",
-    find: "timestampMillis + toDelayMillis(after)",
-    replace: "timestampMillis + toDelayMillis(after) - 1"
+    find: "nowMillis + toDelayMillis(after)",
+    replace: "nowMillis + toDelayMillis(after) - 1"
   }
 ]
