@@ -192,6 +192,9 @@ importers:
       '@effect-raft/transport-tcp':
         specifier: workspace:*
         version: link:../../packages/transport-tcp
+      '@effect-raft/web':
+        specifier: workspace:*
+        version: link:../../packages/web
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)
@@ -541,6 +544,43 @@ importers:
       vitest:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+
+  packages/web:
+    dependencies:
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../core
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
+    devDependencies:
+      '@effect-raft/node':
+        specifier: workspace:*
+        version: link:../node
+      '@effect-raft/sqlite':
+        specifier: workspace:*
+        version: link:../sqlite
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
+      '@effect/vitest':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
+      '@types/node':
+        specifier: 'catalog:'
+        version: 26.6.12
+      '@types/ws':
+        specifier: 'catalog:'
+        version: 8.18.2
+      effect:
+        specifier: 'catalog:'
+        version: 4.2.1
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+      ws:
+        specifier: 'catalog:'
+        version: 8.23.4
 
   tools/bench:
     dependencies:

@@ -1,0 +1,111 @@
+/**
+ * The Schemas of a state machine's methods, without their handlers. A contract is a plain object, and all that a page imports:
+ * this module loads nothing of a node.
+ *
+ * @since 0.1.0
+ */
+import type * as Schema from "effect/Schema"
+import type { Simplify, UnionToIntersection } from "effect/Types"
+import type * as Definition from "./internal/machine/Definition.ts"
+
+/**
+ * The Schemas of a command, query or job. By default it has no fields, no result and no error.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Method {
+  readonly payload?: Schema.Struct.Fields | Definition.AnyStruct
+  readonly success?: Definition.PlainSchema
+  readonly error?: Definition.PlainSchema
+}
+
+/**
+ * Methods by their names.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Contract<M = Method> {
+  readonly commands?: Readonly<Record<string, M>>
+  readonly queries?: Readonly<Record<string, M>>
+  readonly jobs?: Readonly<Record<string, M>>
+}
+
+/**
+ * The commands, queries or jobs of the contract `C`; `{}` if it has none.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Methods<C, Kind extends keyof Contract> = C extends { readonly [K in Kind]: infer All } ? All : {}
+
+/**
+ * The payload of the {@link Method} `M`, as its handler gets it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Payload<M> = Definition.Payload<Definition.At<M, "payload">>
+
+/**
+ * The payload of the {@link Method} `M`, as a caller gives it: fields with a constructor default are optional.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Input<M> = M extends { readonly payload: infer P }
+  ? P extends Definition.AnyStruct
+    ? Schema.Struct.MakeIn<P["fields"]>
+    : P extends Schema.Struct.Fields
+      ? Schema.Struct.MakeIn<P>
+      : {}
+  : {}
+
+/**
+ * The result of the {@link Method} `M`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Success<M> = Definition.Success<Definition.At<M, "success">>
+
+/**
+ * The declared error of the {@link Method} `M`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
+
+/**
+ * Joins contracts, or their implementations. Throws if a name occurs twice, which a spread would hide.
+ *
+ * @example
+ * ```ts
+ * import * as Contract from "@effect-raft/core/Contract"
+ * import { Schema } from "effect"
+ *
+ * const cards = { commands: { Add: { payload: { title: Schema.String } } } }
+ * const members = { queries: { Members: { success: Schema.Array(Schema.String) } } }
+ * export const contract = Contract.merge(cards, members)
+ * ```
+ *
+ * @category combinators
+ * @since 0.1.0
+ */
+export const merge = <const Parts extends ReadonlyArray<Contract<object>>>(
+  ...parts: Parts
+): { readonly [Kind in keyof Contract]-?: Simplify<UnionToIntersection<Methods<Parts[number], Kind>>> } => {
+  const entriesOf = (kind: keyof Contract) => parts.flatMap((part) => Object.entries(part[kind] ?? {}))
+  const [commands, queries, jobs] = [entriesOf("commands"), entriesOf("queries"), entriesOf("jobs")]
+  const names = [...commands, ...queries, ...jobs].map(([name]) => name)
+  const repeated = names.find((name, at) => names.indexOf(name) !== at)
+  if (repeated !== undefined)
+    throw new Error(`Contract.merge: ${repeated} is defined twice; rename one of them`)
+  return {
+    commands: Object.fromEntries(commands),
+    queries: Object.fromEntries(queries),
+    jobs: Object.fromEntries(jobs)
+  } as never
+}

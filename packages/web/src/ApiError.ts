@@ -1,0 +1,34 @@
+/**
+ * A failure that the contract has not declared, over HTTP and over the socket. A page may import this module.
+ *
+ * @since 0.1.0
+ */
+import * as Schema from "effect/Schema"
+
+/**
+ * The Schema of an `ApiError`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const ApiError = Schema.TaggedStruct("ApiError", {
+  /**
+   * The HTTP status. 400, 413, 415: the input is invalid, too large, or not JSON. 401, 403: denied. 409: a constraint of the
+   * database is violated. 422: the idempotency key was used for another call. 429: over a limit. 500: a handler has failed.
+   * 503: no leader, or overloaded; retry. 504: no result in time. 507: over the quota.
+   */
+  status: Schema.Int,
+  /** "unknown" if the command may have been applied. */
+  outcome: Schema.Literals(["none", "unknown"]),
+  message: Schema.String,
+  /** With 400, the path of the invalid field, such as "items.0.count". With 413, the largest field. */
+  field: Schema.optionalKey(Schema.String)
+})
+
+/**
+ * The JSON body of a failed response, and the error of the typed client and of the atoms.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type ApiError = typeof ApiError.Type
