@@ -4,6 +4,7 @@ import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "./Command.ts"
 import * as Examples from "./Examples.ts"
+import * as Http from "./Http.ts"
 
 const numbers = [1, 2, 3]
 
@@ -50,6 +51,8 @@ Command.scenario("a job that crashes its process is failed and named, and 1,000 
     )
     expect(item!.key).toBe("500")
     expect(log()).toContain(`the job Shrink (${item!.id}) is failed after attempt 3`)
+    const metrics = yield* Effect.forEach(numbers, (n) => Http.request("GET", `${url(n)}/metrics`))
+    expect(metrics.map(({ text }) => text).join("\n")).toMatch(/^raft_failed_items\{.*\} 1$/m)
     yield* Console.log(`crashes: ${processes.length - numbers.length}`)
   })
 )

@@ -1,4 +1,5 @@
 /** A node with 1,001 jobs, one of which ends its process. The argument is the node's options as JSON. */
+import { flushCompileCache } from "node:module"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
@@ -25,4 +26,6 @@ const jobs = Photos.layerJobs({
     photo === 500 ? Effect.sync(() => process.kill(process.pid, "SIGKILL")) : Effect.sleep("5 millis")
 })
 const node = NodeRaft.layer(Photos, JSON.parse(process.argv[2]!) as NodeRaft.Options)
+// A killed process does not write its cache, and each restart would compile all modules again.
+flushCompileCache()
 NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(jobs, node)))
