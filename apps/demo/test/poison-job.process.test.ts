@@ -38,16 +38,10 @@ Command.scenario("a job that crashes its process is failed and named, and 1,000 
     yield* Command.until(Effect.sync(() => log().includes("is failed after")))
     yield* Effect.forEach(numbers, untilReady)
 
-    // Only the leader lists items.
-    const list = (n: number) =>
-      Effect.promise(async () => {
-        const response = await fetch(`${url(n)}/schedule`)
-        return ((await response.json()) as { items?: ReadonlyArray<ScheduledItem> }).items ?? []
-      })
-    const [item] = yield* Effect.forEach(numbers, list).pipe(
-      Effect.map((lists) => lists.flat()),
+    const [item] = yield* Http.request("GET", `${url(1)}/schedule`).pipe(
+      Effect.map(({ text }) => (JSON.parse(text) as { items?: ReadonlyArray<ScheduledItem> }).items ?? []),
       Effect.delay("100 millis"),
-      Effect.repeat({ until: (items) => items.length === 1 && items[0]!.attempts === 3 })
+      Effect.repeat({ until: (items) => items.length === 1 && items[0]!.state === "Failed" })
     )
     expect(item!.key).toBe("500")
     expect(log()).toContain(`the job Shrink (${item!.id}) is failed after attempt 3`)
