@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
+import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
 import { RaftNode } from "../../src/RaftNode.ts"
 import { Orders } from "./Orders.ts"
@@ -83,6 +84,22 @@ it.effect(
       yield* TestClock.adjust("1 second")
       assert.deepEqual(begun, ["a", "b", "d"])
     }).pipe(inMemory)
+)
+
+class Bounced extends Schema.TaggedError<Bounced>()("Bounced", { code: Schema.Int }) {}
+
+it.effect.each([
+  ["a tagged error without a message", Effect.fail(new Bounced({ code: 550 })), 'Bounced {"code":550}'],
+  ["a plain object", Effect.fail({ code: 550 }), '{"code":550}'],
+  ["a rejected promise", Effect.tryPromise(() => Promise.reject(new Error("no route"))), "no route"]
+] as const)("the last error of a job describes %s", ([, failure, lastError]) =>
+  Effect.gen(function* () {
+    yield* Layer.build(Orders.layerJobs({ Pay, Mail: () => failure }))
+    yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
+    yield* TestClock.adjust(500)
+    const [item] = yield* (yield* RaftNode).scheduled()
+    assert.deepInclude(item, { lastError })
+  }).pipe(inMemory)
 )
 
 it.effect("jobs that keep failing do not hold up later ones, and an operator can cancel them", () =>
