@@ -45,8 +45,9 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 class Vault extends StateMachine.Service<Vault>()("test/Vault", {
   state: Schema.Boolean,
   initial: false,
-  authorize: (isLocked) =>
-    isLocked ? new AccessDenied({ kind: "PermissionDenied", detail: "it is locked" }) : undefined,
+  allow: {
+    operate: (isLocked) => !isLocked || new AccessDenied({ kind: "PermissionDenied", detail: "it is locked" })
+  },
   commands: { Lock: { apply: () => ({ state: true }) }, Reset: { apply: () => ({ state: false }) } },
   queries: { IsLocked: { success: Schema.Boolean, read: (isLocked) => isLocked } }
 }) {}
@@ -93,7 +94,7 @@ scenario("call prints answers as JSON, and a mistake is explained and does not r
   })
 )
 
-scenario("call is denied what the machine's authorize denies", () =>
+scenario("call is denied what the machine's allow denies", () =>
   Effect.gen(function* () {
     const { boot, call } = yield* start
     const vault = Context.get(yield* boot, Vault)

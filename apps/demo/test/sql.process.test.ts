@@ -15,10 +15,11 @@ const table = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT)"
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: [table],
   maxQueryRows: 100,
-  authorize: (sql, _, call) =>
-    call === undefined && sql.get`SELECT 1 FROM notes WHERE text = 'locked'` !== undefined
-      ? new AccessDenied({ kind: "PermissionDenied", detail: "not an operator" })
-      : undefined
+  allow: {
+    operate: (sql) =>
+      sql.get`SELECT 1 FROM notes WHERE text = 'locked'` === undefined ||
+      new AccessDenied({ kind: "PermissionDenied", detail: "not an operator" })
+  }
 }) {}
 
 const start = Effect.gen(function* () {

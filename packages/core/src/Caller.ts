@@ -1,7 +1,7 @@
 /**
- * The client on whose behalf a node calls its state machine.
+ * Who calls a state machine.
  *
- * A state machine with `authorize` decides what a caller may do (see `StateMachine.Service`). A command carries its caller
+ * Handlers get the caller, and each method's `allow` decides whom it admits. A command carries its caller
  * through the log, and `apply` decides, so a node that is behind cannot admit a write that the cluster forbids. A query, and
  * each item of a stream, is checked against the state that it is read from.
  *
@@ -11,20 +11,27 @@ import * as Context from "effect/Context"
 import type * as CertificateRole from "./CertificateRole.ts"
 
 /**
- * Who a client has proved to be.
+ * Who a caller has proved to be.
  *
  * @category models
  * @since 0.1.0
  */
 export interface Caller {
   /**
-   * What the server has found out about the client, in at most {@link maxIdBytes} of UTF-8; `null` for an anonymous one. Only
-   * `authorize` interprets it. For a client with just a certificate, it is the common name.
+   * - `web`: a user of your application, see {@link web}. It needs the method's `allow`, and never operates.
+   * - `client`: came through a port of the node. It needs the method's `allow`, unless it passes `allow.operate`.
+   * - `operator`: a client that has passed `allow.operate`, as every client does by default, or the node's own process.
+   * - `timer`: the schedule.
+   */
+  readonly kind: "web" | "client" | "operator" | "timer"
+  /**
+   * At most {@link maxIdBytes} of UTF-8; `null` if anonymous. For a client with just a certificate, it is the common name. A web
+   * user and a client can have the same id. It is written to the log, so it must not be a secret such as a session token.
    */
   readonly id: string | null
   /**
    * The role that the client's certificate names. A caller with the role `node` is not checked, because it could write to
-   * the log anyway. The node that receives a call checks the role; `authorize` must not depend on it.
+   * the log anyway. The node that receives a call checks the role; `allow` must not depend on it.
    */
   readonly role?: CertificateRole.CertificateRole | undefined
 }
@@ -38,7 +45,7 @@ export interface Caller {
 export const maxIdBytes = 272
 
 /**
- * The most that a caller adds to a command, in bytes. It counts for `maxCommandBytes`.
+ * The most that a caller adds to a command, in bytes. It counts for `maxCommandBytes`. A forwarded web user adds as much again.
  *
  * @category constants
  * @since 0.1.0
@@ -51,11 +58,22 @@ export const maxHeaderBytes = 6 + maxIdBytes
  * @category constants
  * @since 0.1.0
  */
-export const anonymous: Caller = { id: null }
+export const anonymous: Caller = { kind: "client", id: null }
 
 /**
- * The caller of the state machine's methods in a node. The node's servers provide it for each
+ * A user whom your application has authenticated; `null` for a visitor. Calls fail with `AccessDenied` if the id is empty, too
+ * long or not well-formed Unicode.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const web = (id: string | null): Caller => ({ kind: "web", id })
+
+/**
+ * The caller of the state machine's methods. The node's servers provide it for each
  * request. Default: `undefined`, the node's own process, which may do everything. `RaftNode.read` is never checked.
+ *
+ * `layerClient` forwards a web user, which the node accepts only from an operator. For a `client` it uses its own credentials.
  *
  * @category services
  * @since 0.1.0

@@ -123,7 +123,7 @@ type EndpointsIn<Groups, Id extends string> = HttpApiGroup.Endpoints<HttpApiGrou
  * A request is validated before it is proposed. Its body may have `HttpIncomingMessage.MaxBodySize`, by default 1 MiB.
  * Unknown fields in it are ignored, but get a 503 from a node while the members run different releases of a SQL machine.
  *
- * The machine's `authorize` is asked only in a node, and only if a middleware provides `Caller.Current`. Otherwise anyone who
+ * The machine's `allow` is asked only in a node, and only if a middleware provides `Caller.Current`. Otherwise anyone who
  * reaches the server can call the exposed methods.
  *
  * @category layers

@@ -117,7 +117,7 @@ export interface Evaluation<State> {
   /** Runs `batch`, in which each command sees the writes of those before it, and then undoes them all. Live queries notice nothing. */
   evaluate(state: State, batch: () => void): void
   /**
-   * Runs one command of a batch. `run` calls `authorize` and the handler, encodes the reply, and returns whether the writes
+   * Runs one command of a batch. `run` calls `allow` and the handler, encodes the reply, and returns whether the writes
    * are kept. Returns them as self-contained bytes, or `undefined` if none are kept.
    *
    * If `run` throws or the command exceeds a limit, its writes are undone and this throws `CommandDefect`; a `QuotaExceeded`

@@ -194,7 +194,7 @@ export class Forbidden extends Schema.TaggedError<Forbidden>()("Forbidden", {
 }
 
 /**
- * The state machine's `authorize` does not allow the request for this caller. The call had no effect.
+ * No `allow` of the state machine admits this caller. The call had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -203,7 +203,7 @@ export class AccessDenied extends Schema.TaggedError<AccessDenied>()("AccessDeni
   /** The client has not said who it is; its credentials are wrong or have expired; or it lacks a permission. */
   kind: Schema.Literals(["Unauthenticated", "InvalidCredentials", "PermissionDenied"]),
   detail: Schema.String,
-  /** Set if `authorize` threw or returned no valid result. Then `detail` is about the application's code. */
+  /** Set if `allow` threw or returned no valid result. Then `detail` is about the application's code. */
   isDefect: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {

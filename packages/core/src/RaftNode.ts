@@ -224,10 +224,10 @@ export class RaftNode extends Context.Service<
     readonly drainJobs: Effect.Effect<void>
 
     /**
-     * Fails with `AccessDenied` unless the `authorize` of every state machine lets this caller do everything. Linearizable by
-     * default. Succeeds at once if no machine has `authorize`.
+     * Fails with `AccessDenied` unless the caller is a client that passes `allow.operate` of every state machine. Linearizable by
+     * default. Answers at once if no machine has that rule.
      */
-    readonly authorize: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
+    readonly requireOperator: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
 
     /** Sets the function that identifies remote clients which log in. Without it, such clients are not accepted. */
     readonly authenticateWith: NonNullable<ClientListener["authenticateWith"]>

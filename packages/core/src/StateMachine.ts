@@ -13,9 +13,8 @@ import type * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
-import type { Caller } from "./Caller.ts"
 import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
-import type { AccessDenied, RaftError } from "./RaftError.ts"
+import type { RaftError } from "./RaftError.ts"
 import type * as RaftNode from "./RaftNode.ts"
 import * as MachineLayers from "./internal/layers/MachineLayers.ts"
 import type * as D from "./internal/machine/Definition.ts"
@@ -27,10 +26,10 @@ import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
 export type { JobOptions } from "./internal/machine/JobPolicy.ts"
 export { PermanentFailure } from "./internal/schedule/JobRunner.ts"
 export type {
+  Allow,
   ApplyResult,
   CommandMethods,
   CommandOptions,
-  Call,
   Commands,
   CommandUnion,
   Consistency,
@@ -41,6 +40,7 @@ export type {
   Inherited,
   Items,
   Jobs,
+  MachineAllow,
   Queries,
   QueryMethods,
   QueryOptions,
@@ -57,6 +57,7 @@ export type {
   CommandMeta,
   EvaluationMeta,
   LeaseTime,
+  QueryMeta,
   ScheduleOptions
 } from "./internal/model/ApplyMeta.ts"
 export { CommandDefect } from "./internal/model/Handler.ts"
@@ -327,28 +328,15 @@ export const Service =
        */
       readonly state?: S
       /**
-       * The class of the version before this one, unchanged. This version inherits its state, methods, jobs and `authorize`,
+       * The class of the version before this one, unchanged. This version inherits its state, methods, jobs and `allow`,
        * except those that it defines again. With a new `state` it needs `migrate`, and inherits only the jobs. A node runs the
        * previous version until every member supports this one; see the guide "Rolling upgrade".
        */
       readonly previous?: Previous
-      /** The methods of the previous version that this one drops, or `"authorize"`. A job cannot be dropped. */
+      /** The methods of the previous version that this one drops, or `"allow"`. A job cannot be dropped. */
       readonly without?: ReadonlyArray<Without>
-      /**
-       * Why a client may not make a call; `undefined` if it may. It is first asked without a `call`: a caller that it allows
-       * then may do everything, including backups, membership, leadership, the dashboard and `state()`. For other callers it is
-       * asked again with the method and its payload, or with `"~Session"`, which an `exactlyOnce` client needs for commands.
-       *
-       * It must be deterministic, and must not change the state. An exception or any other result denies access. See the
-       * module `Caller`. Default: every client may do everything.
-       */
-      readonly authorize?: NoInfer<
-        (
-          state: D.StateOf<D.Form<S, Previous>>,
-          caller: Caller,
-          call?: D.Call<CP> | D.Call<QP> | D.Call<SP> | D.Inherited<Previous, "command", CN | Without>
-        ) => AccessDenied | undefined
-      >
+      /** Which clients are operators. Default: all that pass the node's ports. Web users need the `allow` of each method. */
+      readonly allow?: NoInfer<D.MachineAllow<D.StateOf<D.Form<S, Previous>>>>
       /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands?: D.Commands<
         D.StateOf<D.Form<S, Previous>>,

@@ -90,7 +90,7 @@ it.effect("the rows of a table are counted across slices, and without a rowid on
 it.effect("a SQL machine's command is shown with its name, its caller and the tag of its error", () =>
   Effect.gen(function* () {
     const read = yield* start
-    const command = { _tag: "Fill", "~caller": { id: "ann" } } as const
+    const command = { _tag: "Fill", "~caller": { kind: "client", id: "ann" } } as const
     yield* Effect.replicateEffect((yield* Rows.Node).submit(command), 2)
     const { last } = yield* read(false)
     assert.deepInclude(last[0], { name: "Fill", error: "ConstraintViolated", payload: 'caller: "ann"' })

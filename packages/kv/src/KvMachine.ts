@@ -48,37 +48,7 @@ const define = <Self>(historyBytes: number) =>
   StateMachine.Service<Self>()("effect-raft/kv/KvMachine", {
     state: structure,
     initial: () => new KvState(historyBytes),
-    authorize: (state, caller, call) => {
-      switch (call?._tag) {
-        case "Get":
-          return Rules.readKey(state, call, caller)
-        case "Range":
-        case "Watch":
-          return Rules.readRange(state, call, caller)
-        case "Put":
-        case "Delete":
-          return Rules.writeKey(state, call, caller)
-        case "Txn":
-        case "ReadTxn":
-          return Rules.txn(state, call, caller)
-        case "~Session":
-        case "LeaseGrant":
-          return Rules.anyWriter(state, call, caller)
-        case "LeaseKeepAlive":
-        case "LeaseRevoke":
-          return Rules.changeLease(state, call, caller)
-        case "LeaseGet":
-          return Rules.readLease(state, call, caller)
-        case "Revision":
-          return Rules.anyUser(state, call, caller)
-        case "AuthUser":
-          return Rules.ownUser(state, call, caller)
-        case "AuthRole":
-          return Rules.ownRole(state, call, caller)
-        default:
-          return Rules.everything(state, caller)
-      }
-    },
+    allow: { operate: Rules.operate, session: Rules.session },
     commands: {
       AuthChange: AuthMethods.change,
       Put: {
@@ -86,6 +56,7 @@ const define = <Self>(historyBytes: number) =>
         success: Revision,
         error: Schema.Union([KvError.ConditionFailed, KvError.LeaseNotFound, KvError.LeaseFull]),
         codecs: { payload: KeyCodecs.put, success: KeyCodecs.revision },
+        allow: Rules.toAllow(Rules.writeKey),
         apply: (state, put, { index }) => resultOf(state, KeyCommand.put(state.store, put, index))
       },
       /** Returns whether the key existed. */
@@ -93,6 +64,7 @@ const define = <Self>(historyBytes: number) =>
         payload: KeyCommand.Delete,
         success: Schema.Boolean,
         error: KvError.ConditionFailed,
+        allow: Rules.toAllow(Rules.writeKey),
         apply: (state, remove, { index }) => resultOf(state, KeyCommand.remove(state.store, remove, index))
       },
       Txn: {
@@ -100,6 +72,7 @@ const define = <Self>(historyBytes: number) =>
         success: TxnDone,
         error: TxnApply.TxnError,
         codecs: { payload: TxnCodecs.txn, success: TxnCodecs.txnDone },
+        allow: Rules.toAllow(Rules.txn),
         apply: (state, txn, { index }) => resultOf(state, TxnApply.apply(state.store, txn, index))
       },
       /** Sets `KvState.compactedRevision`. */
@@ -122,6 +95,7 @@ const define = <Self>(historyBytes: number) =>
         payload: LeaseCommand.Grant,
         success: LeaseId,
         error: Schema.Union([KvError.LeaseExists, KvError.TooManyLeases]),
+        allow: Rules.toAllow(Rules.anyWriter),
         apply: (state, grant, meta) => resultOf(state, LeaseCommand.grant(state.store, grant, meta))
       },
       /** Returns the TTL in milliseconds. */
@@ -129,11 +103,13 @@ const define = <Self>(historyBytes: number) =>
         payload: ofLease,
         success: Schema.Int,
         error: KvError.LeaseNotFound,
+        allow: Rules.toAllow(Rules.changeLease),
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.renew(state.store, lease, meta))
       },
       LeaseRevoke: {
         payload: ofLease,
         error: KvError.LeaseNotFound,
+        allow: Rules.toAllow(Rules.changeLease),
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.revoke(state.store, lease, meta))
       },
       /** Deletes expired leases with their keys. The first lease schedules it, and it schedules itself while there are leases. */
@@ -148,18 +124,20 @@ const define = <Self>(historyBytes: number) =>
         payload: ofLease,
         success: LeaseCommand.LeaseStatus,
         error: KvError.LeaseNotFound,
+        allow: Rules.toAllow(Rules.readLease),
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.get(state.store, lease, meta))
       }
     },
     queries: {
       AuthStatus: AuthMethods.status,
       AuthNames: AuthMethods.names,
-      AuthUser: AuthMethods.user,
-      AuthRole: AuthMethods.role,
+      AuthUser: { ...AuthMethods.user, allow: Rules.toAllow(Rules.ownUser) },
+      AuthRole: { ...AuthMethods.role, allow: Rules.toAllow(Rules.ownRole) },
       Get: {
         payload: { key: Key },
         success: Schema.NullOr(Entry),
         codecs: { payload: KeyCodecs.get, success: KeyCodecs.entry },
+        allow: Rules.toAllow(Rules.readKey),
         read: (state, { key }) => state.get(key) ?? null
       },
       Range: {
@@ -167,6 +145,7 @@ const define = <Self>(historyBytes: number) =>
         success: RangeAnswer,
         error: RangeRead.Refusal,
         codecs: { payload: TxnCodecs.rangeQuery, success: TxnCodecs.rangeAnswer },
+        allow: Rules.toAllow(Rules.readRange),
         read: (state, query) => answerOf(state.range(query))
       },
       /** A transaction without writes. */
@@ -175,10 +154,15 @@ const define = <Self>(historyBytes: number) =>
         success: TxnDone,
         error: TxnApply.TxnError,
         codecs: { payload: TxnCodecs.readOnlyTxn, success: TxnCodecs.txnDone },
+        allow: Rules.toAllow(Rules.txn),
         read: (state, txn) => answerOf(TxnApply.apply(state.store, txn, state.revision))
       },
       /** The revision of the last write or deletion; 0 if there was none. */
-      Revision: { success: Schema.Natural, read: (state) => state.revision },
+      Revision: {
+        success: Schema.Natural,
+        allow: Rules.toAllow(Rules.anyUser),
+        read: (state) => state.revision
+      },
       /** The ids of all leases, the oldest first. */
       Leases: {
         success: Schema.Array(LeaseId),
@@ -191,6 +175,7 @@ const define = <Self>(historyBytes: number) =>
         payload: WatchRequest.fields,
         success: Schema.Uint8Array,
         codecs: { success: BinaryCodec.bytes },
+        allow: Rules.toAllow(Rules.readRange),
         open: (state, request, onReady) =>
           AuthMethods.woken(state, state.watches.open(request, onReady), onReady)
       }

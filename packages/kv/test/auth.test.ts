@@ -24,7 +24,7 @@ import * as Fixture from "./support/Fixture.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
 
 const value = new Uint8Array(1)
-const ann: Caller.Caller = { id: "ann" }
+const ann: Caller.Caller = { kind: "client", id: "ann" }
 
 /** "ok", or why the call is refused. */
 const outcomeOf = <A, R>(call: Effect.Effect<A, KvError | AuthError, R>) =>
@@ -106,7 +106,7 @@ describe("permissions", () => {
             Stream.runDrain(kv.watch("w/a"))
           ])
           yield* expectAll("Unauthenticated", [auth.kvFor(Caller.anonymous).get("r/a")])
-          yield* expectAll("PermissionDenied", [auth.kvFor({ id: "nobody" }).get("r/a")])
+          yield* expectAll("PermissionDenied", [auth.kvFor({ kind: "client", id: "nobody" }).get("r/a")])
         })
       )
   )
@@ -264,7 +264,10 @@ describe("the replicated state", () => {
 
   it("cannot decode a command with a second caller, which a client could have put there", () => {
     const { command } = Fixture.machine
-    const forged = CallerHeader.insert({ id: "root" }, command.encode({ _tag: "LeaseExpire" }))
+    const forged = CallerHeader.insert(
+      { kind: "client", id: "root" },
+      command.encode({ _tag: "LeaseExpire" })
+    )
     assert.throws(() => command.decode(CallerHeader.insert(ann, forged)), /no such command/)
   })
 })
@@ -337,7 +340,7 @@ describe("a node whose state is behind", () => {
       ).pipe(outcomeOf, Effect.forkChild({ startImmediately: true }))
       yield* freeze
       yield* drive(atLeader.users.revokeRole("ann", "app"))
-      yield* drive(atLeader.kvFor({ id: "root" }).put("r/a", value))
+      yield* drive(atLeader.kvFor({ kind: "client", id: "root" }).put("r/a", value))
       yield* heal
       assert.deepStrictEqual(
         [yield* drive(Fiber.join(watch), { within: "2 seconds" }), seen],

@@ -58,7 +58,7 @@ describe("the codecs", () => {
 
   it("a command takes no more than the stated overhead beyond its value", () => {
     const key = "k".repeat(KvKey.maxKeyBytes)
-    const longestCaller = { "~caller": { id: "n".repeat(272) } }
+    const longestCaller = { "~caller": { kind: "client" as const, id: "n".repeat(272) } }
     const encoded = encode({
       _tag: "Put",
       key,

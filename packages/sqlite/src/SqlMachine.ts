@@ -15,8 +15,6 @@
  *
  * @since 0.1.0
  */
-import type { Caller } from "@effect-raft/core/Caller"
-import type { AccessDenied } from "@effect-raft/core/RaftError"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import type * as Schema from "effect/Schema"
 import * as MigrationFolder from "./internal/files/MigrationFolder.ts"
@@ -132,15 +130,19 @@ export const Service =
        */
       readonly migrations: ReadonlyArray<string | { readonly name: string; readonly sql: string }>
       /** As in `StateMachine.Service`. If it throws, access is denied. */
-      readonly authorize?: NoInfer<
-        (
-          sql: ReadSql,
-          caller: Caller,
-          call?: StateMachine.Call<CP> | StateMachine.Call<QP>
-        ) => AccessDenied | undefined
-      >
+      readonly allow?: StateMachine.MachineAllow<ReadSql>
       /** Replicated through the log. `apply` returns nothing, `{ success }` or `{ error }`. */
-      readonly commands?: StateMachine.Commands<Sql, CP, CA, CE, CO, CN, StateMachine.Items<JN, JP>, "Disk">
+      readonly commands?: StateMachine.Commands<
+        Sql,
+        CP,
+        CA,
+        CE,
+        CO,
+        CN,
+        StateMachine.Items<JN, JP>,
+        "Disk",
+        ReadSql
+      >
       /** As in `StateMachine.Service`. */
       readonly jobs?: StateMachine.Jobs<JN, JP>
       /** Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error }`. */

@@ -58,9 +58,9 @@ const connect = Effect.fnUntraced(function* (
 it.live("the requests of a connection are made as the caller that its credentials prove", () =>
   Effect.gen(function* () {
     const { callers } = yield* connect(({ authorization }) =>
-      Effect.succeed({ id: `knows ${authorization}` })
+      Effect.succeed({ kind: "client", id: `knows ${authorization}` })
     )
-    assert.deepStrictEqual(yield* Queue.take(callers), { id: "knows secret" })
+    assert.deepStrictEqual(yield* Queue.take(callers), { kind: "client", id: "knows secret" })
   })
 )
 

@@ -12,8 +12,9 @@ class SeatTaken extends Schema.TaggedError<SeatTaken>()("SeatTaken", {}) {}
 class Shop extends StateMachine.Service<Shop>()("app/Shop", {
   state: Schema.Array(Schema.String),
   initial: [],
-  authorize: (_, { id }) =>
-    id === null ? new AccessDenied({ kind: "Unauthenticated", detail: "log in" }) : undefined,
+  allow: {
+    operate: (_, { id }) => id !== null || new AccessDenied({ kind: "Unauthenticated", detail: "log in" })
+  },
   commands: {
     Hold: {
       payload: { seat: Schema.String },
@@ -67,7 +68,7 @@ const currentUser = Effect.sync(() => user)
 class Login extends HttpApiMiddleware.Service<Login>()("app/Login") {}
 
 const LoginLive = Layer.succeed(Login, (handler) =>
-  Effect.flatMap(currentUser, (id) => Effect.provideService(handler, Caller.Current, { id }))
+  Effect.flatMap(currentUser, (id) => Effect.provideService(handler, Caller.Current, { kind: "client", id }))
 )
 
 const PrivateApi = HttpApi.make("tickets").add(ShopGroup.middleware(Login).prefix("/api"))

@@ -91,11 +91,11 @@ it.effect("a node that a Structure's handler stops logs the stack trace and the 
 class Guarded extends StateMachine.Service<Guarded>()("test/Guarded", {
   state: Schema.Int,
   initial: 0,
-  authorize: () => findPrice(hostile),
+  allow: { operate: () => findPrice(hostile) },
   commands: { Touch: { apply: (state) => ({ state }) } }
 }) {}
 
-it.effect("a query, live query or authorize that throws for a client is logged, once a second", () => {
+it.effect("a query, live query or allow that throws for a client is logged, once a second", () => {
   const entries: Array<string> = []
   return Effect.gen(function* () {
     const cluster = yield* RaftTest.make([Till, Guarded])

@@ -11,7 +11,7 @@ const payload = { amount: Schema.Int }
 class V0 extends StateMachine.Service<V0>()("test/Account", {
   state: Schema.Struct({ balance: Schema.Int }),
   initial: { balance: 0 },
-  authorize: () => new AccessDenied({ kind: "PermissionDenied", detail: "closed" }),
+  allow: { operate: () => new AccessDenied({ kind: "PermissionDenied", detail: "closed" }) },
   jobs: { Mail: {} },
   commands: {
     Deposit: { payload, apply: ({ balance }, { amount }) => ({ state: { balance: balance + amount } }) },
@@ -47,7 +47,7 @@ it.effect("a version keeps the state, commands, queries and jobs that it does no
     yield* TestClock.adjust("1 minute")
     yield* account.Double()
     assert.deepStrictEqual(yield* account.state(), { balance: 440 })
-    assert.isTrue(V2.internals.machine.hasAuthorize)
+    assert.isTrue(V2.internals.machine.definition.allow !== undefined)
   }).pipe(Effect.provide(V2.layerMemory))
 )
 
@@ -55,19 +55,18 @@ it("without drops what it names, also for later versions", () => {
   const define = StateMachine.Service<never>()
   const previous = define("test/Account", {
     previous: V0,
-    without: ["Double", "Balance", "authorize"]
+    without: ["Double", "Balance", "allow"]
   })
-  const { authorize, commands, jobs, queries } = define("test/Account", { previous }).internals.machine
-    .definition
+  const { allow, commands, jobs, queries } = define("test/Account", { previous }).internals.machine.definition
   assert.hasAllKeys({ ...commands, ...jobs, ...queries }, ["Deposit", "Mail"])
-  assert.isUndefined(authorize)
+  assert.isUndefined(allow)
 })
 
 const newState = { previous: V0, state: Schema.Int, migrate: () => 0 }
 
 it.each<readonly [message: string, definition: object]>([
-  ["would lose Deposit, Double, Balance, authorize. Define each again", newState],
-  ['without: ["authorize"]', { ...newState, without: ["Deposit", "Double", "Balance"] }],
+  ["would lose Deposit, Double, Balance, allow. Define each again", newState],
+  ['without: ["allow"]', { ...newState, without: ["Deposit", "Double", "Balance"] }],
   ["a new state needs migrate", { previous: V0, state: Schema.Int }],
   ["must list names of the previous version: Deposit, ", { previous: V0, without: ["Dubble"] }],
   ['without is "Double", but must list', { previous: V0, without: "Double" }],

@@ -175,18 +175,21 @@ it.effect("a state and an answer may be undefined or an Exit, if their Schema sa
   )
 })
 
-it.effect.each<readonly [message: string, authorize: () => unknown]>([
-  ["returned a boolean. Return undefined to allow", () => false],
+it.effect.each<readonly [message: string, allow: () => unknown]>([
+  ["returned undefined. Return true, false or", () => undefined],
+  ["returned a number", () => 1],
   ["returned null", () => null],
   ["returned a Promise", rejected],
   ["has failed: a slip", () => assert.fail("a slip")]
-])("access is denied, and the node continues, if authorize $0", ([message, authorize]) =>
+])("access is denied, and the node continues, if allow $0", ([message, allow]) =>
   Effect.gen(function* () {
     const Add = { apply: (same: State) => ({ state: same }) }
-    const machine = withStructure({ Add }, { authorize })
+    const machine = withStructure({ Add }, { allow: { operate: allow } })
     const client = (yield* RaftTest.make(machine, { size: 1 })).client(machine)
     for (const call of [client.Add(), client.Total()]) {
-      const error = yield* Effect.flip(Effect.provideService(call, Caller.Current, { id: "ann" }))
+      const error = yield* Effect.flip(
+        Effect.provideService(call, Caller.Current, { kind: "client", id: "ann" })
+      )
       assert.strictEqual(error.reason._tag, "AccessDenied")
       assert.include(error.message, message)
     }

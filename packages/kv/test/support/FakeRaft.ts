@@ -177,7 +177,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     submit: (command) => Effect.map(propose(machine.command.encode(command)), () => metaAt(applied - 1)),
     committed: () => Stream.empty,
     read: (f, options) => read(({ state }) => f(state as KvState), options),
-    authorize: (caller, options) =>
+    requireOperator: (caller, options) =>
       CallerHeader.isChecked(caller) ? readAs(machine, local, caller)(() => undefined, options) : Effect.void,
     authenticateWith: () => undefined,
     catchUp: attempt(() => undefined),

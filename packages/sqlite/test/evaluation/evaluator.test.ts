@@ -20,7 +20,7 @@ it.effect("a handler runs once, may use random numbers, and has no position in t
     const found = yield* texts
     expect(found[0]!.length).toBeGreaterThan(36)
     expect([found, runs]).toEqual([onAll(found[0]!), ["a"]])
-    expect(keys).toEqual(["timestampMillis", "termStartMillis", "uptimeMillis", "schedule", "cancel"])
+    expect(keys).toEqual(["timestampMillis", "termStartMillis", "uptimeMillis", "caller", "schedule", "cancel"])
   })
 )
 
@@ -30,7 +30,11 @@ it.effect("commands that an alarm overtakes are evaluated again in their order, 
     const inSession = yield* openSession
     const byAnn = {
       ...add("c"),
-      payload: machine.command.encode({ _tag: "Add", text: "c", "~caller": { id: "ann" } } as never)
+      payload: machine.command.encode({
+        _tag: "Add",
+        text: "c",
+        "~caller": { kind: "client", id: "ann" }
+      } as never)
     }
     yield* proposeAll(
       { kind: "Alarm", machine: machine.id, payload: Uint8Array.of(0) },
@@ -45,7 +49,7 @@ it.effect("commands that an alarm overtakes are evaluated again in their order, 
     expect(committed.map(({ command }) => command)).toEqual([
       { _tag: "Add" },
       { _tag: "Add" },
-      { _tag: "Add", "~caller": { id: "ann" } }
+      { _tag: "Add", "~caller": { kind: "client", id: "ann" } }
     ])
     expect(committed.at(-1)!.index).toBe(node.appliedIndex())
   })

@@ -23,10 +23,11 @@ class Open extends SqlMachine.Service<Open>()("test/Open", {
 /** Everyone may call every method, but who is banned is no operator. */
 class Guarded extends SqlMachine.Service<Guarded>()("test/Guarded", {
   migrations: [table],
-  authorize: (sql, { id }, call) =>
-    call === undefined && sql.get`SELECT 1 FROM banned WHERE id = ${id}` !== undefined
-      ? new AccessDenied({ kind: "PermissionDenied", detail: "not an operator" })
-      : undefined
+  allow: {
+    operate: (sql, { id }) =>
+      sql.get`SELECT 1 FROM banned WHERE id = ${id}` === undefined ||
+      new AccessDenied({ kind: "PermissionDenied", detail: "not an operator" })
+  }
 }) {}
 
 const { machine } = Open.internals
@@ -56,7 +57,7 @@ clusterTestOf(Open)("a native client needs the role operator, and the log names 
           machineName: Open.key,
           role,
           // As after a login that names only the user.
-          caller: { id: "carol" },
+          caller: { kind: "client", id: "carol" },
           answer: (answer) => answers.push(describeAnswer(answer))
         })
         .take(requests)
@@ -74,7 +75,7 @@ it.effect("who may call every method, but is no operator when the statement runs
     const call = ({ _tag: name, ...payload }: typeof read) =>
       JsonCall.call(node["~machines"], { name, payload }).pipe(
         Effect.match({ onSuccess: () => "Done", onFailure: ({ reason }) => reason._tag }),
-        Effect.provideService(Caller.Current, { id: "ann", role: "operator" })
+        Effect.provideService(Caller.Current, { kind: "client", id: "ann", role: "operator" })
       )
     assert.strictEqual(yield* call(read), "Done")
     // Both are admitted before the first one bans their caller.

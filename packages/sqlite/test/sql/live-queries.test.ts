@@ -67,9 +67,11 @@ let runs = 0
 const define = (...later: ReadonlyArray<string>) =>
   SqlMachine.Service<"League">()("League", {
     migrations: [schema, ...later],
-    authorize: (sql, { id }) =>
-      sql.get`SELECT 1 FROM banned WHERE name = ${id}` &&
-      new AccessDenied({ kind: "PermissionDenied", detail: "banned" }),
+    allow: {
+      operate: (sql, { id }) =>
+        sql.get`SELECT 1 FROM banned WHERE name = ${id}` === undefined ||
+        new AccessDenied({ kind: "PermissionDenied", detail: "banned" })
+    },
     commands: {
       Write: {
         payload: { text: Schema.String, fails: Schema.Boolean },
@@ -215,7 +217,12 @@ it.effect(
         cluster
           .at(League, "n1")
           .Read.changes({ texts: ["SELECT * FROM stars"] })
-          .pipe(Stream.runDrain, Effect.flip, Effect.provideService(Caller.Current, { id }), Effect.forkChild)
+          .pipe(
+            Stream.runDrain,
+            Effect.flip,
+            Effect.provideService(Caller.Current, { kind: "client", id }),
+            Effect.forkChild
+          )
       )
       yield* write("INSERT INTO teams VALUES (5)")
       yield* write("SELECT * FROM stars")

@@ -113,13 +113,15 @@ it.effect("a test sees the statements that scan a table, until a migration adds 
   })
 )
 
-it.effect("authorize reads the database, and denies access if it fails", () =>
+it.effect("allow reads the database, and denies access if it fails", () =>
   Effect.gen(function* () {
     const denied = new AccessDenied({ kind: "PermissionDenied", detail: "not an admin" })
     class Guarded extends SqlMachine.Service<Guarded>()("Guarded", {
       migrations: ["CREATE TABLE admins (name TEXT PRIMARY KEY); INSERT INTO admins VALUES ('root')"],
-      authorize: (sql, { id: name }) =>
-        sql.get`SELECT 1 FROM admins WHERE name = ${name ?? Number.NaN}` ? undefined : denied,
+      allow: {
+        operate: (sql, { id: name }) =>
+          sql.get`SELECT 1 FROM admins WHERE name = ${name ?? Number.NaN}` !== undefined || denied
+      },
       commands: {
         Clear: {
           apply: (sql) => {
@@ -130,9 +132,10 @@ it.effect("authorize reads the database, and denies access if it fails", () =>
     }) {}
     const cluster = yield* RaftTest.make(Guarded)
     const leader = cluster.at(Guarded, yield* cluster.awaitLeader())
-    const clear = (name: string | null) => Effect.provideService(leader.Clear(), Caller.Current, { id: name })
+    const clear = (name: string | null) =>
+      Effect.provideService(leader.Clear(), Caller.Current, { kind: "client", id: name })
     expect((yield* Effect.flip(clear("ann"))).message).toContain("not an admin")
-    expect((yield* Effect.flip(clear(null))).message).toContain("authorize of Guarded has failed")
+    expect((yield* Effect.flip(clear(null))).message).toContain("allow.operate of Guarded has failed")
     yield* clear("root")
     expect((yield* Effect.flip(clear("root"))).message).toContain("not an admin")
   })

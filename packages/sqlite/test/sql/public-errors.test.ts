@@ -11,10 +11,7 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: [
     "CREATE TABLE notes (text UNIQUE CHECK (text <> 'secret')); CREATE VIRTUAL TABLE words USING fts5(text)"
   ],
-  authorize: (sql) => {
-    sql.get`SELECT 1 FROM secret_admins`
-    return undefined
-  },
+  allow: { operate: (sql) => sql.get`SELECT 1 FROM secret_admins` !== undefined },
   commands: {
     Add: {
       payload: { text: Schema.String },
@@ -61,7 +58,7 @@ it.effect("an error of FTS5 that quotes the search is logged escaped, with the l
   }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
 })
 
-it.effect("what authorize throws is logged with its line, and not sent", () => {
+it.effect("what allow throws is logged with its line, and not sent", () => {
   const lines: Array<string> = []
   return Effect.gen(function* () {
     const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
@@ -70,7 +67,7 @@ it.effect("what authorize throws is logged with its line, and not sent", () => {
     expect(JSON.stringify(error)).not.toContain("secret_admins")
     expect(lines.join()).toMatch(/secret_admins.*public-errors\.test\.ts/)
   }).pipe(
-    Effect.provideService(Caller.Current, { id: "ann" }),
+    Effect.provideService(Caller.Current, { kind: "client", id: "ann" }),
     Effect.provide(Layer.provideMerge(layer, logTo(lines)))
   )
 })

@@ -66,9 +66,7 @@ const define = SqlMachine.Service<"Numbers">()
 const Numbers = define("Numbers", {
   migrations: [schema],
   maxQueryRows: 100,
-  authorize: (sql) => {
-    sql.all`SELECT * FROM t`
-  },
+  allow: { operate: (sql) => sql.all`SELECT * FROM t`.length > 0 },
   queries: {
     Ask: {
       payload: { text: Schema.String },
@@ -79,14 +77,14 @@ const Numbers = define("Numbers", {
 })
 const count = { text: "SELECT count(*) FROM t" }
 
-it.effect("local and remote callers and subscribers get the error, and authorize has no budget", () =>
+it.effect("local and remote callers and subscribers get the error, and allow has no budget", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Numbers, { size: 1 })
     const reason = new QueryTooExpensive({ bound: "maxQueryRows", limit: 100 })
     for (const { Ask } of [cluster.at(Numbers, "n1"), cluster.remote(Numbers, "n1")])
       for (const call of [Ask(count), Stream.runDrain(Ask.changes(count))])
         expect((yield* cluster.drive(Effect.flip(call))).reason).toEqual(reason)
-    const asAnn = Effect.provideService(Caller.Current, { id: "ann" })
+    const asAnn = Effect.provideService(Caller.Current, { kind: "client", id: "ann" })
     expect(yield* asAnn(cluster.at(Numbers, "n1").Ask({ text: "SELECT 1" }))).toBe(1)
   })
 )
@@ -116,5 +114,5 @@ it.effect("a query has the time of its node's Clock, unless it is followed", () 
   })
 )
 
-it("authorize has no time, because it also decides about commands", () =>
+it("allow has no time, because it also decides about commands", () =>
   expect(() => inMemory([]).read((sql) => sql.get`SELECT date()`)).toThrow("only a command or a query"))

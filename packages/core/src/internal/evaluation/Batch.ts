@@ -9,6 +9,7 @@ import type { CheckedEntry } from "../calls/Proposals.ts"
 import type { Machine } from "../machine/Machine.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
+import * as CallerHeader from "../model/CallerHeader.ts"
 import { CommandDefect, type CommandResult, type Tagged } from "../model/Handler.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { StateName } from "../model/Snapshot.ts"
@@ -225,6 +226,7 @@ const toMeta = ({ kind }: CheckedEntry, { clock, planner }: Batch, isFull: boole
     timestampMillis,
     termStartMillis,
     uptimeMillis,
+    caller: kind === "Schedule" ? CallerHeader.timer : CallerHeader.anonymousOperator,
     schedule: planner.schedule,
     cancel: planner.cancel
   }

@@ -25,7 +25,7 @@ const descriptions = {
 export interface ApiError {
   readonly _tag: "ApiError"
   /**
-   * The HTTP status. 400, 413, 415: the input is invalid, too large, or not JSON. 401, 403: denied by `authorize`. 500: a
+   * The HTTP status. 400, 413, 415: the input is invalid, too large, or not JSON. 401, 403: denied by `allow`. 500: a
    * handler has failed. 503: no leader, or overloaded; retry. 504: no result in time. 507: over the quota.
    */
   readonly status: keyof typeof descriptions

@@ -1,8 +1,8 @@
-/** Applies a machine's rules of access to the calls of the node's own process. `server/ClientGuard` does it for clients. */
+/** Makes the calls of a channel on behalf of `Caller.Current`. `server/ClientGuard` checks those of remote clients. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../Caller.ts"
-import { fromReason } from "../../RaftError.ts"
+import { AccessDenied, fromReason, type RaftError } from "../../RaftError.ts"
 import {
   type Channel,
   invalidCommand,
@@ -14,15 +14,14 @@ import * as CallerHeader from "../model/CallerHeader.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { Machine } from "../machine/Machine.ts"
-import { checkAccess, checkProposal } from "../machine/Authorization.ts"
+import { admit, checkProposal } from "../machine/Authorization.ts"
 
 /**
  * Wraps the channel of a node's own process, so that its calls are made on behalf of the current `Caller`. `session` is
  * that channel with its session, which is the node's own and so needs no permission.
  */
 export const withAuthorization = (machine: Machine, node: LocalChannel, session: Channel): Channel => {
-  const { command: codec, hasGuard, needsCaller } = machine
-  if (!hasGuard) return session
+  const { command: codec } = machine
 
   const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
     const { read, view } = node.local()
@@ -30,7 +29,7 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
       tryEager(() => checkProposal(machine, applied, caller, () => codec.decode(command)), invalidCommand)
     const send = () =>
       Effect.flatMapEager(
-        tryEager(() => (needsCaller ? CallerHeader.insert(caller, command) : command), invalidCommand),
+        tryEager(() => CallerHeader.insert(caller, command), invalidCommand),
         (bytes) => session.propose(bytes, options)
       )
     // A denial is confirmed by a linearizable read, because this node may be behind.
@@ -41,15 +40,16 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
     return Effect.flatMapEager(check(view()), (denial) => (denial === undefined ? send() : confirm()))
   }
 
-  const propose: Channel["propose"] = (command, options) =>
-    withCaller((caller) =>
-      caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
-    )
-  if (!needsCaller) return { ...session, propose }
-
   return {
     ...session,
-    propose,
+    propose: (command, options) =>
+      Effect.withFiber((fiber) => {
+        const caller = fiber.getRef(Caller.Current)
+        if (caller === undefined) return session.propose(command, options)
+        return withValid(caller, (valid) =>
+          valid === undefined ? session.propose(command, options) : proposeAs(valid, command, options)
+        )
+      }),
     query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
     subscribe: ({ request }) =>
       Stream.unwrap(
@@ -75,14 +75,58 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
   }
 }
 
-/** Calls `f` with the current caller, or with `undefined` if there is nothing to check. */
-const withCaller = <A, E>(
-  f: (caller: Caller.Caller | undefined) => Effect.Effect<A, E>
-): Effect.Effect<A, E> =>
+/** Wraps the channel of a remote client, so that it forwards web users. They all share the client's session. */
+export const withForwarding = (channel: Channel): Channel => {
+  const addUser = (caller: Caller.Caller | undefined, bytes: Uint8Array) =>
+    caller?.kind === "web" ? CallerHeader.insert(caller, bytes) : bytes
+  const forward =
+    <Options>(send: (bytes: Uint8Array, options?: Options) => Effect.Effect<Uint8Array, RaftError>) =>
+    (bytes: Uint8Array, options?: Options) =>
+      Effect.withFiber((fiber) => {
+        const caller = fiber.getRef(Caller.Current)
+        return caller === undefined
+          ? send(bytes, options)
+          : withValid(caller, (valid) => send(addUser(valid, bytes), options))
+      })
+  return {
+    ...channel,
+    propose: forward(channel.propose),
+    query: forward(channel.query),
+    subscribe: (options) =>
+      Stream.unwrap(
+        withCaller((caller) =>
+          Effect.succeed(channel.subscribe({ ...options, request: () => addUser(caller, options.request()) }))
+        )
+      )
+  }
+}
+
+/** Gets `undefined` if there is nothing to check. */
+type OnCaller<A> = (caller: Caller.Caller | undefined) => Effect.Effect<A, RaftError>
+
+const withCaller = <A>(f: OnCaller<A>): Effect.Effect<A, RaftError> =>
   Effect.withFiber((fiber) => {
     const caller = fiber.getRef(Caller.Current)
-    return f(CallerHeader.isChecked(caller) ? caller : undefined)
+    return caller === undefined ? f(undefined) : withValid(caller, f)
   })
+
+const utf8 = new TextEncoder()
+
+/** An id that does not survive its encoding would become that of another user. */
+const isValidId = (id: unknown): boolean =>
+  id === null ||
+  (typeof id === "string" &&
+    id !== "" &&
+    id.isWellFormed() &&
+    utf8.encode(id).byteLength <= Caller.maxIdBytes)
+
+/** A caller without a kind is refused: as a client, it would be an operator by default. */
+const withValid = <A>(caller: Caller.Caller, f: OnCaller<A>): Effect.Effect<A, RaftError> => {
+  if (caller?.kind === "client") return f(caller.role === "node" ? undefined : caller)
+  if (caller?.kind === "web" && isValidId(caller.id)) return f(caller)
+  const detail = `Caller.Current must be Caller.web(id), with null or a well-formed id of 1 to ${Caller.maxIdBytes} bytes`
+  return Effect.fail(fromReason(new AccessDenied({ kind: "InvalidCredentials", detail })))
+}
 
 /** A `read` that checks the caller against the state that it reads. */
 export const readAs =
@@ -90,7 +134,7 @@ export const readAs =
   (f, options) =>
     Effect.flatten(
       read((applied) => {
-        const denial = checkAccess(machine, applied.current, caller)
-        return denial === undefined ? Effect.succeed(f(applied)) : Effect.fail(fromReason(denial))
+        const admitted = admit(machine, applied.current, caller)
+        return admitted instanceof Error ? Effect.fail(fromReason(admitted)) : Effect.succeed(f(applied))
       }, options)
     )

@@ -25,7 +25,7 @@ import * as Methods from "./Methods.ts"
 import * as NodeServices from "./NodeServices.ts"
 import * as RaftOptions from "./RaftOptions.ts"
 import { describe } from "../machine/Results.ts"
-import { withAuthorization } from "./AuthorizedChannel.ts"
+import { withAuthorization, withForwarding } from "./AuthorizedChannel.ts"
 import type { MachineService } from "../node/RunningNode.ts"
 
 /** The compiled machine behind a class, for the layers and the test kit. */
@@ -127,7 +127,7 @@ export const layerClient = (machines: unknown, { exactlyOnce, ...options }: Clie
         context = Context.add(
           context,
           each,
-          makeMethods(yield* Session.make(channel, { exactlyOnce, timeoutMillis }))
+          makeMethods(withForwarding(yield* Session.make(channel, { exactlyOnce, timeoutMillis })))
         )
       }
       return context

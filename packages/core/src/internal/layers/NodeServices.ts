@@ -30,6 +30,7 @@ import * as LogIndex from "../model/LogIndex.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as ScheduleOperations from "./ScheduleOperations.ts"
 import * as Reads from "../calls/Reads.ts"
+import { notAnOperator } from "../machine/Authorization.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 import * as MigrationHistory from "../replica/MigrationHistory.ts"
@@ -119,13 +120,14 @@ export const toRaftNode = (
       concurrency: "unbounded",
       discard: true
     }),
-    authorize: Effect.fnUntraced(function* (given, givenOptions) {
-      const { caller, options } = yield* validate("authorize", { caller: given, options: givenOptions })
+    requireOperator: Effect.fnUntraced(function* (given, givenOptions) {
+      const { caller, options } = yield* validate("requireOperator", { caller: given, options: givenOptions })
+      if (caller.kind !== "client") return yield* fromReason(notAnOperator(caller))
       if (!CallerHeader.isChecked(caller)) return
-      // A database that is being added has no tables yet, neither to protect nor for its hook to read.
+      // A database that is being added has no tables yet, neither to protect nor for its rule to read.
       const absent = node.migrationGate.isAdding() ? node.migrationGate.pending!.machine : undefined
       for (const { lifecycle, machine } of all)
-        if (machine.hasAuthorize && machine !== absent && lifecycle() !== "Removed")
+        if (machine.restrictsOperators && machine !== absent && lifecycle() !== "Removed")
           yield* readAs(machine, channels.get(machine.name)!.local(), caller)(constVoid, options)
     }),
     authenticateWith: (authenticate) => listener.authenticateWith?.(authenticate),

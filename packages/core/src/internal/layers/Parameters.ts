@@ -34,6 +34,7 @@ const command = Schema.Struct({
 })
 
 const Caller = Schema.Struct({
+  kind: Schema.Literals(["web", "client"]),
   id: Schema.NullOr(Schema.String.check(Schema.isMaxLength(maxIdBytes))),
   role: Schema.optional(CertificateRole)
 })
@@ -44,7 +45,7 @@ const itemId = Schema.Struct({ id: Schema.String.check(Schema.isMaxLength(100)) 
 export const parameters = {
   // RaftNode and MachineNode
   read: Schema.Struct({ f: Callback, ...query.fields }),
-  authorize: Schema.Struct({ caller: Caller, ...query.fields }),
+  requireOperator: Schema.Struct({ caller: Caller, ...query.fields }),
   submit: Schema.Struct({ command: Schema.ObjectKeyword }),
   committed: Schema.Struct({ options: Schema.Struct({ from: LogIndex }) }),
   changeMembership: Schema.Struct({ change: MembershipChange }),

@@ -1,7 +1,7 @@
 /**
  * The live queries of one machine on a node, for subscribers in this process and in remote clients.
  *
- * A query does not see its caller, so all subscribers with the same payload share one run and its encoded answer.
+ * All subscribers with the same payload share one run and its encoded answer, unless it reads the caller: then each caller has its own.
  * Whether a caller may ask is a computation of its own, which is shared and kept current in the same way. A computation
  * runs again (`refresh`) only after something that it has read was written, and only if a subscriber waits for it or
  * asks. Nothing is queued for a subscriber: it is woken once, and takes the latest answer when it is ready.
@@ -13,12 +13,12 @@ import { constTrue, constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Result from "effect/Result"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
-import type { Subscription } from "../model/Handler.ts"
+import type { Subscription, Tagged } from "../model/Handler.ts"
 import * as Authorization from "../machine/Authorization.ts"
 import type { Structure } from "../machine/Definition.ts"
 import { isBuiltIn, type Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
-import type { Caller } from "../../Caller.ts"
+import type { Sender } from "../model/CallerHeader.ts"
 import type { RaftErrorReason } from "../../RaftError.ts"
 
 export interface LiveQueries {
@@ -28,7 +28,7 @@ export interface LiveQueries {
    */
   readonly follow: (
     query: Uint8Array,
-    caller: Caller | undefined,
+    caller: Sender | undefined,
     onReady: () => void
   ) => Subscription<LiveAnswer>
   /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
@@ -57,6 +57,22 @@ interface Computation {
 
 /** The result of an access check that has passed. */
 const allowed = new Uint8Array()
+
+/** The result of a shared run that has asked for the caller. It is compared by identity. */
+const dependsOnCaller = new Uint8Array()
+
+/** The shared run never learns a caller, so neither its answer nor its exception can leak one's data to another. */
+const answerForAll = (machine: Machine, at: StateAt<unknown>, asked: Tagged): Uint8Array => {
+  let hasReadCaller = false
+  const meta = {
+    get caller(): never {
+      hasReadCaller = true
+      throw new Error("this run is shared by all callers; the query runs again for each")
+    }
+  }
+  const answer = Result.try(() => Versions.answer(machine, at, asked, meta))
+  return hasReadCaller ? dependsOnCaller : Result.getOrThrow(answer)
+}
 
 export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
   const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
@@ -112,7 +128,8 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       // Before the switch to this version, a query may read a migrated copy instead of the state.
       if (trackReads !== undefined && at.version === machine.version) isWritten = trackReads(at.state, run)
       else run()
-      return { index, bytes: before !== undefined && Bytes.Equivalence(before, bytes) ? before : bytes }
+      const areAnswers = before !== undefined && before !== dependsOnCaller && bytes !== dependsOnCaller
+      return { index, bytes: areAnswers && Bytes.Equivalence(before, bytes) ? before : bytes }
     })
     computation.result = result
     computation.basis = { at, isWritten }
@@ -125,14 +142,16 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
     // The request for a subscription does not carry the role of its caller.
     if (isBuiltIn(asked._tag)) throw new Error(`${asked._tag} cannot be a live query; ask it once`)
     const key = Hex.encode(query)
+    const callerKey = JSON.stringify([key, caller?.kind, caller?.id, caller?.via])
+    const admit = (at: StateAt<unknown>) => Authorization.admitOrThrow(machine, at, caller, asked)
     const permission =
       caller &&
-      acquire(JSON.stringify([key, caller.id, caller.role]), (at) => {
-        const denial = Authorization.checkAccess(machine, at, caller, () => asked)
-        if (denial !== undefined) throw denial
+      acquire(`allow ${callerKey}`, (at) => {
+        admit(at)
         return allowed
       })
-    const answers = acquire(key, (at) => Versions.answer(machine, at, asked))
+    const shared = acquire(key, (at) => answerForAll(machine, at, asked))
+    let personal: Computation | undefined
     // `waiting` tells subscribers apart by their listeners, and two of them may pass the same `onReady`.
     const listener = () => onReady()
     const take = (computation: Computation): LiveAnswer => {
@@ -145,13 +164,18 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
     return {
       next: () => {
         if (permission !== undefined) take(permission)
-        const latest = take(answers)
+        let latest = take(shared)
+        if (latest.bytes === dependsOnCaller) {
+          personal ??= acquire(callerKey, (at) => Versions.answer(machine, at, asked, { caller: admit(at) }))
+          latest = take(personal)
+        } else personal?.waiting.delete(listener)
         const isSame = last !== undefined && Bytes.Equivalence(last, latest.bytes)
         last = latest.bytes
         return isSame ? undefined : latest
       },
       close: () => {
-        for (const computation of permission === undefined ? [answers] : [permission, answers]) {
+        for (const computation of [permission, shared, personal]) {
+          if (computation === undefined) continue
           computation.waiting.delete(listener)
           release(computation)
         }

@@ -20,11 +20,14 @@ export const ask = (
   const asked = machine.query.decode(query)
   const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
   if (forbidden !== undefined) throw forbidden
-  const denial = caller && Authorization.checkAccess(machine, applied.current, caller, () => asked)
-  if (denial !== undefined) throw denial
+  const admitted =
+    caller === undefined
+      ? CallerHeader.anonymousOperator
+      : Authorization.admit(machine, applied.current, caller, () => asked)
+  if (admitted instanceof Error) throw admitted
   return asked._tag === stateQuery
     ? RemoteState.firstItem(applied, machine)
-    : Versions.answer(machine, applied.current, asked)
+    : Versions.answer(machine, applied.current, asked, { caller: admitted })
 }
 
 /** Refuses a live query that needs another release, so that its client asks another node. */
@@ -64,19 +67,15 @@ export const subscribe = (
       request.after,
       onReady
     )
-  const open = () =>
+  const open = (caller: Caller) =>
     request._tag === "Stream"
-      ? Versions.openStream(machine, applied.current, request.payload, onReady)
+      ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller })
       : RemoteState.openState(applied, machine, request.index, onReady)
-  if (parts === undefined) return open()
+  if (parts === undefined) return open(CallerHeader.anonymousOperator)
   const { caller } = parts
   const method = request._tag === "Stream" ? machine.stream.decode(request.payload) : undefined
-  const check = () => {
-    const denial = Authorization.checkAccess(machine, applied.current, caller, () => method)
-    if (denial !== undefined) throw denial
-  }
-  check()
-  const subscription = open()
+  const check = () => Authorization.admitOrThrow(machine, applied.current, caller, method)
+  const subscription = open(check())
   return {
     next: () => {
       check()

@@ -1,31 +1,82 @@
-/** Decides what a caller may do, by the `authorize` hook and the roles in a state machine's definition. */
-import type * as Caller from "../../Caller.ts"
+/** Decides what a caller may do, by the `allow` rules and the roles in a state machine's definition. */
+import type { Caller } from "../../Caller.ts"
 import * as CertificateRole from "../../CertificateRole.ts"
-import { type AccessDenied, Forbidden, type VersionNotActive } from "../../RaftError.ts"
+import { AccessDenied, Forbidden, type VersionNotActive } from "../../RaftError.ts"
+import { anonymousOperator, type Sender } from "../model/CallerHeader.ts"
 import { sessionCall, type Tagged } from "../model/Handler.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import { isBuiltIn, type Machine } from "./Machine.ts"
 import * as Versions from "./Versions.ts"
 
-/** Why a caller may not use a method, or without one, the whole node. The hook is that of the state's version. */
-export const checkAccess = (
+const deny = ({ id }: Caller, detail: string) =>
+  new AccessDenied({ kind: id === null ? "Unauthenticated" : "PermissionDenied", detail })
+
+export const notAnOperator = (caller: Caller): AccessDenied => deny(caller, "only an operator may do this")
+
+/** Why the client that has forwarded a web user may not do so. */
+const checkForwarding = (
   machine: Machine,
-  { state, version }: Omit<StateAt<unknown>, "index">,
-  caller: Caller.Caller,
+  at: Omit<StateAt<unknown>, "index">,
+  { via }: Sender
+): AccessDenied | undefined => {
+  if (via === undefined || !(admit(machine, at, via) instanceof Error)) return undefined
+  const detail = "only a client that passes allow.operate may call on behalf of a web user"
+  return new AccessDenied({ kind: "PermissionDenied", detail })
+}
+
+/**
+ * Returns the caller as a handler gets it, or why it may not use a method, or without one, operate. The rules are those of the
+ * state's version. `method` is a function, so that an operator's call need not be decoded.
+ */
+export const admit = (
+  machine: Machine,
+  at: Omit<StateAt<unknown>, "index">,
+  sender: Sender,
   method?: () => Tagged | undefined
-): AccessDenied | VersionNotActive | undefined => {
-  const { authorize } = Versions.at(machine, version).definition
-  // Without the call first, so that it need not be decoded for a caller who may do everything.
-  const denial = authorize?.(state, caller)
-  const asked = denial && method?.()
-  // A hook that allows all calls of a signed-in user must not thereby allow arbitrary SQL.
-  if (asked === undefined || isBuiltIn(asked._tag)) return denial
-  if (asked === sessionCall) return authorize?.(state, caller, asked)
+): Caller | AccessDenied | VersionNotActive => {
+  const { state, version } = at
+  const { allow, commands, queries, streams } = (
+    version === machine.version ? machine : Versions.at(machine, version)
+  ).definition
+  const { id, kind } = sender
+  // Without the role, which the log does not have: a rule decides alike before and after replication.
+  const caller: Caller = { kind: kind === "web" ? "web" : "client", id }
+  const operates = kind !== "web" && (allow === undefined || allow.operate(state, caller))
+  if (operates === true) return id === null ? anonymousOperator : { kind: "operator", id }
+
+  const notForwarded = checkForwarding(machine, at, sender)
+  if (notForwarded !== undefined) return notForwarded
+  const asked = method?.()
+  if (asked === undefined) return operates || notAnOperator(caller)
+  if (asked === sessionCall) {
+    const verdict = allow?.session?.(state, caller) ?? operates
+    return verdict === true ? caller : verdict || deny(caller, "allow.session does not admit this client")
+  }
   const call = Versions.callAt(machine, version, asked)
-  // The hook of another version would not understand the payload.
-  return call === undefined
-    ? (Versions.checkActive(machine, version, asked) ?? denial)
-    : authorize?.(state, caller, call)
+  // The rule of another version would not understand the payload.
+  if (call === undefined)
+    return (
+      Versions.checkActive(machine, version, asked) ??
+      deny(caller, "the method has changed; upgrade the client")
+    )
+  const { _tag: tag, "~caller": _, ...payload } = call
+  const rule = (commands[tag] ?? queries?.[tag] ?? streams?.[tag])?.allow
+  if (rule === undefined)
+    return operates || deny(caller, `${tag} has no allow, so only an operator may call it`)
+  const verdict = rule(state, payload, caller)
+  return verdict === true ? caller : verdict || deny(caller, `${tag} is not allowed for this caller`)
+}
+
+/** Like {@link admit}, but throws the denial. No `sender` is the node's own process. */
+export const admitOrThrow = (
+  machine: Machine,
+  at: StateAt<unknown>,
+  sender: Sender | undefined,
+  call: Tagged | undefined
+): Caller => {
+  const admitted = sender === undefined ? anonymousOperator : admit(machine, at, sender, () => call)
+  if (admitted instanceof Error) throw admitted
+  return admitted
 }
 
 /** Why a certificate's role does not suffice for a query. */
@@ -35,13 +86,13 @@ export const checkQueryRole = (role: CertificateRole.CertificateRole, query: Tag
     : undefined
 
 /**
- * Why a caller may not propose a command or a `sessionCall`, for a machine with `hasGuard`. It keeps denied commands out of the
+ * Why a caller may not propose a command or a `sessionCall`. It keeps denied commands out of the
  * log; `runHandler` checks again. `call` is evaluated only if it is needed.
  */
 export const checkProposal = (
   machine: Machine,
   applied: AppliedState,
-  caller: Caller.Caller,
+  caller: Sender,
   call: () => Tagged
 ): AccessDenied | Forbidden | VersionNotActive | undefined => {
   const { role } = caller
@@ -49,5 +100,6 @@ export const checkProposal = (
     const needed = Versions.findCommand(machine, call()._tag)?.role ?? "writer"
     if (!CertificateRole.includes(role, needed)) return new Forbidden({ role, needed })
   }
-  return checkAccess(machine, applied.current, caller, call)
+  const admitted = admit(machine, applied.current, caller, call)
+  return admitted instanceof Error ? admitted : undefined
 }

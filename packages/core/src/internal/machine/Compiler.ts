@@ -14,6 +14,7 @@ import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
 import { lastHandler } from "../model/Handler.ts"
 import type * as Signature from "../model/Signature.ts"
+import * as Authorization from "./Authorization.ts"
 import * as Codecs from "./Codecs.ts"
 import {
   type AnyDefinition,
@@ -36,7 +37,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   const unchecked = Inheritance.resolve(name, written)
   checkDefinition(name, unchecked)
   const definition = Results.checked(name, unchecked)
-  const { authorize, commands, jobs = {}, queries = {}, streams = {} } = definition
+  const { allow, commands, jobs = {}, queries = {}, streams = {} } = definition
   const previous = definition.previous?.internals.machine
   const version = previous === undefined ? (definition.version ?? 0) : previous.version + 1
   const firstVersion = previous?.firstVersion ?? version
@@ -96,14 +97,13 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     ])
   )
 
-  const runHandler: Machine["runHandler"] = (state, command, meta) => {
+  const runHandler: Machine["runHandler"] = (state, command, ofEntry) => {
     if (Codecs.isNewer(command)) throw new VersionNotActive({ needed: command.since, current: version })
-    const { _tag: tag, "~caller": caller, ...payload } = command
-    // As in `Authorization.checkAccess`, the hook sees the call only if the caller may not do everything.
-    const notOperator = caller && authorize?.(state, caller)
-    const denial = notOperator && (isBuiltIn(tag) ? notOperator : authorize!(state, caller, command))
-    if (denial !== undefined)
-      return { state, result: { tag, version, isError: true, value: fromReason(denial) } }
+    const { _tag: tag, "~caller": sender, ...payload } = command
+    const caller = sender && Authorization.admit(machine, { state, version }, sender, () => command)
+    if (caller instanceof Error)
+      return { state, result: { tag, version, isError: true, value: fromReason(caller) } }
+    const meta = caller === undefined || caller === ofEntry.caller ? ofEntry : { ...ofEntry, caller }
     const { apply, checkOutcome } = handlers.get(tag)!
     lastHandler.machine = name
     lastHandler.name = tag
@@ -119,14 +119,14 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     }
   }
 
-  const runQuery: Machine["runQuery"] = (state, { _tag: tag, ...payload }, askedTag) => {
+  const runQuery: Machine["runQuery"] = (state, { _tag: tag, ...payload }, askedTag, meta) => {
     lastHandler.machine = name
     lastHandler.name = tag
-    return answers.get(askedTag)!.encode(queries[tag]!.read(state, payload))
+    return answers.get(askedTag)!.encode(queries[tag]!.read(state, payload, meta))
   }
 
-  const openStream: Machine["openStream"] = (state, { _tag: tag, ...payload }, askedTag, onReady) => {
-    const cursor = streams[tag]!.open(state, payload, onReady)
+  const openStream: Machine["openStream"] = (state, { _tag: tag, ...payload }, askedTag, onReady, meta) => {
+    const cursor = streams[tag]!.open(state, payload, onReady, meta)
     const { encode } = answers.get(askedTag)!
     return {
       next: () => {
@@ -177,15 +177,16 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
 
   const structure = isSchema(definition.state) ? undefined : definition.state
   const onDisk = structure?.onDisk
-  const needsCaller = authorize !== undefined || Object.keys(commands).some(isBuiltIn)
+  const restrictsOperators = allow !== undefined || previous?.restrictsOperators === true
+  const needsCaller = restrictsOperators || Object.keys(commands).some(isBuiltIn)
   const hasRoles = Object.values(commands).some(({ role }) => role !== undefined)
   let signatures: ReadonlyArray<Signature.Signature | null> | undefined
-  return {
+  const machine: Machine = {
     name,
     id: MachineId.fromName(name),
     definition,
     hasGuard: needsCaller || hasRoles || previous?.hasGuard === true,
-    hasAuthorize: authorize !== undefined,
+    restrictsOperators,
     needsCaller,
     crons: Crons.compile(name, unchecked.crons ?? {}, encodeItem),
     runHandler,
@@ -222,6 +223,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     validate: structure?.validate,
     interceptors: []
   }
+  return machine
 }
 
 const hasMemoryQuota = ({ state }: AnyDefinition): boolean =>

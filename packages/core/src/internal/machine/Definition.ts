@@ -6,10 +6,11 @@ import type * as Cron from "effect/Cron"
 import type * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
+import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { OnDisk } from "../../OnDisk.ts"
-import type { RaftError } from "../../RaftError.ts"
-import type { CommandMeta, EvaluationMeta } from "../model/ApplyMeta.ts"
+import type { AccessDenied, RaftError } from "../../RaftError.ts"
+import type { CommandMeta, EvaluationMeta, QueryMeta } from "../model/ApplyMeta.ts"
 import type { Restoration, SnapshotOrigin } from "../model/Handler.ts"
 import type { JobOptions } from "./JobPolicy.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
@@ -42,7 +43,7 @@ export interface Structure<State> {
    */
   readonly digest?: (state: State) => () => number | undefined
   /**
-   * Lets a query that is followed through `changes` skip commands. Calls `read`, which runs the query or `authorize`, and
+   * Lets a query that is followed through `changes` skip commands. Calls `read`, which runs the query or `allow`, and
    * returns a function that tells whether anything that it has read may have changed since, also by a restore in place.
    * That function must be fast, and must not throw. Default: every command without an error may change every answer.
    */
@@ -146,7 +147,7 @@ export type Inherited<
  * @category models
  * @since 0.1.0
  */
-export type Droppable<P> = P extends Previous ? keyof OwnMethods<P> | "authorize" : never
+export type Droppable<P> = P extends Previous ? keyof OwnMethods<P> | "allow" : never
 
 /** The Schema or Structure of a version: its own `S`, or one like that of the previous version. */
 export type Form<S, P> = [S] extends [undefined]
@@ -274,12 +275,13 @@ export type Commands<
   Out,
   Names extends string,
   Item extends { readonly _tag: string },
-  Kind extends "Memory" | "Disk" = "Memory"
+  Kind extends "Memory" | "Disk" = "Memory",
+  ReadState = State
 > = Record<Names, unknown> &
   Payloads<P> &
   Successes<A> &
   Errors<E> &
-  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>, Kind>
+  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>, Kind, ReadState>
 
 interface MetaByKind<Item extends { readonly _tag: string }> {
   readonly Memory: CommandMeta<Item>
@@ -356,7 +358,7 @@ export type Payloads<P> = {
 }
 export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
 type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
-type Appliers<State, P, A, Out, Meta, Kind> = {
+type Appliers<State, P, A, Out, Meta, Kind, ReadState> = {
   readonly [K in keyof Out]: {
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
     /** The role that a client's certificate needs for this command. Default: that of the previous version, or `writer`. */
@@ -366,33 +368,56 @@ type Appliers<State, P, A, Out, Meta, Kind> = {
      * change only in a new version. Default: `false`.
      */
     readonly freesSpace?: boolean
+    /** Without it, only operators may call this method. */
+    readonly allow?: NoInfer<Allow<ReadState, Payload<At<P, K>>>>
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: Meta) => Out[K]
   }
 }
 type Readers<State, P, A, Out, Kind> = {
   readonly [K in keyof Out]: {
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
-    readonly read: (state: State, payload: Payload<At<P, K>>) => Out[K]
+    /** Without it, only operators may call this method. */
+    readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
+    readonly read: (state: State, payload: Payload<At<P, K>>, meta: QueryMeta) => Out[K]
   }
 }
 export type Openers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
+    /** Without it, only operators may call this method. */
+    readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
     /**
      * Throws if the payload is invalid. Call `onReady`, also from a handler, when `next` may have an item again. A client
      * that resumes may be ahead of this node: then the cursor has no item until the node has caught up.
      */
-    readonly open: (state: State, payload: Payload<At<P, K>>, onReady: () => void) => Out[K]
+    readonly open: (state: State, payload: Payload<At<P, K>>, onReady: () => void, meta: QueryMeta) => Out[K]
   }
 }
 
 /**
- * A call that `authorize` decides about: a method with its payload, or the use of a session. The compiler infers `P`.
+ * Whether a web user, or a client that is no operator, may call a method. Only `true` admits; an `AccessDenied` gives the
+ * reason. An exception denies access. It must be deterministic, and must not change the state.
  *
  * @category models
  * @since 0.1.0
  */
-export type Call<P> = CommandUnion<P, P> | { readonly _tag: "~Session" }
+export type Allow<State, Payload> = (state: State, payload: Payload, caller: Caller) => boolean | AccessDenied
+
+/**
+ * The rules for the clients at a node's ports, with results as in {@link Allow}. They are never asked about a web user.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface MachineAllow<State> {
+  /**
+   * Whether a client is an operator. That one skips the methods' `allow`, and may forward web users and use `state()`, backups,
+   * membership, leadership and the dashboard, within the role of its certificate.
+   */
+  readonly operate: (state: State, caller: Caller) => boolean | AccessDenied
+  /** Whether another client may have a session, which it needs for commands with `exactlyOnce`. Default: no. */
+  readonly session?: (state: State, caller: Caller) => boolean | AccessDenied
+}
 
 type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K>>>>
 

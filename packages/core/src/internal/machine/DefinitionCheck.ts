@@ -17,7 +17,7 @@ const definitionKeys = [
   "previous",
   "migrate",
   "without",
-  "authorize",
+  "allow",
   "commands",
   "jobs",
   "crons",
@@ -33,7 +33,18 @@ const handlerNames = { commands: "apply", queries: "read", streams: "open" } as 
 export const formatIssue = (issue: SchemaIssue.Issue): string =>
   SchemaIssue.makeFormatterDefault()(issue).replaceAll(/\s*\n\s*/g, " ")
 
-const methodKeys = ["payload", "success", "error", "codecs", "role", "freesSpace", "apply", "read", "open"]
+const methodKeys = [
+  "payload",
+  "success",
+  "error",
+  "codecs",
+  "role",
+  "allow",
+  "freesSpace",
+  "apply",
+  "read",
+  "open"
+]
 
 const checkKeys = (where: string, value: object, known: ReadonlyArray<string>): void => {
   const unknown = Object.keys(value).find((key) => !known.includes(key))
@@ -65,6 +76,7 @@ const checkState = (name: string, definition: AnyDefinition): void => {
 
 const checkMethod = (where: string, schemas: AnySchemas): void => {
   checkKeys(where, schemas, methodKeys)
+  if ((schemas as { readonly allow?: unknown }).allow !== undefined) checkFunction(where, schemas, "allow")
   for (const key of ["success", "error"] as const)
     if (schemas[key] !== undefined && !Schema.isSchema(schemas[key]))
       throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
@@ -121,6 +133,11 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
       `${name}: version is ${String(version)}, but must be an integer from 0 to ${maxFirstVersion}`
     )
   checkState(name, definition)
+  if (definition.allow !== undefined) {
+    checkFunction(`${name}: allow`, definition.allow, "operate")
+    checkKeys(`${name}: allow`, definition.allow, ["operate", "session"])
+    if (definition.allow.session !== undefined) checkFunction(`${name}: allow`, definition.allow, "session")
+  }
   const isOnDisk = !isSchema(state) && state.onDisk !== undefined
   if (previous?.internals.machine.onDisk !== undefined || (isOnDisk && (previous ?? version) !== undefined))
     throw new Error(

@@ -4,8 +4,8 @@ import * as Record from "effect/Record"
 import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
 
 /** The names of all functions that take the state as an argument. */
-const listHandlers = ({ authorize, commands, queries, streams }: WrittenDefinition): ReadonlyArray<string> =>
-  Object.keys({ ...commands, ...queries, ...streams, ...(authorize && { authorize }) })
+const listHandlers = ({ allow, commands, queries, streams }: WrittenDefinition): ReadonlyArray<string> =>
+  Object.keys({ ...commands, ...queries, ...streams, ...(allow && { allow }) })
 
 /** The complete definition. Throws if it would lose a handler that `without` does not name. */
 export const resolve = (name: string, written: WrittenDefinition): AnyDefinition => {
@@ -17,7 +17,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
   if (own.previous.internals === undefined)
     throw new Error(`${name}: previous must be the class of the previous version`)
   const before = own.previous.internals.machine.unchecked
-  const { authorize, commands, jobs = {}, queries = {}, streams = {} } = before
+  const { allow, commands, jobs = {}, queries = {}, streams = {} } = before
   const handlers = listHandlers(before)
   const known = [...handlers, ...Object.keys(jobs)]
   if (!Array.isArray(without) || without.some((each: string) => !known.includes(each)))
@@ -42,12 +42,12 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
     const role = commands[tag]?.role
     return role === undefined || command?.role !== undefined ? command : { ...command, role }
   })
-  const hook = own.authorize ?? (without.includes("authorize") ? undefined : authorize)
+  const rules = own.allow ?? (without.includes("allow") ? undefined : allow)
   return {
     ...own,
     state: own.state ?? before.state,
     migrate: own.migrate ?? identity,
-    ...(hook && { authorize: hook }),
+    ...(rules && { allow: rules }),
     commands: { ...keep(commands), ...withRoles },
     jobs: { ...keep(jobs), ...own.jobs },
     crons: own.crons ?? before.crons ?? {},

@@ -3,13 +3,19 @@
  * state; a `Replica` runs it. Its functions act for this version only. `Versions` selects the version to call.
  */
 import * as Schema from "effect/Schema"
-import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
-import type { AccessDenied } from "../../RaftError.ts"
-import type { HandlerMeta } from "../model/ApplyMeta.ts"
+import type { HandlerMeta, QueryMeta } from "../model/ApplyMeta.ts"
 import type { AnyCron, CompiledCron } from "../model/Crons.ts"
 import type { Tagged, CommandResult, Exit, Subscription } from "../model/Handler.ts"
-import type { AnyStruct, MethodCodecs, Cursor, PlainSchema, Structure } from "./Definition.ts"
+import type {
+  Allow,
+  AnyStruct,
+  MachineAllow,
+  MethodCodecs,
+  Cursor,
+  PlainSchema,
+  Structure
+} from "./Definition.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 import type { Migrations, OnDisk } from "../../OnDisk.ts"
 import type { MachineId } from "../model/MachineId.ts"
@@ -29,10 +35,11 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   /** Stands for the name in log entries. */
   readonly id: MachineId
   readonly definition: AnyDefinition
-  /** Whether some callers may be refused: a version has `authorize`, or a command that needs a `role`. */
+  /** Whether some clients may be refused: a version has `allow.operate`, or a command that needs a `role`. */
   readonly hasGuard: boolean
-  readonly hasAuthorize: boolean
-  /** With `authorize` or built-in methods, a client's commands and requests for streams begin with a `CallerHeader`. */
+  /** Whether a version has `allow.operate`. */
+  readonly restrictsOperators: boolean
+  /** With `allow.operate` or built-in methods, even an anonymous client's commands and requests for streams begin with a `CallerHeader`. */
   readonly needsCaller: boolean
   readonly crons: ReadonlyArray<CompiledCron>
 
@@ -45,9 +52,15 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
     meta: HandlerMeta
   ) => { readonly state: unknown; readonly result: CommandResult }
   /** Runs a query, and encodes the answer for a client that has asked with `askedTag`. */
-  readonly runQuery: (state: unknown, query: Tagged, askedTag: string) => Uint8Array
+  readonly runQuery: (state: unknown, query: Tagged, askedTag: string, meta: QueryMeta) => Uint8Array
   /** Opens a stream, and encodes its items for a client that has asked with `askedTag`. */
-  readonly openStream: (state: unknown, stream: Tagged, askedTag: string, onReady: () => void) => Subscription
+  readonly openStream: (
+    state: unknown,
+    stream: Tagged,
+    askedTag: string,
+    onReady: () => void,
+    meta: QueryMeta
+  ) => Subscription
 
   // --- encoding ---
 
@@ -165,7 +178,7 @@ export interface AnyDefinition {
   readonly version?: number
   readonly previous?: { readonly internals: { readonly machine: Machine } }
   readonly migrate?: (previous: unknown) => unknown
-  readonly authorize?: (state: unknown, caller: Caller, call?: Tagged) => AccessDenied | undefined
+  readonly allow?: MachineAllow<unknown>
   readonly commands: Readonly<Record<string, AnyCommand>>
   readonly jobs?: Readonly<Record<string, Pick<AnySchemas, "payload"> & JobOptions>>
   readonly queries?: Readonly<Record<string, AnyQuery>>
@@ -174,6 +187,7 @@ export interface AnyDefinition {
 }
 
 interface AnyCommand extends AnySchemas {
+  readonly allow?: Allow<unknown, object>
   readonly role?: CertificateRole
   readonly freesSpace?: boolean
   readonly apply: (
@@ -184,11 +198,13 @@ interface AnyCommand extends AnySchemas {
 }
 
 interface AnyQuery extends AnySchemas {
-  readonly read: (state: unknown, payload: object) => unknown
+  readonly allow?: Allow<unknown, object>
+  readonly read: (state: unknown, payload: object, meta: QueryMeta) => unknown
 }
 
 interface AnyStream extends Omit<AnySchemas, "error"> {
-  readonly open: (state: unknown, payload: object, onReady: () => void) => Cursor<unknown>
+  readonly allow?: Allow<unknown, object>
+  readonly open: (state: unknown, payload: object, onReady: () => void, meta: QueryMeta) => Cursor<unknown>
 }
 
 export const isSchema = (state: AnyDefinition["state"]): state is PlainSchema => Schema.isSchema(state)

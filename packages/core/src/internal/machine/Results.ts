@@ -23,14 +23,21 @@ type Outcome = ReturnType<Command["apply"]>
 
 /** Wraps each function of a definition in a check, whose error names the function and the fix. For commands, see `prepareHandler`. */
 export const checked = (name: string, definition: AnyDefinition): AnyDefinition => {
-  const { authorize, initial, migrate, queries = {}, state, streams = {} } = definition
+  const { allow, commands, initial, migrate, queries = {}, state, streams = {} } = definition
   const schema = Schema.isSchema(state) ? (state as PlainSchema) : undefined
   const structure = schema === undefined ? (state as Structure<unknown>) : undefined
+  const isOnDisk = structure?.onDisk !== undefined
+  const checkedAllow = (tag: string, method: Pick<Command, "allow">) =>
+    method.allow && { allow: failingClosed(`the allow of ${tag}`, method.allow, isOnDisk) }
   return {
     ...definition,
-    ...(authorize && {
-      authorize: failingClosed(`the authorize of ${name}`, authorize, structure?.onDisk !== undefined)
+    ...(allow && {
+      allow: {
+        operate: failingClosed(`allow.operate of ${name}`, allow.operate, isOnDisk),
+        ...(allow.session && { session: failingClosed(`allow.session of ${name}`, allow.session, isOnDisk) })
+      }
     }),
+    commands: Record.map(commands, (command, tag) => ({ ...command, ...checkedAllow(tag, command) })),
     ...(structure && { state: checkedStructure(name, structure) }),
     ...(structure &&
       typeof initial === "function" && {
@@ -39,10 +46,12 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
     ...(migrate && { migrate: returningState(`the migrate of ${name}`, migrate, schema) }),
     queries: Record.map(queries, (query, tag) => ({
       ...query,
+      ...checkedAllow(tag, query),
       read: checkedRead(`the query ${tag}`, query)
     })),
     streams: Record.map(streams, (stream, tag) => ({
       ...stream,
+      ...checkedAllow(tag, stream),
       open: checkedOpen(`the stream ${tag}`, stream)
     }))
   }
@@ -166,8 +175,8 @@ class HandlerExhausted extends Error {
 const checkedRead = (where: string, query: Query): Query["read"] => {
   const read = synchronous(where, query.read)
   const isAnswer = matcher(query.success)
-  return (state, payload) => {
-    const answer = read(state, payload)
+  return (state, payload, meta) => {
+    const answer = read(state, payload, meta)
     if ((answer instanceof Error || isLazy(answer)) && !isAnswer(answer))
       throw new Error(explain(`${where} returned`, answer, "Return the answer, or { error }"))
     return answer
@@ -177,8 +186,8 @@ const checkedRead = (where: string, query: Query): Query["read"] => {
 const checkedOpen = (where: string, stream: Stream): Stream["open"] => {
   const open = synchronous(where, stream.open)
   const isItem = matcher(stream.success)
-  return (state, payload, onReady) => {
-    const cursor = open(state, payload, onReady)
+  return (state, payload, onReady, meta) => {
+    const cursor = open(state, payload, onReady, meta)
     checkFunctions(`the open of ${where}`, cursor, ["next", "close"])
     return {
       next: () => {
@@ -202,21 +211,25 @@ const checkFunctions = (where: string, value: unknown, names: ReadonlyArray<stri
   }
 }
 
-type Authorize = NonNullable<AnyDefinition["authorize"]>
+type Rule<Args extends Array<unknown>> = (...args: Args) => boolean | AccessDenied
 
 /**
- * A mistake denies access, because any client can make a node call the hook. An exception that may occur on this node only,
+ * A mistake denies access, because any client can make a node call the rule. An exception that may occur on this node only,
  * such as one of a state on disk, is passed on: the other nodes may have applied the command.
  */
-const failingClosed = (where: string, authorize: Authorize, isOnDisk: boolean): Authorize => {
-  const decide = synchronous(where, authorize)
+const failingClosed = <Args extends Array<unknown>>(
+  where: string,
+  rule: Rule<Args>,
+  isOnDisk: boolean
+): Rule<Args> => {
+  const decide = synchronous(where, rule)
   const deny = (detail: string) => new AccessDenied({ kind: "PermissionDenied", detail, isDefect: true })
-  return (state, caller, call) => {
+  return (...args) => {
     try {
-      const denial: unknown = decide(state, caller, call)
-      return denial === undefined || denial instanceof AccessDenied
-        ? denial
-        : deny(explain(`${where} returned`, denial, "Return undefined to allow, or an AccessDenied"))
+      const verdict: unknown = decide(...args)
+      return typeof verdict === "boolean" || verdict instanceof AccessDenied
+        ? verdict
+        : deny(explain(`${where} returned`, verdict, "Return true, false or an AccessDenied"))
     } catch (cause) {
       if (cause instanceof AccessDenied) return cause
       if (isShortage(cause) || (isOnDisk && !(cause instanceof CommandDefect))) throw cause

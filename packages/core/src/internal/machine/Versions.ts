@@ -12,6 +12,7 @@ import { memoize } from "effect/Function"
 import * as Result from "effect/Result"
 import { BinaryTooOld, IncompatibleSchema, VersionNotActive } from "../../RaftError.ts"
 import type { StateAt } from "../model/AppliedState.ts"
+import type { QueryMeta } from "../model/ApplyMeta.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import { CommandDefect, isShortage, type Subscription, type Tagged } from "../model/Handler.ts"
 import * as StateCodec from "../state/StateCodec.ts"
@@ -192,24 +193,31 @@ export const decodeJob = (machine: Machine, bytes: Uint8Array): Tagged =>
 // --- queries and streams ------------------------------------------------------------------------------
 
 /** The encoded answer to a query that `machine` has decoded. */
-export const answer = (machine: Machine, given: StateAt<unknown>, asked: Tagged): Uint8Array => {
+export const answer = (
+  machine: Machine,
+  given: StateAt<unknown>,
+  asked: Tagged,
+  meta: QueryMeta
+): Uint8Array => {
   if (given.version === machine.version)
-    return machine.runQuery(given.state, toCurrent(machine, "query", asked), asked._tag)
+    return machine.runQuery(given.state, toCurrent(machine, "query", asked), asked._tag, meta)
   const active = at(machine, given.version)
   const since = machine.variants.query.get(asked._tag)?.since ?? Infinity
   // Only a query that the active version lacks needs the migration, which may be expensive.
-  if (since <= active.version) return answer(active, given, active.query.decode(machine.query.encode(asked)))
+  if (since <= active.version)
+    return answer(active, given, active.query.decode(machine.query.encode(asked)), meta)
   const query = toCurrent(machine, "query", asked)
-  return machine.runQuery(stateOf(machine, given), query, asked._tag)
+  return machine.runQuery(stateOf(machine, given), query, asked._tag, meta)
 }
 
 export const openStream = (
   machine: Machine,
   given: StateAt<unknown>,
   bytes: Uint8Array,
-  onReady: () => void
+  onReady: () => void,
+  meta: QueryMeta
 ): Subscription => {
   const active = at(machine, given.version)
   const asked = active.stream.decode(bytes)
-  return active.openStream(given.state, toCurrent(active, "stream", asked), asked._tag, onReady)
+  return active.openStream(given.state, toCurrent(active, "stream", asked), asked._tag, onReady, meta)
 }

@@ -1,6 +1,7 @@
 /** The context in which a command is applied, and the expiry of leases by its clock. */
 import type * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
+import type { Caller } from "../../Caller.ts"
 import type { LogIndex } from "./LogIndex.ts"
 import type { Term } from "./Term.ts"
 
@@ -73,8 +74,10 @@ export interface ScheduleOptions {
 export interface CommandMeta<
   Item extends { readonly _tag: string } = { readonly _tag: string }
 > extends ApplyMeta {
+  /** Who has sent the command. */
+  readonly caller: Caller
   /**
-   * Schedules a command of this machine, which runs exactly once and without a caller, or a job, which runs at least once (see
+   * Schedules a command of this machine, which runs exactly once with a caller of the kind `timer`, or a job, which runs at least once (see
    * `layerJobs`). A scheduled command that fails is logged, and not repeated.
    */
   readonly schedule: <const Name extends Item["_tag"]>(
@@ -99,7 +102,18 @@ export type EvaluationMeta<Item extends { readonly _tag: string } = { readonly _
 >
 
 /** What the handlers of both kinds of state get. */
-export type HandlerMeta = LeaseTime & Pick<ApplyMeta, "overQuota">
+export type HandlerMeta = LeaseTime & Pick<ApplyMeta, "overQuota"> & Partial<QueryMeta>
+
+/**
+ * The last argument of `read` and `open`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface QueryMeta {
+  /** Who asks. A live query that reads it runs once for each caller; otherwise all subscribers share one run. */
+  readonly caller: Caller
+}
 
 /** How long after the start of a term no lease expires, so that clients can find the new leader and renew. */
 const leaseGraceMillis = 2_000

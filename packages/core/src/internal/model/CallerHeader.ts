@@ -4,29 +4,44 @@
  * | bytes | what |
  * | --- | --- |
  * | 4 | a marker, in the place of the hash that names a method |
- * | 2 | the length of the id; 0 for an anonymous caller |
+ * | 2 | the length of the id; 0 for an anonymous caller. The highest bit marks a web user |
  * | … | the id in UTF-8 |
  *
- * The node always adds it, and a second header cannot be decoded. So a client cannot pass for another one.
+ * A client forwards a web user by sending that user's header, also before a query. The node puts the client's own before it, and
+ * the pair counts as one header. No other second header can be decoded, so a client cannot pass for another one.
  */
 import { memoize } from "effect/Function"
-import { anonymous, type Caller, maxIdBytes } from "../../Caller.ts"
+import { type Caller, maxIdBytes } from "../../Caller.ts"
 import { ByteSlab } from "./ByteSlab.ts"
 
 const markerBytes = new TextEncoder().encode("~as~")
 export const marker = new DataView(markerBytes.buffer).getUint32(0, true)
 
+/** Lets the path of every call rule out a header without calling a function. */
+export const firstByte = markerBytes[0]!
+
 const idStart = 6
+const webFlag = 0x80
+
+/** A caller whose access is not checked yet. `via` is the client that has forwarded a web user. */
+export interface Sender extends Caller {
+  readonly via?: Caller
+}
+
+/** The caller of a call without a header. */
+export const anonymousOperator: Caller = Object.freeze({ kind: "operator", id: null })
+export const timer: Caller = Object.freeze({ kind: "timer", id: null })
 
 /** Whether the state machine decides what this caller may do. */
 export const isChecked = (caller: Caller | undefined): caller is Caller =>
-  caller !== undefined && caller.role !== "node"
+  caller !== undefined && (caller.kind === "web" || caller.role !== "node")
 
 /** Throws if the id is too long. */
-export const encode = memoize(({ id }: Caller): Uint8Array => {
+export const encode = memoize(({ id, kind }: Caller): Uint8Array => {
   const text = new TextEncoder().encode(id ?? "")
   if (text.byteLength > maxIdBytes) throw new Error(`the id of a caller has at most ${maxIdBytes} bytes`)
-  return Uint8Array.of(...markerBytes, text.byteLength & 0xff, text.byteLength >> 8, ...text)
+  const highByte = (text.byteLength >> 8) | (kind === "web" ? webFlag : 0)
+  return Uint8Array.of(...markerBytes, text.byteLength & 0xff, highByte, ...text)
 })
 
 const slab = new ByteSlab()
@@ -47,16 +62,26 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 export const lengthAt = (bytes: Uint8Array, offset: number): number | undefined => {
   for (let at = 0; at < markerBytes.byteLength; at++)
     if (bytes[offset + at] !== markerBytes[at]) return undefined
-  return idStart + (bytes[offset + 4] ?? 0) + 256 * (bytes[offset + 5] ?? 0)
+  const highByte = bytes[offset + 5] ?? 0
+  const length = idStart + (bytes[offset + 4] ?? 0) + 256 * (highByte % webFlag)
+  const next = offset + length
+  const mayForward = highByte < webFlag && bytes[next] === firstByte && (bytes[next + 5] ?? 0) >= webFlag
+  return mayForward ? length + (lengthAt(bytes, next) ?? 0) : length
 }
 
 /** The caller, and the bytes after the header; `undefined` if there is no header. */
 export const split = (
   bytes: Uint8Array
-): { readonly caller: Caller; readonly rest: Uint8Array } | undefined => {
+): { readonly caller: Sender; readonly rest: Uint8Array } | undefined => {
   const end = lengthAt(bytes, 0)
   if (end === undefined) return undefined
+  const idEnd = idStart + bytes[4]! + 256 * (bytes[5]! % webFlag)
   if (end > bytes.byteLength) throw new Error("the id of the caller is cut off")
-  const caller = end === idStart ? anonymous : { id: decoder.decode(bytes.subarray(idStart, end)) }
+  if (idEnd > idStart + maxIdBytes) throw new Error(`the id of a caller has at most ${maxIdBytes} bytes`)
+  const first: Caller = {
+    kind: bytes[5]! < webFlag ? "client" : "web",
+    id: idEnd === idStart ? null : decoder.decode(bytes.subarray(idStart, idEnd))
+  }
+  const caller = idEnd === end ? first : { ...split(bytes.subarray(idEnd))!.caller, via: first }
   return { caller, rest: bytes.subarray(end) }
 }

@@ -103,5 +103,5 @@ export const restoreFrom = (
 /** The handler that was called last, so that `SlowSteps` can name it in a warning. */
 export const lastHandler: { machine: string; name: string | undefined } = { machine: "", name: undefined }
 
-/** The call that `authorize` gets when a client opens, renews or closes a session. */
+/** The call that is checked when a client opens, renews or closes a session. */
 export const sessionCall = { _tag: "~Session" } as const

@@ -163,7 +163,7 @@ export interface AcceptOptions {
    * are allowed.
    */
   readonly role?: CertificateRole
-  /** Who the client has proved to be, for a state machine with `authorize`. Default: anonymous. */
+  /** Who the client has proved to be. Default: anonymous. */
   readonly caller?: Caller
   /** Called for every answer, possibly before `take` has returned. Must be fast and must not throw. */
   readonly answer: (answer: ClientAnswer) => void

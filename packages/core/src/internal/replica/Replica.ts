@@ -10,6 +10,7 @@ import * as Latch from "effect/Latch"
 import * as MutableRef from "effect/MutableRef"
 import { CommandFailed, messageOf, MachineNotActive } from "../../RaftError.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
+import * as CallerHeader from "../model/CallerHeader.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import * as LocalCause from "../model/LocalCause.ts"
@@ -160,19 +161,17 @@ export const make = (machine: Machine, files?: Files): Replica => {
     if (backend.stateName !== undefined) MutableRef.set(backend.stateName, name)
   }
 
-  const toMeta = ({
-    index,
-    term,
-    termStartMillis,
-    timestampMillis,
-    uptimeMillis
-  }: LogClock): CommandMeta => ({
+  const toMeta = (
+    { index, term, termStartMillis, timestampMillis, uptimeMillis }: LogClock,
+    caller = CallerHeader.anonymousOperator
+  ): CommandMeta => ({
     index,
     term,
     timestampMillis,
     termStartMillis,
     uptimeMillis,
     machineVersion: version,
+    caller,
     schedule: planner.schedule,
     cancel: planner.cancel
   })
@@ -278,7 +277,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
         case "Session":
           return applyOnce(payload, toMeta(clock), decoded)
         case "Schedule":
-          return ScheduleRules.apply(schedule, timers, payload, toMeta(clock), decoded)
+          return ScheduleRules.apply(schedule, timers, payload, toMeta(clock, CallerHeader.timer), decoded)
         case "Upgrade":
           return upgrade(clock, UpgradeEntry.fromPayload(payload))
         case "Migration":

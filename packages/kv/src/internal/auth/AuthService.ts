@@ -33,7 +33,7 @@ export const make = Effect.fnUntraced(function* () {
 
   const stores = new Map<string, Kv["Service"]>()
   const kvFor = (caller: Caller.Caller): Kv["Service"] => {
-    const key = `${caller.role ?? ""} ${caller.id ?? ""}`
+    const key = `${caller.kind} ${caller.role ?? ""} ${caller.id ?? ""}`
     const known = stores.get(key)
     if (known !== undefined) return known
     if (stores.size === maxStores) stores.clear()
@@ -81,7 +81,7 @@ export const make = Effect.fnUntraced(function* () {
     return yield* change({ _tag, user, password: text === "" ? null : yield* Secrets.hash(text) })
   })
 
-  const requireRoot = (caller: Caller.Caller) => ask(raft.authorize(caller))
+  const requireRoot = (caller: Caller.Caller) => ask(raft.requireOperator(caller))
 
   return {
     ...Identities.make(node, Secrets),

@@ -95,7 +95,7 @@ export const make = (
     token,
     user
   }: Credentials): Effect.Effect<Caller, KvError> => {
-    const owner: Caller = { id: certificateName ?? null, role }
+    const owner: Caller = { kind: "client", id: certificateName ?? null, role }
     // Behind a proxy with the certificate of a node, a user must not become a node.
     const ownRole = role === "node" ? "operator" : role
     const found =
@@ -105,7 +105,7 @@ export const make = (
     return found === undefined
       ? Effect.succeed(owner)
       : Effect.map(found, (proved) =>
-          proved === undefined ? owner : { id: CallerId.fromUser(proved), role: ownRole }
+          proved === undefined ? owner : { kind: "client", id: CallerId.fromUser(proved), role: ownRole }
         )
   }
 

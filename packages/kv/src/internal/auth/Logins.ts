@@ -32,7 +32,7 @@ export const accept = Effect.fnUntraced(function* (node: Pick<MachineNode<KvStat
       ),
       Effect.map((caller) => (caller.id === null ? owner : caller)),
       Effect.catchReason("KvError", "AccessDenied", () =>
-        Effect.succeed<Caller>({ id: CallerId.rejected, role: owner.role })
+        Effect.succeed<Caller>({ kind: "client", id: CallerId.rejected, role: owner.role })
       )
     )
   )

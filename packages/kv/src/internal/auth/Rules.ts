@@ -43,12 +43,12 @@ const userOf = ({ users }: AuthState, { id }: Caller): User | AccessDenied => {
 /** As in the core, which asks no rule about a node. The caller of a command in the log has no role. */
 const isChecked = (auth: AuthState, { role }: Caller): boolean => auth.isEnabled && role !== "node"
 
-/** Why a caller may not do everything. */
-export const everything = ({ store: { auth } }: State, caller: Caller): AccessDenied | undefined => {
-  if (!isChecked(auth, caller)) return undefined
+/** Whether a client may do everything. */
+export const operate = ({ store: { auth } }: State, caller: Caller): true | AccessDenied => {
+  if (!auth.isEnabled) return true
   const user = userOf(auth, caller)
   if (user instanceof AccessDenied) return user
-  return user.roles.includes(root) ? undefined : denied(user.name, "does not have the role root")
+  return user.roles.includes(root) || denied(user.name, "does not have the role root")
 }
 
 /** The checks for one user. Each returns what the user may not do, or `undefined`. */
@@ -127,12 +127,21 @@ class Checks {
 const rule =
   <Payload>(problemOf: (checks: Checks, payload: Payload) => string | undefined): Rule<Payload> =>
   ({ store }, payload, caller) => {
+    // Otherwise a web user named root would be that user of the store.
+    if (caller.kind === "web")
+      return new AccessDenied({ kind: "PermissionDenied", detail: "the store has no web users" })
     if (!isChecked(store.auth, caller)) return undefined
     const user = userOf(store.auth, caller)
     if (user instanceof AccessDenied) return user
     const problem = user.roles.includes(root) ? undefined : problemOf(new Checks(store, user), payload)
     return problem === undefined ? undefined : denied(user.name, problem)
   }
+
+/** A rule as the `allow` of a method. */
+export const toAllow =
+  <Payload>(findDenial: Rule<Payload>) =>
+  (state: State, payload: Payload, caller: Caller): true | AccessDenied =>
+    findDenial(state, payload, caller) ?? true
 
 export const anyUser = rule<object>(() => undefined)
 
@@ -152,6 +161,9 @@ export const txn = rule<Txn>((checks, payload) => checks.mayRun(payload))
 
 /** For leases and sessions. Their numbers are limited, so a user who only reads must not take them. */
 export const anyWriter = rule<object>((checks) => checks.mayWriteAny())
+
+export const session = (state: State, caller: Caller): true | AccessDenied =>
+  anyWriter(state, {}, caller) ?? true
 
 export const changeLease = rule<{ readonly lease: LeaseId }>((checks, { lease }) =>
   checks.mayChangeLease(lease)

@@ -67,7 +67,7 @@ const PermissionDenied = apiError(403, "PermissionDenied", "The user may not do 
 })
 
 /**
- * The body of a 401 or 403 from the state machine's `authorize`. {@link RefuseBadRequests} declares it.
+ * The body of a 401 or 403 from the state machine's `allow`. {@link RefuseBadRequests} declares it.
  *
  * @category errors
  * @since 0.1.0
@@ -75,7 +75,7 @@ const PermissionDenied = apiError(403, "PermissionDenied", "The user may not do 
 export type Denial = typeof Unauthenticated.Type | typeof PermissionDenied.Type
 
 /**
- * The response to a call that the state machine's `authorize` has refused.
+ * The response to a call that the state machine's `allow` has refused.
  *
  * @category errors
  * @since 0.1.0

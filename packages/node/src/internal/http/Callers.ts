@@ -1,5 +1,5 @@
 /**
- * Finds out who sends a request, and lets the state machine's `authorize` decide about the routes that need it.
+ * Finds out who sends a request, and lets the state machine's `allow.operate` decide about the routes that need it.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import type * as CertificateRole from "@effect-raft/core/CertificateRole"
@@ -58,19 +58,22 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
     )
   }
 
-  const authorize = (caller: Caller.Caller, isRead: boolean) =>
+  const requireOperator = (caller: Caller.Caller, isRead: boolean) =>
     // A read shows only what this node knows, and must work without a leader.
-    Effect.mapError(node.authorize(caller, { consistency: isRead ? "stale" : "linearizable" }), toRefusal)
+    Effect.mapError(
+      node.requireOperator(caller, { consistency: isRead ? "stale" : "linearizable" }),
+      toRefusal
+    )
 
   const isAuthorized = (caller: Caller.Caller) =>
-    Effect.match(authorize(caller, true), { onSuccess: () => true, onFailure: () => false })
+    Effect.match(requireOperator(caller, true), { onSuccess: () => true, onFailure: () => false })
 
   return (request, { access, role }, handle) => {
     if (access === "open" || role === "anyone") return handle
     const isRead = request.method === "GET" || request.method === "HEAD"
     const admitted =
       access === "admin"
-        ? Effect.tap(identify(request), (caller) => authorize(caller, isRead))
+        ? Effect.tap(identify(request), (caller) => requireOperator(caller, isRead))
         : identify(request)
     return Effect.matchEffect(admitted, {
       onFailure: (refusal) => Effect.succeed(responseTo(refusal)),

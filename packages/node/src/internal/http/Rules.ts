@@ -19,7 +19,7 @@ export interface Rules {
    */
   readonly role: CertificateRole | "anyone"
   /**
-   * Who may use the route if the state machine has `authorize`. `admin`: callers who may do everything. `caller`: the
+   * Who may use the route if the state machine has `allow.operate`. `admin`: operators. `caller`: the
    * handler decides; the machine's methods check `Caller.Current` by themselves. `open`: anyone. Default: `admin`.
    */
   readonly access: "admin" | "caller" | "open"

@@ -1,5 +1,4 @@
 /** Turns the definition of a `SqlMachine` into that of a `StateMachine`. */
-import type { Caller } from "@effect-raft/core/Caller"
 import type { Migration } from "@effect-raft/core/OnDisk"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -16,22 +15,24 @@ import { ConstraintViolated, type ReadSql, type Sql, type Value } from "./Sql.ts
 import { type Handler, maxStatements } from "./Statements.ts"
 import * as Structure from "./Structure.ts"
 
-type Authorize = (sql: ReadSql, caller: Caller, call?: object) => AccessDenied | undefined
+type Rule = (sql: ReadSql, ...args: Array<unknown>) => boolean | AccessDenied
 
 interface Command {
+  readonly allow?: Rule
   readonly success?: Schema.Top
   readonly error?: Schema.Top
   readonly apply: (sql: Sql, payload: object, meta: StateMachine.EvaluationMeta) => unknown
 }
 
 interface Query {
-  readonly read: (sql: ReadSql, payload: object) => unknown
+  readonly allow?: Rule
+  readonly read: (sql: ReadSql, payload: object, meta: StateMachine.QueryMeta) => unknown
 }
 
 /** A definition without its types. */
 export interface Definition {
   readonly migrations: unknown
-  readonly authorize?: Authorize | undefined
+  readonly allow?: Readonly<Record<string, Rule>> | undefined
   readonly commands?: Readonly<Record<string, Command>>
   readonly jobs?: Readonly<Record<string, object>>
   readonly crons?: Readonly<Record<string, object>>
@@ -42,7 +43,7 @@ export interface Definition {
 
 const definitionKeys = [
   "migrations",
-  "authorize",
+  "allow",
   "commands",
   "jobs",
   "crons",
@@ -59,7 +60,7 @@ export const fullScans = (machine: object): ReadonlyArray<Scans.FullScan> => {
 }
 
 export const make = (name: string, definition: Definition): object => {
-  const { authorize, crons, jobs, maxQueryRows = defaultMaxRows } = definition
+  const { allow, crons, jobs, maxQueryRows = defaultMaxRows } = definition
   const commands: Record<string, Command> = { ...definition.commands, ...BuiltIns.commands }
   const queries: Record<string, Query> = { ...definition.queries, ...BuiltIns.queries }
   const unknown = Object.keys(definition).find((key) => !definitionKeys.includes(key))
@@ -84,14 +85,21 @@ export const make = (name: string, definition: Definition): object => {
     }
   }
 
+  /** What is not a function is left for the core to report. */
+  const toRule = (tag: string, rule: Rule | undefined) =>
+    typeof rule === "function" ? failingClosed(rule, makeHandler(tag)) : rule
+
   const machine = StateMachine.Service()(name, {
     state: Structure.make(migrations, functions),
     initial: () => inMemory([]),
-    ...(authorize && { authorize: failingClosed(authorize, makeHandler("authorize")) }),
+    ...(allow !== undefined && {
+      allow: Record.map({ ...allow }, (rule, key) => toRule(`allow.${key}`, rule))
+    }),
     commands: Record.map(commands, (command, tag) => {
       const handler = { ...makeHandler(tag), maxRows: maxQueryRows }
       return {
         ...command,
+        allow: toRule(`${tag}.allow`, command.allow),
         error: withOwnErrors(command.error),
         apply: (state: Database, payload: object, meta: StateMachine.EvaluationMeta) => {
           const handle = (sql: Sql): Outcome => toOutcome(tag, command, command.apply(sql, payload, meta))
@@ -106,8 +114,9 @@ export const make = (name: string, definition: Definition): object => {
       const handler = makeHandler(tag)
       return {
         ...query,
-        read: (state: Database, payload: object) =>
-          state.query((sql) => query.read(sql, payload), maxQueryRows, handler)
+        allow: toRule(`${tag}.allow`, query.allow),
+        read: (state: Database, payload: object, meta: StateMachine.QueryMeta) =>
+          state.query((sql) => query.read(sql, payload, meta), maxQueryRows, handler)
       }
     })
   } as never)
@@ -153,10 +162,10 @@ const withOwnErrors = (error: Schema.Top | undefined) =>
 
 /** The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies access. */
 const failingClosed =
-  (authorize: Authorize, handler: Handler) =>
-  (database: Database, caller: Caller, call?: object): AccessDenied | undefined => {
+  (rule: Rule, handler: Handler) =>
+  (database: Database, ...args: Array<unknown>): boolean | AccessDenied => {
     try {
-      return database.read((sql) => authorize(sql, caller, call), handler)
+      return database.read((sql) => rule(sql, ...args), handler)
     } catch (cause) {
       database.checkFault()
       if (cause instanceof AccessDenied) return cause

@@ -19,7 +19,7 @@ export type Value = string | number | bigint | boolean | Uint8Array | null
 export type Row = Readonly<Record<string, string | number | bigint | Uint8Array | null>>
 
 /**
- * The database for a query, for `authorize`, and as the state in a test. All functions are synchronous, run one
+ * The database for a query, for `allow`, and as the state in a test. All functions are synchronous, run one
  * statement, and throw if it fails. The type of a row is not checked, but an answer is, by its Schema.
  *
  * @category models

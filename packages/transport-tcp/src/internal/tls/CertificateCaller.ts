@@ -20,7 +20,7 @@ export const toCaller = (
     .map((part) => part.slice(3).replaceAll(/\\(?:([0-9A-F]{2})|(.))/g, unescape))
   const isValid =
     name !== "" && others.length === 0 && !name.includes("\0") && Buffer.byteLength(name) <= maxNameBytes
-  return { id: isValid ? name : null, role: roleOf(certificate) }
+  return { kind: "client", id: isValid ? name : null, role: roleOf(certificate) }
 }
 
 /** RFC 2253, section 2.4. */

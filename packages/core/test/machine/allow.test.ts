@@ -1,4 +1,4 @@
-/** A state machine with a Schema and `authorize`, called on behalf of clients. */
+/** A state machine with a Schema and `allow`, called on behalf of clients. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
@@ -8,24 +8,18 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../src/Caller.ts"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
-import { AccessDenied, type RaftError } from "../../src/RaftError.ts"
+import type { RaftError } from "../../src/RaftError.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { clusterTestOf } from "../cluster/ClusterTest.ts"
 import { standalone } from "./Standalone.ts"
 import { checkProposal } from "../../src/internal/machine/Authorization.ts"
 
-const denyUnless = (isAllowed: boolean) =>
-  isAllowed ? undefined : new AccessDenied({ kind: "PermissionDenied", detail: "not yours" })
-
 /** The owner may do everything, and others may read their own note. */
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   state: Schema.Struct({ owner: Schema.String, notes: Schema.Record(Schema.String, Schema.String) }),
   initial: { owner: "ann", notes: {} },
-  authorize: ({ owner }, { id }, call) => {
-    if (call?._tag === "~Session") return denyUnless(id !== null)
-    return denyUnless(id === (call?._tag === "Write" || call?._tag === "Read" ? call.user : owner))
-  },
+  allow: { operate: ({ owner }, { id }) => id === owner, session: (_, { id }) => id !== null },
   commands: {
     HandOver: {
       payload: { to: Schema.String },
@@ -33,6 +27,7 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
     },
     Write: {
       payload: { user: Schema.String, text: Schema.String },
+      allow: (_, { user }, { id }) => user === id,
       apply: (state, { text, user }) => ({ state: { ...state, notes: { ...state.notes, [user]: text } } })
     }
   },
@@ -40,12 +35,13 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
     Read: {
       payload: { user: Schema.String },
       success: Schema.String,
+      allow: (_, { user }, { id }) => user === id,
       read: ({ notes }, { user }) => notes[user] ?? ""
     }
   }
 }) {}
 
-const as = (name: string) => Effect.provideService(Caller.Current, { id: name })
+const as = (name: string) => Effect.provideService(Caller.Current, { kind: "client", id: name })
 
 const isAllowed = (call: Effect.Effect<unknown, RaftError>): Effect.Effect<boolean, RaftError> =>
   Effect.matchEffect(call, {
@@ -68,7 +64,7 @@ it.effect("a caller who may not do everything can use single methods, but not th
             Stream.runHead(notes.Read.changes({ user: "bob" })),
             notes.HandOver({ to: "ann" }),
             notes.state(),
-            cluster.node(nodeId).authorize({ id: name })
+            cluster.node(nodeId).requireOperator({ kind: "client", id: name })
           ],
           isAllowed
         ).pipe(as(name))
@@ -96,7 +92,7 @@ clusterTestOf(Notes)("a session serves only the caller that has opened it", { si
       clientService
         .accept({
           machineName: Notes.key,
-          caller: { id },
+          caller: { kind: "client", id },
           answer: (answer) => Deferred.doneUnsafe(answered, Effect.succeed(answer))
         })
         .take([request])
@@ -129,7 +125,7 @@ clusterTestOf(Notes)("a session serves only the caller that has opened it", { si
     assert.strictEqual(yield* tagFor("eve", close), "Expired")
     for (const record of [write("bob"), close])
       assert.strictEqual(
-        yield* tagFor("eve", SessionRecord.withOwner(record, { id: "bob" })),
+        yield* tagFor("eve", SessionRecord.withOwner(record, { kind: "client", id: "bob" })),
         "InvalidCommand"
       )
     assert.strictEqual(yield* tagFor("bob", close), "Done")
@@ -143,7 +139,7 @@ class Switch extends StateMachine.Service<Switch>()("test/Switch", {
 }) {}
 
 clusterTestOf(Switch)(
-  "without authorize, roles are checked, and no caller is in the log",
+  "without allow, roles are checked, and no anonymous caller is in the log",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
@@ -155,7 +151,7 @@ clusterTestOf(Switch)(
           .node(leader)
           .clientService.accept({
             machineName: Switch.key,
-            caller: { id: "ann", role },
+            caller: { kind: "client", id: null, role },
             answer: ({ _tag }) => answers.push(`${role} ${_tag}`)
           })
           .take([{ _tag: "Propose", id: 1, command }])
@@ -188,15 +184,20 @@ it.each([
 ])("a writer calls the command of an operator, and the next version %s", (_, { internals }, expected) => {
   const { machine } = internals
   const flip = () => machine.command.decode(Switch.internals.machine.command.encode({ _tag: "Flip" }))
-  const denial = checkProposal(machine, standalone(machine).view(), { id: "ann", role: "writer" }, flip)
+  const denial = checkProposal(
+    machine,
+    standalone(machine).view(),
+    { kind: "client", id: "ann", role: "writer" },
+    flip
+  )
   assert.strictEqual<string | undefined>(denial?._tag, expected)
 })
 
 class Board extends StateMachine.Service<Board>()("test/Board", {
   state: Schema.Int,
   initial: 0,
-  authorize: (_state, _caller, call?: object) => denyUnless(call !== undefined),
-  commands: { Post: { apply: (count) => ({ state: count + 1 }) } }
+  allow: { operate: () => false },
+  commands: { Post: { allow: () => true, apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
 class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {
@@ -215,7 +216,9 @@ it.effect("before the switch, a caller of a new or changed method gets VersionNo
       Stream.runHead(board.Count.changes())
     ]
     for (const call of calls) {
-      const { reason } = yield* Effect.flip(Effect.provideService(call, Caller.Current, { id: "bob" }))
+      const { reason } = yield* Effect.flip(
+        Effect.provideService(call, Caller.Current, { kind: "client", id: "bob" })
+      )
       assert.strictEqual(reason._tag, "VersionNotActive")
     }
   })
