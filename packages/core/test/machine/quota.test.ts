@@ -21,6 +21,12 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
         return { state }
       }
     },
+    Double: {
+      apply: (state, _, meta) => {
+        for (const after of ["30 seconds", "31 seconds"] as const) meta.schedule("Double", {}, { after })
+        return { state }
+      }
+    },
     Clear: { freesSpace: true, apply: () => ({ state: 0 }) }
   }
 }) {}
@@ -88,6 +94,18 @@ it.effect("over the quota, commands fail also after a restart, while reads, time
     yield* cluster.advance("1 second")
     yield* notes.Add()
     assert.strictEqual(yield* notes.state(), 1)
+  })
+)
+
+it.effect("over the quota, a timer that would multiply is failed", () =>
+  Effect.gen(function* () {
+    const { cluster, growTo, notes } = yield* start({})
+    yield* notes.Double()
+    yield* growTo(400)
+    yield* cluster.advance("35 seconds")
+    const items = yield* cluster.node("n1").scheduled({ state: "Failed" })
+    assert.lengthOf(items, 2)
+    assert.include(items[0]!.lastError, "over its quota")
   })
 )
 

@@ -137,7 +137,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     const { overQuota, timestampMillis } = meta
     let tag = "(undecodable)"
     let effects!: Effects
-    planner.begin(clock)
+    planner.begin(clock, overQuota === "Allow")
     try {
       const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue }
       const writes = evaluation.capture(state, context, () => {

@@ -195,7 +195,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
     decoded: Tagged | undefined,
     overQuota: ApplyMeta["overQuota"] = "Refuse"
   ): CommandResult | CommandFailed => {
-    planner.begin(meta)
+    planner.begin(meta, isFull && overQuota === "Allow")
     let command: Tagged | undefined
     let result: CommandResult | CommandFailed
     try {

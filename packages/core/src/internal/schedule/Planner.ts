@@ -63,6 +63,8 @@ export class Planner {
   private readonly bytesByKey = new Map<string, number>()
   /** By how much these steps make the schedule grow. */
   addedBytes = 0
+  /** The quota does not stop timers, so those that multiply would fill the heap or the disk. */
+  private timersLeft = Infinity
   /** See {@link nextItemNumber}. */
   private counts: Map<number, number> | undefined
 
@@ -71,8 +73,10 @@ export class Planner {
     this.table = table
   }
 
-  begin(meta: ApplyMeta): void {
+  /** `bypassesQuota`: the machine is over its quota, and runs this command only because it was scheduled. */
+  begin(meta: ApplyMeta, bypassesQuota: boolean): void {
     this.meta = meta
+    this.timersLeft = bypassesQuota ? 1 : Infinity
   }
 
   end(hasSucceeded: boolean): void {
@@ -104,6 +108,10 @@ export class Planner {
           `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
         )
       const dueMillis = toDueMillis({ after, at }, timestampMillis)
+      if (!isJob && this.timersLeft-- <= 0)
+        throw new Error(
+          "the machine is over its quota, so a timer may schedule only one more. Free space, and retry this one"
+        )
       this.counts ??= new Map()
       const id = toItemId({ index, timestampMillis }, nextItemNumber(this.counts, name))
       const kind = isJob ? "Job" : "Command"
