@@ -41,7 +41,7 @@ export class Tasks extends StateMachine.Service<Tasks>()("test/Tasks", {
   }
 }) {}
 
-export type Work = (name: string) => Effect.Effect<unknown, string | StateMachine.PermanentFailure>
+export type Work = (name: string) => Effect.Effect<unknown, string | object>
 
 /** The jobs' layer, which lists each run as its name and attempt. */
 export const makeJobs = (work: Work, concurrency?: number) => {

@@ -1,7 +1,9 @@
 /** How attempts end on one node: failures, timeouts, cancellation and the grace period. */
 import { assert, expect, it } from "@effect/vitest"
+import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Redacted from "effect/Redacted"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
 import { RaftNode } from "../../src/RaftNode.ts"
@@ -40,6 +42,20 @@ it.effect("a PermanentFailure fails a job at once, and beyond 4 MiB the oldest f
     for (let at = 0; at < 75; at++) yield* add(String(at).padEnd(60_000))
     const kept = (yield* items).map(({ key }) => Number(key))
     assert.deepEqual([runs.length, (yield* state).length, kept[0], kept.at(-1)], [75, 75, 6, 74])
+  }).pipe(inMemory)
+)
+
+class Declined extends Data.TaggedError("Declined")<{ code: number; card: Redacted.Redacted }> {}
+
+it.effect.each<readonly [string, object]>([
+  ['Declined {"code":51,"card":<redacted>}', new Declined({ code: 51, card: Redacted.make("4242") })],
+  ["{}", Object.create(null) as object],
+  ["Error {}", Object.assign(new Error("replaced"), { message: 503 })]
+])("any error ends its attempt, and its text has no Redacted value: %#", ([text, error]) =>
+  Effect.gen(function* () {
+    yield* start(() => Effect.fail(error))
+    yield* add("a")
+    expect(yield* items).toMatchObject([{ attempts: 1, lastError: text }])
   }).pipe(inMemory)
 )
 

@@ -4,6 +4,7 @@ import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import { crashError } from "../../src/internal/schedule/ScheduleRules.ts"
+import { PermanentFailure } from "../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "./Tasks.ts"
 
 const start = Effect.fnUntraced(function* (names: ReadonlyArray<string>, work: Work) {
@@ -84,4 +85,42 @@ it.effect(
       )
     })
   )
+)
+
+/** After three crashes "a" runs alone for 5 seconds, and "b" waits for its turn. */
+const startSuspects = Effect.gen(function* () {
+  const started = yield* start(["a", "b"], () => Effect.sleep("5 seconds"))
+  for (const count of [4, 6, 7]) {
+    yield* started.crash
+    yield* started.cluster.until("the jobs run", () => started.runs.length === count)
+  }
+  return started
+})
+
+it.effect("a pause holds a job that already waits for its turn", () =>
+  Effect.gen(function* () {
+    const { cluster, leader, runs } = yield* startSuspects
+    yield* cluster.drive((yield* leader).pauseSchedule())
+    yield* cluster.advance("7 seconds")
+    assert.deepEqual(runs.slice(6), ["a 3"])
+    yield* cluster.drive((yield* leader).resumeSchedule())
+    yield* cluster.advance("1 second")
+    assert.deepEqual(runs.slice(6), ["a 3", "b 3"])
+  })
+)
+
+it.effect("a failure that is reported after an operator's retry does not fail the job again", () =>
+  Effect.gen(function* () {
+    const mayFail = yield* Latch.make()
+    const { cluster, items, leader } = yield* start(["a"], () =>
+      Effect.andThen(mayFail.await, Effect.fail(new PermanentFailure({ message: "refused" })))
+    )
+    yield* cluster.isolate(yield* cluster.awaitLeader())
+    yield* Effect.andThen(mayFail.open, cluster.advance("3 seconds"))
+    yield* mayFail.close
+    yield* cluster.drive((yield* leader).retryScheduled((yield* items)[0]!.id))
+    yield* Effect.andThen(cluster.heal, cluster.advance("8 seconds"))
+    assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
+    expect(yield* items).toMatchObject([{ state: "Pending" }])
+  })
 )

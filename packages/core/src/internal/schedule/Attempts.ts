@@ -148,7 +148,8 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     const note = Result.isFailure(command) ? `. Its onFailure cannot run: ${messageOf(command.failure)}` : ""
     const text = `${describe(item)} is failed after attempt ${attempt}: ${error}${note}`
     yield* warn(`failed ${item.name}`, text, cause)
-    yield* report({ _tag: "Failed", id: item.id, term, attempt, error, ...Result.getOrUndefined(command) })
+    const { dueMillis, id } = item
+    yield* report({ _tag: "Failed", id, dueMillis, term, attempt, error, ...Result.getOrUndefined(command) })
   })
 
   /** Gives a previous leader that is still alive the time to report the attempts that it has started. */
@@ -159,8 +160,8 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
   }
 
   /** The item as it is now, if this leader may run it. */
-  const findDue = ({ id }: Item, term: number): Item | undefined => {
-    const item = leads(term) ? table.get(id) : undefined
+  const findDue = ({ id, name }: Item, term: number): Item | undefined => {
+    const item = leads(term) && !table.pauses.has(name) ? table.get(id) : undefined
     return item?.state === "Pending" && item.dueMillis <= logMillis() ? item : undefined
   }
 

@@ -14,7 +14,7 @@ import { SortedSet } from "./SortedSet.ts"
 export interface DueQueue {
   /**
    * Waits until an item is due, and returns at most `max` of those that are, the oldest first. An item is returned again only
-   * after `retry`, or after the table has updated it.
+   * after `retry`, after the table has updated it, or after a pause or a resumption.
    */
   readonly take: (max: number) => Effect.Effect<ReadonlyArray<Item>>
   /**
@@ -148,6 +148,8 @@ export const make = Effect.fnUntraced(function* (
   }
 
   const onPauseChanged = (): void => {
+    // Whoever has taken an item drops it if it is paused before it begins.
+    taken.clear()
     upcoming = new Window()
     delayed = new Window()
     horizon = beforeAll

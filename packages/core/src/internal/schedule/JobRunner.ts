@@ -68,7 +68,7 @@ const end = (run: Run | undefined, reason: End): void => {
 const describeError = (thrown: unknown): string => {
   const error = Cause.isUnknownError(thrown) ? (thrown.cause ?? thrown) : thrown
   if (!(error instanceof Error)) return typeof error === "string" ? error : Formatter.format(error)
-  if (error.message) return error.message
+  if (typeof error.message === "string" && error.message !== "") return error.message
   const fields = Object.entries(error).filter(([key]) => key !== "_tag")
   return `${error.name} ${Formatter.format(Object.fromEntries(fields))}`
 }
@@ -118,7 +118,8 @@ export const make = Effect.fnUntraced(function* (
     const backoffMillis = JobPolicy.toBackoffMillis(run.job, attempt, yield* Random.next)
     const text = `attempt ${attempt} of ${Attempts.describe(item)} has failed, and the next is in ${backoffMillis / 1000} s`
     yield* attempts.warn(`attempt ${item.name}`, `${text}: ${error}`, defect)
-    yield* attempts.report({ _tag: "AttemptFailed", id: item.id, term, attempt, error, backoffMillis })
+    const { dueMillis, id } = item
+    yield* attempts.report({ _tag: "AttemptFailed", id, dueMillis, term, attempt, error, backoffMillis })
   })
 
   const release = ({ isRecorded, item, leadership }: Run) =>

@@ -14,8 +14,8 @@ export const maxErrorLength = 500
 
 const id = Schema.String
 const error = Schema.String.check(Schema.isMaxLength(maxErrorLength))
-/** Names an attempt, so that a report that is late or repeated has no effect. */
-const attempt = { id, term: Schema.Natural, attempt: Schema.Natural }
+/** Names an attempt, so that a report that is late or repeated has no effect. A `Retry` restarts the count, but changes `dueMillis`. */
+const attempt = { id, dueMillis: Schema.Finite, term: Schema.Natural, attempt: Schema.Natural }
 
 const JsonEntry = Schema.TaggedUnion({
   /** An operator removes an item. */

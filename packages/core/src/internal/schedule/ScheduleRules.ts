@@ -119,8 +119,11 @@ export const countCrash = (item: Item, term: number): Item =>
     : { ...item, attempts: item.attempts + 1, crashes: item.crashes + 1, lastError: crashError }
 
 /** A report is outdated if its attempt was counted already, or another leader has started the next one. */
-const isCurrent = (item: Item, { attempt, term }: Entry<"AttemptFailed" | "Failed">): boolean =>
-  item.state === "Pending" && attempt === item.attempts + 1 && (item.startedTerm ?? term) === term
+const isCurrent = (item: Item, { attempt, dueMillis, term }: Entry<"AttemptFailed" | "Failed">): boolean =>
+  item.state === "Pending" &&
+  item.dueMillis === dueMillis &&
+  attempt === item.attempts + 1 &&
+  (item.startedTerm ?? term) === term
 
 /** Only crashes in a row make an item run alone. */
 const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Failed">): Item => ({
