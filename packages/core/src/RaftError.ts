@@ -358,6 +358,21 @@ export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>
 }
 
 /**
+ * The caller has used the `idempotencyKey` for another command or another payload. This call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class IdempotencyKeyReused extends Schema.TaggedError<IdempotencyKeyReused>()(
+  "IdempotencyKeyReused",
+  {}
+) {
+  override get message() {
+    return "The idempotency key was already used for another command or payload. Use a new key for each call, and the same one only for its retries"
+  }
+}
+
+/**
  * Leadership was not transferred to `to`. No command is affected.
  *
  * @category errors
@@ -760,7 +775,8 @@ export const RaftErrorReason = Schema.Union([
   InvalidReply,
   MigrationPending,
   MigrationFailed,
-  MigrationChanged
+  MigrationChanged,
+  IdempotencyKeyReused
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 

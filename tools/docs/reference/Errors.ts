@@ -22,6 +22,7 @@ const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
   InvalidReply: "Update the caller.",
   ReleaseMismatch: "Finish the deploy; retry.",
   QueryTooExpensive: "Add an index.",
+  IdempotencyKeyReused: "Use a new key.",
   QueryStalled: "Retry only a fast query.",
   InvalidArgument: "Fix the caller.",
   CommandFailed: "Fix the handler.",

@@ -486,6 +486,12 @@ export interface CommandOptions {
    * then does not wait behind the other commands of the session. Ignored with a `token`.
    */
   readonly exactlyOnce?: boolean | undefined
+  /**
+   * For ten minutes, a call by the same caller with this key gets the first one's success or error, and is not applied.
+   * 1 to 255 printable ASCII characters; an anonymous caller's must be a random UUID. Fails with `IdempotencyKeyReused`
+   * for another command or payload, and with `Overloaded` if the caller has too many keys.
+   */
+  readonly idempotencyKey?: string | undefined
 }
 
 /**
