@@ -105,6 +105,7 @@ describe("permissions", () => {
             Stream.runDrain(kv.entries({ prefix: "" })),
             Stream.runDrain(kv.watch("w/a"))
           ])
+          yield* expectAll("PermissionDenied", [auth.kvFor(Caller.web("root")).get("r/a")])
           yield* expectAll("Unauthenticated", [auth.kvFor(Caller.anonymous).get("r/a")])
           yield* expectAll("PermissionDenied", [auth.kvFor({ kind: "client", id: "nobody" }).get("r/a")])
         })
