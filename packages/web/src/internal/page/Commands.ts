@@ -1,0 +1,86 @@
+/** Sends the commands of a page one at a time, so that retries keep their order, each with its own idempotency key. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Latch from "effect/Latch"
+import * as Connection from "./Connection.ts"
+
+/** Far less than the ten minutes for which the cluster remembers a key. */
+const retryMillis = 120_000
+const attemptMillis = 20_000
+const maxPending = 1_000
+const messageTooBig = 1009
+
+const dropped = Connection.makeError(401, "none", "The command was dropped at a login or logout.")
+const tooLarge = Connection.makeError(413, "unknown", "The server has refused a message as too large.")
+const tooMany = Connection.makeError(
+  429,
+  "none",
+  `${maxPending} commands are pending; wait for their results.`
+)
+
+/** A UUID of version 4. Pages without TLS lack `crypto.randomUUID`. */
+export const makeKey = (): string => {
+  const bytes = crypto.getRandomValues(new Uint8Array(16))
+  bytes[6] = 0x40 | (bytes[6]! & 0x0f)
+  bytes[8] = 0x80 | (bytes[8]! & 0x3f)
+  const hex = Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("")
+  return hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-")
+}
+
+export interface Request {
+  readonly key: string
+  readonly input: unknown
+}
+
+/** When `closed` opens, all pending commands fail. */
+export const makeSender = (connection: Connection.Connection, closed: Latch.Latch) => {
+  let lastDone = Latch.makeUnsafe(true)
+  let pending = 0
+
+  return Effect.fnUntraced(function* (name: string, request: Request) {
+    if (pending >= maxPending) return yield* Effect.fail(tooMany)
+    const [turn, done] = [lastDone, Latch.makeUnsafe()]
+    lastDone = done
+    pending++
+    const deadlineMillis = (yield* Clock.currentTimeMillis) + retryMillis
+    const orElse = () => Effect.fail(Connection.noReply)
+    // The refusal of a retry says nothing about the attempts before it.
+    let uncertainAttempts = 0
+
+    const attempts = Effect.gen(function* () {
+      yield* turn.await
+      for (let attempt = 1; ; attempt++) {
+        const socket = yield* connection.awaitSocket
+        if (Latch.isOpen(closed)) return yield* Effect.fail(dropped)
+        // Timers stand still while a laptop sleeps, and the cluster forgets the key meanwhile.
+        if ((yield* Clock.currentTimeMillis) >= deadlineMillis) return yield* orElse()
+        uncertainAttempts++
+        const exit = yield* socket
+          .call(name as "command", request)
+          .pipe(Effect.timeoutOrElse({ duration: attemptMillis, orElse }), Effect.exit)
+        if (Exit.isSuccess(exit)) return exit.value
+        const error = socket.closeCode() === messageTooBig ? tooLarge : Connection.toError(exit.cause)
+        if (Connection.isApiError(error) && error.outcome === "none") uncertainAttempts--
+        if (!Connection.isTransient(error)) return yield* Effect.fail(error)
+        if (error === Connection.noReply || attempt % Connection.maxFailuresPerServer === 0)
+          yield* socket.ended.open
+        else yield* Connection.backOff(attempt)
+      }
+    })
+
+    return yield* attempts.pipe(
+      Effect.timeoutOrElse({ duration: retryMillis, orElse }),
+      Effect.raceFirst(Effect.andThen(closed.await, Effect.fail(dropped))),
+      Effect.mapError((error) =>
+        Connection.isApiError(error)
+          ? { ...error, outcome: uncertainAttempts > 0 ? "unknown" : "none" }
+          : error
+      ),
+      Effect.onExit(() => {
+        pending--
+        return done.open
+      })
+    )
+  })
+}

@@ -1,0 +1,252 @@
+import { Cause, Effect, Exit, Schema } from "effect"
+import { AsyncResult, AtomRegistry } from "effect/reactivity"
+import { afterEach, assert, beforeEach, it, onTestFinished, vi } from "vitest"
+import type { ApiError } from "../../src/ApiError.ts"
+import * as MachineAtoms from "../../src/MachineAtoms.ts"
+import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
+
+const id = Schema.Finite.pipe(Schema.withConstructorDefault(Effect.sync(Math.random)))
+const contract = {
+  commands: {
+    Add: {
+      payload: { title: Schema.NonEmptyString, id, label: Schema.optionalKey(Schema.Struct({ id })) },
+      success: Schema.Struct({ count: Schema.Int }),
+      error: Schema.Literal("Taken")
+    }
+  },
+  queries: { Cards: { success: Schema.Array(Schema.String) } }
+}
+const board = MachineAtoms.make(contract, { urls: ["http://a/board", "wss://b/board"] })
+const addCard = board.command("Add", ({ title }, update) =>
+  update("Cards", {}, (all) => [...all, `${title}?`])
+)
+
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"] })
+  vi.stubGlobal("WebSocket", Object.assign(ScriptedSocket, { all: [], isDown: false }))
+})
+afterEach(() => {
+  vi.useRealTimers()
+  vi.unstubAllGlobals()
+})
+
+const socket = () => ScriptedSocket.all.at(-1)!
+const sent = () => ScriptedSocket.all.flatMap((each) => each.requests("Add")).map(({ payload }) => payload)
+const describeError = (cause: Cause.Cause<unknown>) => {
+  const error = Cause.squash(cause) as ApiError | string
+  return typeof error === "string" ? error : `${error.status} ${error.outcome}`
+}
+const dropSocket = (code = 1006) => {
+  socket().close(code)
+  return advance(1_000)
+}
+
+/** `shown` has everything that the page has displayed since the first answer, which is "x". */
+const openPage = async () => {
+  const registry = AtomRegistry.make()
+  onTestFinished(() => registry.dispose())
+  const shown: Array<string> = []
+  const show = AsyncResult.match<ReadonlyArray<string>, unknown, string, string, string>({
+    onInitial: () => "loading",
+    onFailure: ({ cause }) => describeError(cause),
+    onSuccess: ({ value }) => value.join(" ")
+  })
+  const unsubscribe = registry.subscribe(
+    board.live("Cards", {}),
+    (result) => show(result) !== shown.at(-1) && shown.push(show(result)),
+    { immediate: true }
+  )
+  registry.mount(board.isConnected)
+  await advance()
+  await socket().answer("Cards", ["x"])
+  assert.equal(shown.shift(), "loading")
+  const add = (title: string, more: { label?: {} } = {}) =>
+    registry
+      .get(addCard)({ title, ...more })
+      .then(Exit.match({ onSuccess: ({ count }) => count, onFailure: describeError }))
+  return { registry, shown, add, unsubscribe, isConnected: () => registry.get(board.isConnected) }
+}
+
+it("optimistic updates stay, once each, until an answer includes all of their commands", async () => {
+  const { add, shown } = await openPage()
+  const results = Promise.all([add("a"), add("b")])
+  await socket().answer("Cards", ["x", "a"])
+  await socket().succeed("Add", { count: 1 })
+  await socket().succeed("Add", { count: 2 })
+  await socket().answer("Cards", ["x", "a"], 0)
+  await socket().answer("Cards", ["x", "a", "b"], 1)
+  assert.deepEqual(await results, [1, 2])
+  assert.deepEqual(shown, ["x", "x a?", "x a? b?", "x a b"])
+})
+
+it("a refused update gives way to the winner in one step", async () => {
+  const { add, shown } = await openPage()
+  const result = add("a")
+  await advance()
+  await socket().failWith("Add", { _tag: "Fail", error: "Taken" })
+  await socket().answer("Cards", ["x", "theirs"])
+  assert.equal(await result, "Taken")
+  assert.deepEqual(shown, ["x", "x a?", "x theirs"])
+})
+
+it("after a lost reply, the next server gets the same key and defaults, before the next command", async () => {
+  const { add } = await openPage()
+  void add("a", { label: {} })
+  void add("b")
+  await advance()
+  await dropSocket()
+  assert.deepEqual(
+    ScriptedSocket.all.map(({ url }) => url),
+    ["ws://a/board", "wss://b/board"]
+  )
+  assert.deepEqual(sent(), [sent()[0], sent()[0]])
+  await socket().succeed("Add", { count: 1 })
+  const { input, key } = sent()[2]!
+  assert.deepEqual(input, { title: "b" })
+  assert.notEqual(key, sent()[0]!.key)
+  assert.isTrue(Schema.is(Schema.String.check(Schema.isUUID(4)))(key))
+})
+
+it("a refusal has no effect only if no earlier attempt may have had one", async () => {
+  const { add } = await openPage()
+  const results = Promise.all([add("a"), add("b")])
+  await advance()
+  await socket().refuse("Add", 503)
+  await advance(1_000)
+  await socket().refuse("Add", 403)
+  await socket().failWith("Add", { _tag: "Interrupt", fiberId: 1 })
+  await advance(1_000)
+  await socket().refuse("Add", 403)
+  assert.deepEqual(await results, ["403 none", "403 unknown"])
+})
+
+it("without a server, commands fail after two minutes, are undone, and are never sent again", async () => {
+  const { add, shown } = await openPage()
+  const results = Promise.all([add("a"), add("b")])
+  await advance()
+  ScriptedSocket.isDown = true
+  await dropSocket()
+  await advance(118_000)
+  assert.equal(shown.at(-1), "x a? b?")
+  await advance(2_000)
+  assert.deepEqual(await results, ["504 unknown", "504 none"])
+  assert.equal(shown.at(-1), "x")
+  ScriptedSocket.isDown = false
+  await advance(10_000)
+  assert.lengthOf(sent(), 1)
+  // The backoff was reset.
+  socket().close(1006)
+  await advance(200)
+  assert.equal(socket().readyState, 1)
+})
+
+it("a laptop that wakes up does not retry with a key that the cluster has forgotten", async () => {
+  const result = (await openPage()).add("a")
+  await advance()
+  vi.setSystemTime(Date.now() + 3_600_000)
+  await dropSocket()
+  assert.lengthOf(sent(), 1)
+  assert.equal(await result, "504 unknown")
+})
+
+it("with a frozen server, the page keeps its answer, and is not live until the next one answers", async () => {
+  const { isConnected, registry, shown } = await openPage()
+  await advance(20_000)
+  assert.isTrue(isConnected())
+  socket().isFrozen = true
+  await advance(7_000)
+  assert.isFalse(isConnected())
+  assert.isTrue(registry.get(board.live("Cards", {})).waiting)
+  assert.lengthOf(ScriptedSocket.all, 2)
+  await socket().answer("Cards", ["y"])
+  assert.isTrue(isConnected())
+  assert.deepEqual(shown, ["x", "y"])
+})
+
+it.each(["Cards", "Add"])("a server that answers pings, but %s only with 503, is left", async (name) => {
+  void (await openPage()).add("a")
+  await advance()
+  for (let failure = 0; failure < 3; failure++) {
+    assert.lengthOf(ScriptedSocket.all, 1)
+    await socket().refuse(name, 503)
+    await advance(1_000)
+  }
+  assert.lengthOf(ScriptedSocket.all[1]!.requests(name), 1)
+})
+
+it("a logout drops commands and answers before the cookie changes, and then in other tabs", async () => {
+  const other = await openPage()
+  const { add, registry, shown } = await openPage()
+  const results = Promise.all([add("a"), add("b"), other.add("c")])
+  await advance()
+  await registry.get(board.reconnect)(async () => {
+    await advance(5_000)
+    assert.deepEqual(
+      ScriptedSocket.all.map(({ readyState }) => readyState),
+      [1, 3]
+    )
+  })
+  assert.deepEqual(await results, ["401 unknown", "401 none", "401 unknown"])
+  await advance(1_000)
+  assert.deepEqual([shown.at(-1), other.shown.at(-1)], ["loading", "loading"])
+  assert.deepEqual(
+    ScriptedSocket.all.map((each) => each.requests("Cards").length),
+    [1, 1, 1, 1]
+  )
+  assert.lengthOf(sent(), 2)
+})
+
+it("a denial replaces the answer at once, and the next socket asks again", async () => {
+  const { add, shown } = await openPage()
+  void add("a")
+  await socket().refuse("Cards", 403)
+  await dropSocket()
+  await socket().answer("Cards", ["y"])
+  assert.deepEqual(shown, ["x", "x a?", "403 none", "y"])
+})
+
+it("a page of the previous release ignores new fields, and fails only the calls that have changed", async () => {
+  const { add, isConnected } = await openPage()
+  const results = Promise.all([add("a"), add("b"), add("c")])
+  await advance()
+  await socket().failWith("Add", { _tag: "Die", defect: "Unknown request tag: Add" })
+  await socket().succeed("Add", "another type")
+  await socket().succeed("Add", { count: 1, added: true })
+  assert.deepEqual(await results, ["404 none", "500 unknown", 1])
+  assert.isTrue(isConnected())
+})
+
+it("commands that are invalid, too large or too many fail at once", async () => {
+  const { add, shown, unsubscribe } = await openPage()
+  assert.equal(await add(""), "400 none")
+  assert.deepEqual(shown, ["x"])
+  const large = add("large")
+  await advance()
+  await dropSocket(1009)
+  assert.lengthOf(sent(), 1)
+  assert.equal(await large, "413 unknown")
+  unsubscribe()
+  await advance()
+  for (let count = 0; count < 1_000; count++) void add("a")
+  assert.equal(await add("a"), "429 none")
+})
+
+it("a query that is no longer shown ends its subscription, and a disposed registry its socket", async () => {
+  const { registry, unsubscribe } = await openPage()
+  unsubscribe()
+  await advance()
+  assert.include(socket().sent.at(-1), { _tag: "Interrupt", requestId: socket().requests("Cards")[0]!.id })
+  registry.dispose()
+  await advance(5_000)
+  assert.equal(socket().readyState, 3)
+})
+
+it("missing or invalid urls are refused", () => {
+  assert.throws(() => MachineAtoms.make(contract, { urls: [] }), "urls is empty")
+  assert.throws(() => MachineAtoms.make(contract, { urls: ["localhost:80"] }), "expected a URL")
+})
+
+// @ts-expect-error a wrong optimistic answer
+board.command("Add", (_, update) => update("Cards", {}, () => [1]))
+// @ts-expect-error a query is no command
+board.command("Cards")
