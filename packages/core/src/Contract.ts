@@ -97,15 +97,20 @@ export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
 export const merge = <const Parts extends ReadonlyArray<Contract<object>>>(
   ...parts: Parts
 ): { readonly [Kind in keyof Contract]-?: Simplify<UnionToIntersection<Methods<Parts[number], Kind>>> } => {
-  const entriesOf = (kind: keyof Contract) => parts.flatMap((part) => Object.entries(part[kind] ?? {}))
+  const entriesOf = (kind: keyof Contract | "crons") =>
+    parts.flatMap((part: Contract<object> & { readonly crons?: {} }) => Object.entries(part[kind] ?? {}))
   const [commands, queries, jobs] = [entriesOf("commands"), entriesOf("queries"), entriesOf("jobs")]
+  const crons = entriesOf("crons")
   const names = [...commands, ...queries, ...jobs].map(([name]) => name)
+  names.push(...crons.map(([name]) => `the cron ${name}`))
   const repeated = names.find((name, at) => names.indexOf(name) !== at)
   if (repeated !== undefined)
     throw new Error(`Contract.merge: ${repeated} is defined twice; rename one of them`)
   return {
     commands: Object.fromEntries(commands),
     queries: Object.fromEntries(queries),
-    jobs: Object.fromEntries(jobs)
+    jobs: Object.fromEntries(jobs),
+    // An empty field would replace the crons of the class, or of its previous version.
+    ...(crons.length > 0 && { crons: Object.fromEntries(crons) })
   } as never
 }

@@ -13,16 +13,20 @@ import type * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
+import type * as Contract from "./Contract.ts"
 import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
 import type { RaftError } from "./RaftError.ts"
 import type * as RaftNode from "./RaftNode.ts"
 import * as MachineLayers from "./internal/layers/MachineLayers.ts"
 import type * as D from "./internal/machine/Definition.ts"
+import * as Feature from "./internal/machine/Feature.ts"
 import type { WrittenDefinition } from "./internal/machine/Machine.ts"
+import type { CommandMeta } from "./internal/model/ApplyMeta.ts"
 import type { RaftClientTransport } from "./internal/ports/RaftClientTransport.ts"
 import type { RaftStorage } from "./internal/ports/RaftStorage.ts"
 import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
 
+export type { Feature } from "./internal/machine/Feature.ts"
 export type { JobOptions } from "./internal/machine/JobPolicy.ts"
 export { PermanentFailure } from "./internal/schedule/JobRunner.ts"
 export type {
@@ -385,3 +389,52 @@ export const Service =
   > =>
     // The code below works with schemas and does not know their types.
     MachineLayers.make(name, definition as unknown as WrittenDefinition) as never
+
+/**
+ * Gives a contract its handlers, so that a machine can have a file for each feature. Spread the result into the definition of
+ * {@link Service}, or several of them with `Contract.merge`.
+ *
+ * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A command that only timers
+ * and operators run has `allow: () => false`. A job may have its {@link JobOptions}. `options.state` is the machine's.
+ *
+ * @example
+ * ```ts
+ * import { Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ *
+ * const state = Schema.Int
+ * const votes = { commands: { Vote: {} } }
+ * const Votes = StateMachine.implement(
+ *   votes,
+ *   { Vote: { allow: (_total, _payload, caller) => caller.id !== null, apply: (total) => ({ state: total + 1 }) } },
+ *   { state }
+ * )
+ *
+ * class Poll extends StateMachine.Service<Poll>()("app/Poll", { state, initial: 0, ...Votes }) {}
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const implement = <
+  const C extends Contract.Contract,
+  S extends D.PlainSchema | D.AnyStructure,
+  const Others extends ReadonlyArray<Contract.Contract> = []
+>(
+  contract: C,
+  handlers: NoInfer<
+    Feature.Handlers<
+      C,
+      Others[number],
+      D.StateOf<S>,
+      D.StateOf<S>,
+      CommandMeta<Feature.Item<C | Others[number]>>,
+      ApplyResults<D.StateOf<S>, Contract.Methods<C, "commands">>
+    >
+  >,
+  options: Feature.Options<C, Others> & { readonly state: S }
+): Feature.Feature<C, D.StateOf<S>> => Feature.make(contract, handlers, options.crons) as never
+
+type ApplyResults<State, All> = {
+  readonly [K in keyof All]: D.ApplyResult<State, Contract.Success<All[K]>, Contract.Failure<All[K]>>
+}

@@ -15,7 +15,9 @@
  *
  * @since 0.1.0
  */
+import type * as Contract from "@effect-raft/core/Contract"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
+import { Feature } from "@effect-raft/core/unstable"
 import type * as Schema from "effect/Schema"
 import * as MigrationFolder from "./internal/files/MigrationFolder.ts"
 import * as Drizzle from "./internal/sql/Drizzle.ts"
@@ -169,6 +171,56 @@ export const Service =
   > =>
     // The code below works with schemas and does not know their types.
     Machine.make(name, definition as unknown as Machine.Definition) as never
+
+/**
+ * Gives a contract its handlers, so that a machine can have a file for each feature. Spread the result into the definition of
+ * {@link Service}, or several of them with `Contract.merge`.
+ *
+ * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A job may have its
+ * `JobOptions`. Jobs, and commands that only timers run, stay out of the page's contract: merge them in here.
+ *
+ * @example
+ * ```ts
+ * import * as Contract from "@effect-raft/core/Contract"
+ * import { SqlMachine } from "@effect-raft/sqlite"
+ * import { Schema } from "effect"
+ *
+ * const payload = { email: Schema.String }
+ * const invitations = { commands: { Invite: { payload } } }
+ *
+ * const Invitations = SqlMachine.implement(Contract.merge(invitations, { jobs: { SendMail: { payload } } }), {
+ *   Invite: {
+ *     allow: (_sql, _payload, caller) => caller.id !== null,
+ *     apply: (_sql, { email }, meta) => meta.schedule("SendMail", { email })
+ *   },
+ *   SendMail: { maxAttempts: 5 }
+ * })
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const implement = <
+  const C extends Contract.Contract,
+  const Others extends ReadonlyArray<Contract.Contract> = []
+>(
+  contract: C,
+  handlers: NoInfer<
+    Feature.Handlers<
+      C,
+      Others[number],
+      Sql,
+      ReadSql,
+      StateMachine.EvaluationMeta<Feature.Item<C | Others[number]>>,
+      ApplyResults<Contract.Methods<C, "commands">>
+    >
+  >,
+  options?: Feature.Options<C, Others>
+): StateMachine.Feature<C, Sql, ReadSql> => Feature.make(contract, handlers, options?.crons) as never
+
+type ApplyResults<All> = {
+  readonly [K in keyof All]: ApplyResult<Contract.Success<All[K]>, Contract.Failure<All[K]>>
+}
 
 /**
  * For tests: the statements of this machine that have run in this process and read a whole table or index, however few
