@@ -115,7 +115,7 @@ const openSession = (group: Connection.Group, urls: ReadonlyArray<string>, ready
  * Makes the atoms of a contract. Throws if `urls` is empty or invalid.
  *
  * A page keeps working with a later release that adds methods, fields of results, or fields of payloads that are optional or
- * have a constructor default. A removed method fails with the status 404, and a result that the page cannot decode with 500.
+ * have a constructor default. A removed method fails with the status 400, and a result that the page cannot decode with 500.
  *
  * @example
  * ```ts

@@ -174,6 +174,15 @@ it.each(["Cards", "Add"])("a server that answers pings, but %s only with 503, is
   assert.lengthOf(ScriptedSocket.all[1]!.requests(name), 1)
 })
 
+it("a query that no server answers does not keep the page moving", async () => {
+  await openPage()
+  for (let failure = 0; failure < 15; failure++) {
+    await socket().refuse("Cards", 503)
+    await advance(2_100)
+  }
+  assert.lengthOf(ScriptedSocket.all, 4)
+})
+
 it("a logout drops commands and answers before the cookie changes, and then in other tabs", async () => {
   const other = await openPage()
   const { add, registry, shown } = await openPage()
@@ -209,10 +218,10 @@ it("a page of the previous release ignores new fields, and fails only the calls 
   const { add, isConnected } = await openPage()
   const results = Promise.all([add("a"), add("b"), add("c")])
   await advance()
-  await socket().failWith("Add", { _tag: "Die", defect: "Unknown request tag: Add" })
+  await socket().refuse("Add", 400)
   await socket().succeed("Add", "another type")
   await socket().succeed("Add", { count: 1, added: true })
-  assert.deepEqual(await results, ["404 none", "500 unknown", 1])
+  assert.deepEqual(await results, ["400 none", "500 unknown", 1])
   assert.isTrue(isConnected())
 })
 

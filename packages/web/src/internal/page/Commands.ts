@@ -63,8 +63,7 @@ export const makeSender = (connection: Connection.Connection, closed: Latch.Latc
         const error = socket.closeCode() === messageTooBig ? tooLarge : Connection.toError(exit.cause)
         if (Connection.isApiError(error) && error.outcome === "none") uncertainAttempts--
         if (!Connection.isTransient(error)) return yield* Effect.fail(error)
-        if (error === Connection.noReply || attempt % Connection.maxFailuresPerServer === 0)
-          yield* socket.ended.open
+        if (error === Connection.noReply || Connection.shouldMove(attempt)) yield* socket.ended.open
         else yield* Connection.backOff(attempt)
       }
     })

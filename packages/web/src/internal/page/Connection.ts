@@ -24,8 +24,12 @@ export interface OpenSocket {
   readonly closeCode: () => number | undefined
 }
 
-/** After so many 503 or 504 in a row, a call moves the page to the next server. */
-export const maxFailuresPerServer = 3
+/**
+ * Whether a call moves the page to the next server after so many 503 or 504 in a row. If that has not helped three times, it
+ * does so rarely, because each move interrupts the calls that work.
+ */
+export const shouldMove = (failures: number) => failures % (failures <= 9 ? 3 : 20) === 0
+
 /** A socket that has lasted so long resets the backoff. */
 const stableMillis = 5_000
 
@@ -48,9 +52,7 @@ export const toError = (cause: Cause.Cause<unknown>): unknown => {
   if (Cause.hasInterruptsOnly(cause) || Predicate.isTagged(error, "RpcClientError")) return noReply
   if (Cause.hasFails(cause)) return error
   const message = `The page may be of another release than the server; reload it. ${String(error)}`
-  return String(error).startsWith("Unknown request tag")
-    ? makeError(404, "none", message)
-    : makeError(500, "unknown", message)
+  return makeError(500, "unknown", message)
 }
 
 /** The jitter keeps the pages of a stopped server from arriving at the next one together. */

@@ -70,7 +70,7 @@ export const make = (
       if (Connection.isTransient(error)) {
         isStale = true
         publish()
-        if (++failures % Connection.maxFailuresPerServer === 0) yield* socket.ended.open
+        if (Connection.shouldMove(++failures)) yield* socket.ended.open
         yield* Effect.raceFirst(Connection.backOff(failures), socket.ended.await)
       } else {
         receive(AsyncResult.fail(error))
