@@ -296,6 +296,9 @@ importers:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect-raft/web':
+        specifier: workspace:*
+        version: link:../web
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -466,6 +469,9 @@ importers:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect-raft/web':
+        specifier: workspace:*
+        version: link:../web
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))

@@ -15,7 +15,7 @@ import * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import { RaftTransport, type TransportError } from "@effect-raft/core/RaftTransport"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { MemoryTransport } from "@effect-raft/core/unstable"
+import { Drains, MemoryTransport } from "@effect-raft/core/unstable"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -302,7 +302,8 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
 /**
  * Runs `app`, which contains a node, like `Layer.launch`, and logs when the node becomes the leader.
  *
- * When it is interrupted, a leader first transfers its leadership, while its clients are still connected; under
+ * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership,
+ * while its clients are still connected; under
  * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
  * for example of its disk or of any state machine, also during that shutdown, so that the process exits and can be restarted.
  *
@@ -316,6 +317,7 @@ export const launch = <A, E, R>(
     | { readonly "launch needs RaftNode: use Layer.provideMerge for the node, not Layer.provide": never }
 ): Effect.Effect<never, E | RaftError, R> =>
   Effect.suspend(() => {
+    const drains = new Set<Effect.Effect<void>>()
     let running: RaftNode.RaftNode["Service"] | undefined
     return Effect.gen(function* () {
       const node = yield* RaftNode.RaftNode
@@ -324,13 +326,14 @@ export const launch = <A, E, R>(
       yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))
       return yield* Effect.onInterrupt(node.failure, () =>
         Effect.andThen(
-          node.drainJobs,
+          Effect.all([node.drainJobs, ...drains], { concurrency: "unbounded" }),
           Launch.handOver(node.transferLeadership(), node.config.electionTimeout)
         )
       )
     }).pipe(
       Effect.provide(app as Layer.Layer<A | RaftNode.RaftNode, E, R>),
       Effect.tapError(Launch.dropStackOfMistake),
+      Effect.provideService(Drains, drains),
       Effect.provideService(IsStarting, () => running === undefined),
       Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? Launch.afterStop(running) : Effect.void))
     )

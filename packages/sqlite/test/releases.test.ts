@@ -1,7 +1,7 @@
 /** Two releases of a SQL machine in one cluster, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as RemoteChannel from "@effect-raft/core/internal/client/RemoteChannel"
-import * as Routes from "@effect-raft/core/internal/http/Routes"
+import * as Calls from "@effect-raft/web/internal/Calls"
 import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, expect, it } from "@effect/vitest"
@@ -10,7 +10,6 @@ import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as SqlMachine from "../src/SqlMachine.ts"
 
 const migrations = ["CREATE TABLE notes (text TEXT NOT NULL) STRICT"]
@@ -26,9 +25,10 @@ class Old extends SqlMachine.Service<Old>()("test/Notes", {
   commands: {
     Add: {
       payload: { note: Schema.Struct({ text: Schema.String }) },
+      allow: () => true,
       apply: (sql, { note }) => insert(sql, note.text)
     },
-    Dropped: { apply: (sql) => insert(sql, "dropped") },
+    Dropped: { allow: () => true, apply: (sql) => insert(sql, "dropped") },
     Touch: {
       payload: { fails: Schema.Boolean },
       success: Schema.Int,
@@ -48,6 +48,7 @@ class New extends SqlMachine.Service<New>()("test/Notes", {
   commands: {
     Add: {
       payload: { note: Schema.Struct({ text: Schema.String, tag: Schema.optional(Schema.String) }) },
+      allow: () => true,
       apply: (sql, { note }) => insert(sql, note.text + (note.tag ?? ""))
     },
     Added: { apply: (sql) => insert(sql, "added") },
@@ -248,16 +249,13 @@ it.effect(
     })
 )
 
-it.effect("an old node's HTTP route refuses an unknown field only while releases differ", () =>
+it.effect("an old node's web server refuses an unknown field only while releases differ", () =>
   Effect.gen(function* () {
     const { cluster, deploy, notes } = yield* start("n3")
     const methods = Old.internals.makeMethods(cluster.channel("n1"))
     const post = (name: string, json: object) => {
-      const text = JSON.stringify(json)
-      const headers = { "content-type": "application/json", "content-length": `${text.length}` }
-      const request = { headers, text: Effect.succeed(text) } as unknown as HttpServerRequest
-      const handle = Routes.makeHandler(Old.internals.machine, methods, name)
-      return cluster.drive(handle({ request }) as Effect.Effect<unknown, object>)
+      const { call } = Calls.make(methods, name, Old.internals.machine.definition.commands[name]!)
+      return cluster.drive(call({ kind: "web", id: null }, json))
     }
     for (const name of ["Add", "Dropped"])
       expect(yield* Effect.flip(post(name, tagged))).toMatchObject({ status: 503, outcome: "none" })

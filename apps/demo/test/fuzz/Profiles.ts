@@ -1,5 +1,5 @@
 /** A machine beside the shop, whose own payloads cannot nest or hold a bigint. */
-import * as MachineApi from "@effect-raft/core/MachineApi"
+import * as MachineHttp from "@effect-raft/web/MachineHttp"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 import * as HttpApi from "effect/http-api/HttpApi"
@@ -22,12 +22,23 @@ export class Profiles extends StateMachine.Service<Profiles>()("test/Profiles", 
     Save: {
       payload: Profile,
       success: Schema.Int,
+      allow: () => true,
       apply: (_, profile) => ({ state: profile, success: measure(profile) })
     }
   },
-  queries: { Measure: { payload: Profile, success: Schema.Int, read: (_, profile) => measure(profile) } }
+  queries: {
+    Measure: {
+      payload: Profile,
+      success: Schema.Int,
+      allow: () => true,
+      read: (_, profile) => measure(profile)
+    }
+  }
 }) {}
 
-export const Api = HttpApi.make("profiles").add(
-  MachineApi.group("profiles", Profiles, ["Save", "Measure", "Measure.changes"])
-)
+export const contract = {
+  commands: { Save: { payload: Profile, success: Schema.Int } },
+  queries: { Measure: { payload: Profile, success: Schema.Int } }
+}
+
+export const Api = HttpApi.make("profiles").add(MachineHttp.group("profiles", contract))

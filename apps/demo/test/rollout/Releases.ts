@@ -35,6 +35,7 @@ export const third: Release = {
       `commands: {
         Print: {
           payload: { seat: Schema.String },
+          allow: () => true,
           apply: (sql, { seat }) => void sql.run\`UPDATE orders SET prints = prints + 1 WHERE seat = \${seat}\`
         },`
     ]
@@ -56,14 +57,10 @@ export const editedMigration: Release = {
 /** Crashes at the worst moment of its start: when the cluster has applied its migration. */
 export const crashing: Release = {
   shop: edit(third.shop, appendMigration("CREATE INDEX by_seat ON orders (seat)")),
-  node: edit(
-    third.node,
-    ["import * as Layer", 'import * as Effect from "effect/Effect"\nimport * as Layer'],
-    [
-      "provideMerge(app,",
-      `provideMerge(Layer.effectDiscard(
+  node: edit(third.node, [
+    "provideMerge(app,",
+    `provideMerge(Layer.effectDiscard(
         Shop.use(({ Count }) => Effect.map(Count({ seat: "" }), () => process.kill(process.pid, "SIGKILL")))
       ),`
-    ]
-  )
+  ])
 }

@@ -10,6 +10,7 @@ export class Shop extends SqlMachine.Service<Shop>()("test/Shop", {
     Buy: {
       payload: { seat: Schema.String },
       success: Schema.Struct({ price: Schema.Int, receipt: Schema.String }),
+      allow: () => true,
       apply: (sql, order) => {
         const price = 10
         const receipt = crypto.randomUUID()
@@ -22,6 +23,7 @@ export class Shop extends SqlMachine.Service<Shop>()("test/Shop", {
     Count: {
       payload: { seat: Schema.String },
       success: Schema.Int,
+      allow: () => true,
       read: (sql, { seat }) => sql.all`SELECT 1 FROM orders WHERE seat = ${seat}`.length
     },
     /** The rows as JSON, with the columns of later releases too. */

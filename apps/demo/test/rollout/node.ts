@@ -1,18 +1,24 @@
-/** A node of the shop with its web server. The arguments are the server's port, and the node's options as JSON. */
-import { createServer } from "node:http"
-import * as MachineApi from "@effect-raft/core/MachineApi"
+/** A node of the shop with its web server. The arguments: the server's port, the node's options as JSON, and milliseconds to drain. */
+import * as Caller from "@effect-raft/core/Caller"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
+import * as WebServer from "@effect-raft/web/WebServer"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Record from "effect/Record"
 import * as HttpRouter from "effect/http/HttpRouter"
-import * as HttpApi from "effect/http-api/HttpApi"
-import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Shop } from "./Shop.ts"
 
-const Api = HttpApi.make("tickets").add(MachineApi.group("shop", Shop, ["Buy", "Count"]))
-const routes = Layer.provide(HttpApiBuilder.layer(Api), MachineApi.layer(Api, "shop", Shop))
-const server = NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: Number(process.argv[2]) })
+// The contract is taken from the machine, so that a release has to edit only one of them.
+const names = new Set(["Buy", "Count"])
+const { commands, queries = {} } = Shop.internals.machine.definition
+const contract: {} = {
+  commands: Record.filter(commands, (_, name) => names.has(name)),
+  queries: Record.filter(queries, (_, name) => names.has(name))
+}
+const routes = MachineWeb.layer("shop", contract, Shop, { caller: () => Effect.succeed(Caller.web(null)) })
+const server = WebServer.layer({ port: Number(process.argv[2]), drainDelay: Number(process.argv[4] ?? 0) })
 const app = Layer.provide(HttpRouter.serve(routes, { disableLogger: true }), server)
 
 const node = NodeRaft.layer(Shop, JSON.parse(process.argv[3]!) as NodeRaft.Options)

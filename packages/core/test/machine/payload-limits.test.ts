@@ -5,7 +5,10 @@ import { BigDecimal, Chunk, Duration, Effect, HashMap, Layer, Option, Redacted, 
 import { HttpEffect, HttpRouter, HttpServer } from "effect/http"
 import { HttpApi, HttpApiBuilder } from "effect/http-api"
 import * as BinaryCodec from "../../src/BinaryCodec.ts"
-import * as MachineApi from "../../src/MachineApi.ts"
+import * as Caller from "../../src/Caller.ts"
+import type { ApiError } from "@effect-raft/web/ApiError"
+import * as MachineHttp from "@effect-raft/web/MachineHttp"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import type { RaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as JsonCall from "../../src/internal/http/JsonCall.ts"
@@ -46,7 +49,7 @@ class Store extends StateMachine.Service<Store>()("test/Store", {
   state: Payload,
   initial: {},
   commands: {
-    Put: { payload, apply: (_, state) => ({ state }) },
+    Put: { payload, allow: () => true, apply: (_, state) => ({ state }) },
     PutLater: {
       apply: (state, _, meta) => {
         meta.schedule("Put", { tree: nested(20_000) })
@@ -54,7 +57,7 @@ class Store extends StateMachine.Service<Store>()("test/Store", {
       }
     }
   },
-  queries: { Ask: { payload, success: Schema.Boolean, read: () => true } }
+  queries: { Ask: { payload, success: Schema.Boolean, allow: () => true, read: () => true } }
 }) {}
 const { machine } = Store.internals
 const { command, query } = machine
@@ -62,13 +65,18 @@ const { command, query } = machine
 const tooDeep = "a value may be nested at most 100 levels deep"
 const tooLong = "a number may have at most 1000 digits"
 
-const Api = HttpApi.make("test").add(MachineApi.group("store", Store, ["Put", "Ask", "Ask.changes"]))
+const contract = { commands: { Put: { payload } }, queries: { Ask: { payload, success: Schema.Boolean } } }
+
+const Api = HttpApi.make("test").add(MachineHttp.group("store", contract))
 
 /** Sends one field as JSON text to the routes and to `JsonCall`, and expects each to refuse it with this problem. */
 const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: string, problem: string) {
   const store = yield* Store
   const methods: object = store
-  const handlers = Layer.provide(MachineApi.layer(Api, "store", Store), Layer.succeed(Store, store))
+  const handlers = Layer.provide(
+    MachineWeb.layerGroup(Api, "store", contract, Store, { caller: () => Effect.succeed(Caller.web(null)) }),
+    Layer.succeed(Store, store)
+  )
   const routes = Layer.provide(HttpApiBuilder.layer(Api), [handlers, HttpServer.layerServices])
   const handle = HttpEffect.toWebHandler(yield* HttpRouter.toHttpEffect(routes))
   const body = `{"${field}":${json}}`
@@ -84,7 +92,7 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   ]) {
     const response = yield* Effect.promise(() => handle(request))
     expect(response.status).toBe(400)
-    const error = (yield* Effect.promise(() => response.json())) as MachineApi.ApiError
+    const error = (yield* Effect.promise(() => response.json())) as ApiError
     expect(error.field).toContain(field)
     expect(error.message).toContain(problem)
   }

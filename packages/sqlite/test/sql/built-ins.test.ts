@@ -1,6 +1,5 @@
 /** Who can reach the methods behind `effect-raft sql`. */
 import * as Caller from "@effect-raft/core/Caller"
-import * as Routes from "@effect-raft/core/internal/http/Routes"
 import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
 import { AccessDenied } from "@effect-raft/core/RaftError"
@@ -87,12 +86,10 @@ it.effect("who may call every method, but is no operator when the statement runs
   }).pipe(Effect.provide(Guarded.layerMemory))
 )
 
-it.effect("the application can neither call, serve nor schedule them", () =>
+it.effect("the application can neither call nor schedule them", () =>
   Effect.gen(function* () {
     const open = yield* Open
     assert.sameMembers(Object.keys(open), ["Plan", "state"])
-    for (const name of [read._tag, `${read._tag}.changes`, write._tag])
-      assert.throws(() => Routes.makeEndpoint("open", machine, name), /expected one of: Plan$/)
     assert.include((yield* Effect.flip(open.Plan())).message, "no such command or job")
   }).pipe(Effect.provide(Open.layerMemory))
 )

@@ -1,10 +1,13 @@
 /** The public API. `Release` and `Settle` are not named, so only the timer and the job can call them. */
-import * as MachineApi from "@effect-raft/core/MachineApi"
+import * as Caller from "@effect-raft/core/Caller"
+import * as MachineHttp from "@effect-raft/web/MachineHttp"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
+import * as Effect from "effect/Effect"
 import * as HttpApi from "effect/http-api/HttpApi"
-import { Shop } from "./Shop.ts"
+import { contract, Shop } from "./Shop.ts"
 
-export const Api = HttpApi.make("tickets").add(
-  MachineApi.group("shop", Shop, ["Hold", "Checkout", "Seats", "Seats.changes"])
-)
+export const Api = HttpApi.make("tickets").add(MachineHttp.group("shop", contract))
 
-export const Handlers = MachineApi.layer(Api, "shop", Shop)
+export const Handlers = MachineWeb.layerGroup(Api, "shop", contract, Shop, {
+  caller: () => Effect.succeed(Caller.web(null))
+})

@@ -17,6 +17,20 @@ const Seat = Schema.Struct({
   isMine: Schema.Boolean
 })
 
+export const contract = {
+  commands: {
+    Hold: {
+      payload: {
+        ...hold,
+        seconds: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 600 })))
+      },
+      error: SeatTaken
+    },
+    Checkout: { payload: hold, success: Schema.Int, error: NotHeld }
+  },
+  queries: { Seats: { payload: { user: Schema.optionalKey(Name) }, success: Schema.Array(Seat) } }
+}
+
 interface Order {
   readonly id: number
 }
@@ -30,11 +44,8 @@ export class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
   jobs: { Pay: { payload: order }, Mail: { payload: order } },
   commands: {
     Hold: {
-      payload: {
-        ...hold,
-        seconds: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 600 })))
-      },
-      error: SeatTaken,
+      ...contract.commands.Hold,
+      allow: () => true,
       apply: (sql, { seat, seconds = 600, user }, meta) => {
         const holder = sql.get<{ user: string }>`SELECT user FROM seats WHERE seat = ${seat}`
         // A retry after a lost reply succeeds too.
@@ -55,6 +66,7 @@ export class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
       payload: hold,
       success: Schema.Int,
       error: NotHeld,
+      allow: () => true,
       apply: (sql, { seat, user }, meta) => {
         // A customer who clicks twice gets the same order.
         const known = sql.get<Order>`SELECT id FROM orders WHERE seat = ${seat} AND user = ${user}`
@@ -81,6 +93,7 @@ export class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
     Seats: {
       payload: { user: Schema.optionalKey(Name) },
       success: Schema.Array(Seat),
+      allow: () => true,
       read: (sql, { user }) => {
         const rows = sql.all<Omit<typeof Seat.Type, "isMine"> & { holder: string }>`
           SELECT seat, status, id AS orderId, seats.user AS holder

@@ -17,12 +17,12 @@ const bob = { seat: "A1", user: "bob" }
 it.effect("a held seat is taken for others, until its hold ends after ten minutes", () =>
   Effect.gen(function* () {
     const { shop } = yield* HttpApiTest.groups(Api, ["shop"])
-    yield* shop.Hold({ payload: ann })
-    yield* shop.Hold({ payload: ann })
-    assert.strictEqual((yield* Effect.flip(shop.Hold({ payload: bob })))._tag, "SeatTaken")
-    assert.strictEqual((yield* Effect.flip(shop.Checkout({ payload: bob })))._tag, "NotHeld")
+    yield* shop.Hold({ headers: {}, payload: ann })
+    yield* shop.Hold({ headers: {}, payload: ann })
+    assert.strictEqual((yield* Effect.flip(shop.Hold({ headers: {}, payload: bob })))._tag, "SeatTaken")
+    assert.strictEqual((yield* Effect.flip(shop.Checkout({ headers: {}, payload: bob })))._tag, "NotHeld")
     yield* TestClock.adjust("10 minutes")
-    yield* shop.Hold({ payload: bob })
+    yield* shop.Hold({ headers: {}, payload: bob })
   }).pipe(
     Effect.provide([Layer.provide(Handlers, Shop.layerMemory), HttpServer.layerServices]),
     // The cause of a 500 is in the log, which `it.effect` would hide.

@@ -9,7 +9,7 @@ import { type AnySchemas, isBuiltIn, type Machine, withoutBuiltIns } from "../ma
 import * as ErrorText from "../model/ErrorText.ts"
 import * as Payloads from "./Payloads.ts"
 
-export { toStatus } from "./ApiError.ts"
+export { toStatus } from "./Status.ts"
 
 /** A command or query without its types. Only a query has `changes`. */
 export type Method = ((payload: object) => Effect.Effect<unknown, unknown>) & {

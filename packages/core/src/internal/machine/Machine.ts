@@ -138,7 +138,7 @@ export const stateQuery = "~State"
 
 /**
  * Whether a command or query is one that every SQL machine has for `effect-raft sql`. Only operators may call it. It is no
- * method of the machine's service, and cannot be scheduled, subscribed to, or served by `MachineApi`.
+ * method of the machine's service, and cannot be scheduled, subscribed to, or served by `MachineWeb`.
  */
 export const isBuiltIn = (tag: string): boolean => tag.startsWith("~Sql")
 

@@ -74,7 +74,7 @@ export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()
     return `${this.kind} constraint violated${this.constraint === "" ? "" : `: ${this.constraint}`}`
   }
 
-  /** What `MachineApi` sends. Its callers may be anyone, so they get the `kind`, but no names or text of the schema. */
+  /** What `MachineWeb` sends. Its callers may be anyone, so they get the `kind`, but no names or text of the schema. */
   toPublic(): ConstraintViolated {
     return new ConstraintViolated({ kind: this.kind, constraint: "" })
   }

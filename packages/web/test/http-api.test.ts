@@ -1,4 +1,7 @@
-import * as MachineApi from "@effect-raft/core/MachineApi"
+import * as Caller from "@effect-raft/core/Caller"
+import type { ApiError } from "@effect-raft/web/ApiError"
+import * as MachineHttp from "@effect-raft/web/MachineHttp"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, expect, it } from "@effect/vitest"
@@ -21,18 +24,23 @@ const Filter = {
   ranges: Schema.Array(Range)
 }
 
+const Add = {
+  payload: {
+    name: Schema.String,
+    suffix: Schema.String.pipe(Schema.withConstructorDefault(Effect.succeed(""))),
+    tags: Schema.optionalKey(Schema.Array(Schema.Struct({ count: Schema.Int })))
+  },
+  success: Schema.Int,
+  error: Schema.Union([Taken, Closed])
+}
+
 class Names extends StateMachine.Service<Names>()("test/Names", {
   state: Schema.Array(Schema.String),
   initial: [],
   commands: {
     Add: {
-      payload: {
-        name: Schema.String,
-        suffix: Schema.String.pipe(Schema.withConstructorDefault(Effect.succeed(""))),
-        tags: Schema.optionalKey(Schema.Array(Schema.Struct({ count: Schema.Int })))
-      },
-      success: Schema.Int,
-      error: Schema.Union([Taken, Closed]),
+      ...Add,
+      allow: () => true,
       apply: (names, { name, suffix }) => {
         if (name === "closed") return { error: new Closed() }
         if (name === "bug") throw new Error("a secret")
@@ -40,29 +48,46 @@ class Names extends StateMachine.Service<Names>()("test/Names", {
         return { state: [...names, name + suffix], success: names.length }
       }
     },
-    Keep: { payload: Range, apply: (names, { from, to }) => ({ state: names.slice(from, to) }) },
-    Touch: { apply: (names) => ({ state: names }) },
+    Keep: {
+      payload: Range,
+      allow: () => true,
+      apply: (names, { from, to }) => ({ state: names.slice(from, to) })
+    },
+    Touch: { allow: () => true, apply: (names) => ({ state: names }) },
     Clear: { apply: () => ({ state: [] }) }
   },
   queries: {
-    All: { success: Schema.Array(Schema.String), read: (names) => names },
+    All: { success: Schema.Array(Schema.String), allow: () => true, read: (names) => names },
     At: {
       payload: { index: Schema.Int },
       success: Schema.String,
       error: Missing,
+      allow: () => true,
       read: (names, { index }) => names[index] ?? { error: new Missing() }
     },
-    Echo: { payload: Filter, success: Schema.Struct(Filter), read: (_, filter) => filter }
+    Echo: { payload: Filter, success: Schema.Struct(Filter), allow: () => true, read: (_, filter) => filter }
   }
 }) {}
 
-const Api = HttpApi.make("test").add(
-  MachineApi.group("names", Names, ["Add", "Keep", "Touch", "All", "All.changes", "At", "At.changes", "Echo"])
-)
+const contract = {
+  commands: { Add, Keep: { payload: Range }, Touch: {} },
+  queries: {
+    All: { success: Schema.Array(Schema.String) },
+    At: { payload: { index: Schema.Int }, success: Schema.String, error: Missing },
+    Echo: { payload: Filter, success: Schema.Struct(Filter) }
+  }
+}
+
+const Api = HttpApi.make("test").add(MachineHttp.group("names", contract))
 
 const layerHandlers = (service: Names["Service"]) =>
   Layer.merge(
-    Layer.provide(MachineApi.layer(Api, "names", Names), Layer.succeed(Names, service)),
+    Layer.provide(
+      MachineWeb.layerGroup(Api, "names", contract, Names, {
+        caller: () => Effect.succeed(Caller.web(null))
+      }),
+      Layer.succeed(Names, service)
+    ),
     HttpServer.layerServices
   )
 
@@ -98,7 +123,7 @@ it.effect("successes and declared errors are JSON with their status, and other m
     for (const path of ["At?index=1", "At/changes?index=1"])
       expect(yield* fetch(path)).toEqual({ status: 404, body: { _tag: "Missing" } })
     expect(yield* fetch("Clear", {})).toEqual({ status: 404 })
-    expect(yield* fetch("Echo/changes")).toEqual({ status: 404 })
+    expect(yield* fetch("Add/changes")).toEqual({ status: 404 })
   }).pipe(Effect.provide(Names.layerMemory))
 )
 
@@ -125,9 +150,9 @@ it.effect("the typed client sends any field of a query, and may leave out a defa
       { ...least, prefix: "a&b", since: 2n ** 70n, ranges: [{ from: 1, to: 2 }] }
     ])
       expect(yield* client.Echo({ payload })).toEqual(payload)
-    const index: number = yield* client.Add({ payload: { name: "ann" } })
+    const index: number = yield* client.Add({ headers: {}, payload: { name: "ann" } })
     expect(yield* client.At({ payload: { index } })).toBe("ann")
-    expect(yield* Effect.flip(client.Add({ payload: { name: "ann" } }))).toBeInstanceOf(Taken)
+    expect(yield* Effect.flip(client.Add({ headers: {}, payload: { name: "ann" } }))).toBeInstanceOf(Taken)
     // @ts-expect-error -- it is not exposed
     expect(client.Clear).toBeUndefined()
   }).pipe(Effect.provide(Names.layerMemory))
@@ -154,7 +179,7 @@ it.effect(
       ] as const) {
         const response = yield* fetch(path, body)
         expect(response).toMatchObject({ status, body: { _tag: "ApiError", status, outcome: "none" } })
-        expect((response.body as MachineApi.ApiError).field).toBe(field)
+        expect((response.body as ApiError).field).toBe(field)
       }
       expect((yield* fetch("Add", { name: "ann" }, "text/plain")).status).toBe(415)
       expect((yield* cluster.node(leader).status).commitIndex).toBe(before)
@@ -178,9 +203,11 @@ it.effect("without a quorum, a command that is in the log gets 504, and a later 
     const cluster = yield* RaftTest.make(Names)
     const leader = yield* cluster.awaitLeader()
     const client = yield* makeClient(cluster.at(Names, leader))
-    yield* client.Add({ payload: { name: "ann" } })
+    yield* client.Add({ headers: {}, payload: { name: "ann" } })
     yield* cluster.isolate(leader)
-    const add = cluster.drive(Effect.flip(client.Add({ payload: { name: "bob" } })), { within: "1 minute" })
+    const add = cluster.drive(Effect.flip(client.Add({ headers: {}, payload: { name: "bob" } })), {
+      within: "1 minute"
+    })
     assert.include(yield* add, { status: 504, outcome: "unknown" })
     assert.include(yield* add, { status: 503, outcome: "none" })
   })
@@ -207,7 +234,7 @@ it.effect.each(["at", "remote"] as const)(
       yield* cluster.advance("6 seconds")
       yield* cluster.heal
       yield* cluster.awaitLeader()
-      yield* cluster.drive(client.Add({ payload: { name: "ann" } }))
+      yield* cluster.drive(client.Add({ headers: {}, payload: { name: "ann" } }))
       yield* cluster.until("the name arrives", () => seen.at(-1)?.length === 1)
 
       yield* cluster.isolate(follower)
@@ -217,18 +244,27 @@ it.effect.each(["at", "remote"] as const)(
 
 it("OpenAPI has the exposed methods with their parameters and statuses", () => {
   const { paths } = OpenApi.fromApi(Api)
-  expect(Object.keys(paths)).toHaveLength(8)
+  expect(Object.keys(paths)).toHaveLength(9)
   expect(Object.keys(paths["/names/Add"]!.post!.responses).join(" ")).toBe(
-    "200 400 401 403 409 413 415 423 500 503 504 507"
+    "200 400 401 403 409 413 415 422 423 429 500 503 504 507"
   )
   expect(paths["/names/At"]!.get!.parameters).toMatchObject([{ name: "index", in: "query", required: true }])
   expect(paths["/names/All/changes"]!.get!.responses[200]!.content).toHaveProperty(["text/event-stream"])
 })
 
-it("a name that is no command or query is refused, with those that are", () => {
-  for (const name of ["state", "Add.changes", "toString"] as const)
-    // @ts-expect-error -- so does the compiler
-    expect(() => MachineApi.group("names", Names, [name])).toThrow(
-      /expected one of: Add, Keep, Touch, Clear, All, All\./
-    )
-})
+it.effect.each([
+  [{ commands: { Clear: {} } }, {}, "Clear of test/Names has no `allow`"],
+  [{ commands: { All: {} } }, {}, "expected one of: Add, Keep, Touch, Clear"],
+  [{ queries: { state: {} } }, {}, "expected one of: All, At, Echo"],
+  [{}, { origins: ["https://example.com/"] }, "without a path"],
+  [{}, { limits: { calls: NaN } }, "limits.calls: expected a positive integer"],
+  [{}, { maxConnectionAge: "1 hour" }, "maxConnectionAge: expected"]
+] as const)("a mistake in the contract or the options fails at startup: %j", ([wrong, options, message]) =>
+  Effect.gen(function* () {
+    const routes = MachineWeb.layer("names", wrong, Names, {
+      ...options,
+      caller: () => Effect.die("unused")
+    })
+    expect((yield* Effect.flip(HttpRouter.toHttpEffect(routes))).message).toContain(message)
+  }).pipe(Effect.provide([Names.layerMemory, HttpServer.layerServices]))
+)

@@ -1,20 +1,21 @@
 /** The schema does not reach the callers of an HTTP API, and their control characters do not reach the log. */
 import * as Caller from "@effect-raft/core/Caller"
-import * as MachineApi from "@effect-raft/core/MachineApi"
+import * as MachineHttp from "@effect-raft/web/MachineHttp"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import { expect, it } from "@effect/vitest"
 import { Effect, Layer, Logger, Schema } from "effect"
 import { HttpServer } from "effect/http"
 import { HttpApi, HttpApiTest } from "effect/http-api"
-import * as SqlMachine from "../../src/SqlMachine.ts"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: [
     "CREATE TABLE notes (text UNIQUE CHECK (text <> 'secret')); CREATE VIRTUAL TABLE words USING fts5(text)"
   ],
-  allow: { operate: (sql) => sql.get`SELECT 1 FROM secret_admins` !== undefined },
   commands: {
     Add: {
       payload: { text: Schema.String },
+      allow: (sql, { text }) => text !== "admin" || sql.get`SELECT 1 FROM secret_admins` !== undefined,
       apply: (sql, { text }) => {
         sql.run`INSERT INTO notes VALUES (${text})`
       }
@@ -24,14 +25,23 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
     Search: {
       payload: { text: Schema.String },
       success: Schema.Int,
+      allow: () => true,
       read: (sql, { text }) => sql.all`SELECT text FROM words WHERE words MATCH ${text}`.length
     }
   }
 }) {}
 
-const Api = HttpApi.make("test").add(MachineApi.group("notes", Notes, ["Add", "Search"]))
+const contract = {
+  commands: { Add: { payload: { text: Schema.String } } },
+  queries: { Search: { payload: { text: Schema.String }, success: Schema.Int } }
+}
+
+const Api = HttpApi.make("test").add(MachineHttp.group("notes", contract))
 const layer = Layer.merge(
-  Layer.provideMerge(MachineApi.layer(Api, "notes", Notes), Notes.layerMemory),
+  Layer.provideMerge(
+    MachineWeb.layerGroup(Api, "notes", contract, Notes, { caller: () => Effect.succeed(Caller.web(null)) }),
+    Notes.layerMemory
+  ),
   HttpServer.layerServices
 )
 const logTo = (lines: Array<string>) =>
@@ -40,10 +50,13 @@ const logTo = (lines: Array<string>) =>
 it.effect("a violated constraint is named to the application, but not over HTTP", () =>
   Effect.gen(function* () {
     const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
-    const add = (text: string) => notes.Add({ payload: { text } })
+    const add = (text: string) => notes.Add({ headers: {}, payload: { text } })
     yield* add("a")
-    expect(yield* Effect.flip(add("a"))).toMatchObject({ kind: "Unique", constraint: "" })
-    expect(yield* Effect.flip(add("secret"))).toMatchObject({ kind: "Check", constraint: "" })
+    expect(yield* Effect.flip(add("a"))).toMatchObject({ status: 409, message: "Unique constraint violated" })
+    expect(yield* Effect.flip(add("secret"))).toMatchObject({
+      status: 409,
+      message: "Check constraint violated"
+    })
     expect(yield* Effect.flip((yield* Notes).Add({ text: "a" }))).toMatchObject({ constraint: "notes.text" })
   }).pipe(Effect.provide(layer))
 )
@@ -62,12 +75,9 @@ it.effect("what allow throws is logged with its line, and not sent", () => {
   const lines: Array<string> = []
   return Effect.gen(function* () {
     const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
-    const error = yield* Effect.flip(notes.Add({ payload: { text: "a" } }))
+    const error = yield* Effect.flip(notes.Add({ headers: {}, payload: { text: "admin" } }))
     expect(error).toMatchObject({ status: 500, outcome: "none" })
     expect(JSON.stringify(error)).not.toContain("secret_admins")
     expect(lines.join()).toMatch(/secret_admins.*public-errors\.test\.ts/)
-  }).pipe(
-    Effect.provideService(Caller.Current, { kind: "client", id: "ann" }),
-    Effect.provide(Layer.provideMerge(layer, logTo(lines)))
-  )
+  }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
 })

@@ -1,0 +1,88 @@
+/**
+ * A contract as a group of Effect's `HttpApi`. OpenAPI, the typed client and middleware work as for any group. This module
+ * loads nothing of a node; `MachineWeb` has the handlers.
+ *
+ * @since 0.1.0
+ */
+import type * as Contract from "@effect-raft/core/Contract"
+import type * as Schema from "effect/Schema"
+import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
+import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
+import type * as HttpApiSchema from "effect/http-api/HttpApiSchema"
+import type { ApiError } from "./ApiError.ts"
+import * as Endpoints from "./internal/Endpoints.ts"
+
+type Codec<A> = Schema.Codec<A, unknown>
+type Success<M> = Codec<Contract.Success<M>>
+type Failure<M> = Codec<Contract.Failure<M> | ApiError>
+type Events<M> = HttpApiSchema.StreamSse<
+  HttpApiSchema.SseEventFromData<Success<M>>,
+  Failure<M>,
+  Contract.Success<M>
+>
+
+type Commands<Id extends string, All> = {
+  [N in keyof All & string]: HttpApiEndpoint.HttpApiEndpoint<
+    N,
+    "POST",
+    `/${Id}/${string}`,
+    never,
+    never,
+    Codec<Contract.Input<All[N]>>,
+    Codec<{ readonly "idempotency-key"?: string }>,
+    Success<All[N]>,
+    Failure<All[N]>
+  >
+}[keyof All & string]
+
+/** A query without fields takes no payload. */
+type Query<
+  Id extends string,
+  N extends string,
+  M,
+  Response extends Schema.Top
+> = HttpApiEndpoint.HttpApiEndpoint<
+  N,
+  "GET",
+  `/${Id}/${string}`,
+  never,
+  never,
+  [keyof Contract.Input<M>] extends [never] ? never : Codec<Contract.Input<M>>,
+  never,
+  Response,
+  Failure<M>
+>
+
+type Queries<Id extends string, All> = {
+  [N in keyof All & string]:
+    | Query<Id, N, All[N], Success<All[N]>>
+    | Query<Id, `${N}.changes`, All[N], Events<All[N]>>
+}[keyof All & string]
+
+/**
+ * The routes for the commands and queries of `contract`, and for no others.
+ *
+ * - A command is `POST /<id>/<Name>`, with its payload as a JSON object; `{}` if it has none. With the header
+ *   `Idempotency-Key`, a retry gets the first reply and is not applied again.
+ * - A query is `GET /<id>/<Name>`, with a parameter for each field: a string as it is, any other value as JSON.
+ * - A live query, "Name.changes", is `GET /<id>/<Name>/changes`: server-sent events, each with a whole answer. It continues
+ *   through a change of leader. It fails with 503 when it expires, or its node stops or has not been up to date for 10 seconds.
+ * - `GET /<id>` is the WebSocket of `MachineAtoms`.
+ *
+ * The response is the success as JSON, or 204 if there is none. A declared error has its `httpApiStatus` annotation as its
+ * status; by default 409 for a command, and 404 for a query. Any other failure is an `ApiError`.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const group = <const Id extends string, C extends Contract.Contract>(
+  id: Id,
+  contract: C
+): HttpApiGroup.HttpApiGroup<
+  Id,
+  Commands<Id, Contract.Methods<C, "commands">> | Queries<Id, Contract.Methods<C, "queries">>
+> =>
+  Endpoints.make(id, contract).reduce(
+    (all, endpoint) => all.add(endpoint),
+    HttpApiGroup.make(id) as unknown as HttpApiGroup.Top
+  ) as never

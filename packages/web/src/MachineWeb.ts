@@ -1,0 +1,202 @@
+/**
+ * Serves the contract of a state machine to web users: the routes of `MachineHttp.group`, and the WebSocket of
+ * `MachineAtoms`. The machine can come from a node, from `layerClient` in a separate web process, or from `layerMemory`.
+ *
+ * @since 0.1.0
+ */
+import type { Caller } from "@effect-raft/core/Caller"
+import type * as Contract from "@effect-raft/core/Contract"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import type * as StateMachine from "@effect-raft/core/StateMachine"
+import type { AnyClass } from "@effect-raft/core/unstable"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as HttpEffect from "effect/http/HttpEffect"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as HttpApi from "effect/http-api/HttpApi"
+import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
+import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
+import type { HttpServerRequest } from "effect/http/HttpServerRequest"
+import type { ApiError } from "./ApiError.ts"
+import * as MachineHttp from "./MachineHttp.ts"
+import * as Admission from "./internal/Admission.ts"
+import * as Calls from "./internal/Calls.ts"
+import * as Endpoints from "./internal/Endpoints.ts"
+import * as HttpHandlers from "./internal/HttpHandlers.ts"
+import * as Settings from "./internal/Settings.ts"
+import * as SocketHandler from "./internal/SocketHandler.ts"
+
+/**
+ * How much may be open at a time in one process, over HTTP and sockets together. Beyond a total the answer is 503, and
+ * beyond the other limits 429. All anonymous callers together get half of each total.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Limits {
+  /** Default: 10,000. */
+  readonly sockets?: number
+  /** Default: 32. */
+  readonly socketsPerCaller?: number
+  /** Commands and queries. Default: 2,048. */
+  readonly calls?: number
+  /** Default: 256. */
+  readonly callsPerCaller?: number
+  /** Live queries. Default: 50,000. */
+  readonly subscriptions?: number
+  /** Default: 1,024. */
+  readonly subscriptionsPerCaller?: number
+  /** Commands and live queries. Default: 256. */
+  readonly callsPerSocket?: number
+}
+
+/**
+ * Who is calling, from where, and how much.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Options<R = never> {
+  /**
+   * Returns `Caller.web(id)`, for each HTTP request and once for each socket. Without a valid login return
+   * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused.
+   */
+  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller, ApiError, R>
+  /**
+   * The origins of the pages, such as "https://example.com". A request with another `Origin` gets 403. Default: the
+   * request's `Host`. For HTTP from another origin, also add `HttpRouter.cors`.
+   */
+  readonly origins?: ReadonlyArray<string> | undefined
+  /**
+   * A socket or live query ends within this time, so that a logout takes effect; a page reconnects by itself. Default and
+   * maximum: 5 minutes, because a request must not wait in a socket until its idempotency key is forgotten.
+   */
+  readonly maxConnectionAge?: Duration.Input | undefined
+  readonly limits?: Limits | undefined
+}
+
+type Served<All> = {
+  readonly [N in keyof All]: (
+    payload: Contract.Input<All[N]>
+  ) => Effect.Effect<Contract.Success<All[N]>, unknown>
+}
+
+type Implementation<C> = StateMachine.Any & {
+  readonly Service: Served<Contract.Methods<C, "commands"> & Contract.Methods<C, "queries">>
+}
+
+type EndpointsIn<Groups, Id extends string> = HttpApiGroup.Endpoints<HttpApiGroup.WithIdentifier<Groups, Id>>
+
+/** An answer depends on its caller. Without the second header, nginx holds back server-sent events. */
+const forbidCaching = HttpEffect.appendPreResponseHandler((_, response) =>
+  Effect.succeed(
+    HttpServerResponse.setHeaders(response, {
+      "cache-control": "no-store",
+      ...(response.body._tag === "Stream" && { "x-accel-buffering": "no" })
+    })
+  )
+)
+
+/**
+ * Like {@link layer}, for a `MachineHttp.group(id, contract)` that you have added to your own `api`. The group's prefix and
+ * middleware also apply to the upgrade of its socket. Put endpoints of your own into another group.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerGroup = <
+  ApiId extends string,
+  Groups extends HttpApiGroup.Constraint,
+  const Id extends HttpApiGroup.Identifier<Groups>,
+  C extends Contract.Contract,
+  M extends Implementation<C>,
+  R = never
+>(
+  api: HttpApi.HttpApi<ApiId, Groups>,
+  id: Id,
+  contract: C,
+  machine: M,
+  options: Options<R>
+): Layer.Layer<
+  HttpApiGroup.Service<ApiId, Id>,
+  InvalidOptions,
+  | M["Identifier"]
+  | Exclude<R, HttpServerRequest | HttpApiEndpoint.MiddlewareProvides<EndpointsIn<Groups, Id>>>
+  | HttpApiEndpoint.Middleware<EndpointsIn<Groups, Id>>
+  | HttpApiEndpoint.MiddlewareServices<EndpointsIn<Groups, Id>>
+> => {
+  const build = Effect.fnUntraced(function* (group: HttpApiBuilder.Handlers.FromGroup<HttpApiGroup.Top>) {
+    const mistake = Calls.findMistake(machine.internals.machine, contract)
+    if (mistake !== undefined) return yield* new InvalidOptions({ option: "contract", detail: mistake })
+    const admission = Admission.make({
+      caller: (options as Options).caller,
+      origins: yield* Settings.validateOrigins(options.origins),
+      limits: yield* Settings.validateLimits(Admission.defaultLimits, options.limits),
+      maxAgeMillis: yield* Settings.validateMillis(
+        "maxConnectionAge",
+        options.maxConnectionAge ?? 300_000,
+        100,
+        300_000
+      )
+    })
+    const service = yield* machine as unknown as AnyClass
+    const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
+    const isLocal = node?.machineNames.includes(machine.internals.machine.name) === true
+    const outdated = isLocal ? Effect.ignore(node.outdated) : Effect.never
+    const handlers: Record<string, HttpHandlers.Handler> = {
+      ...HttpHandlers.make(contract, service, admission),
+      [Endpoints.socket]: yield* SocketHandler.make(contract, service, admission, outdated)
+    }
+    for (const [name, handler] of Object.entries(handlers))
+      group.handleRaw(name, ({ request }: { readonly request: HttpServerRequest }) =>
+        forbidCaching.pipe(Effect.andThen(admission.authenticate(request)), Effect.flatMap(handler))
+      )
+    return group
+  })
+  // The handlers work with Schemas and do not know their types.
+  return HttpApiBuilder.group(api, id, build as never) as never
+}
+
+type RouterServices = Layer.Services<ReturnType<typeof HttpApiBuilder.layer<string, never>>>
+
+/**
+ * Adds the routes of `contract` to the `HttpRouter`: `/<id>/<Name>`, the socket at `/<id>`, and `/<id>/openapi.json`. Serve
+ * them with `WebServer.layer`. Fails with `InvalidOptions` if the machine lacks a method of the contract, or its `allow`.
+ *
+ * Input is validated before it is proposed. A command may have `HttpIncomingMessage.MaxBodySize`, by default 1 MiB, and a
+ * query 16 KiB. Unknown fields are ignored, but get a 503 from a node while the members run different releases of a SQL machine.
+ *
+ * @example
+ * ```ts
+ * import { Caller, StateMachine } from "@effect-raft/core"
+ * import * as MachineWeb from "@effect-raft/web/MachineWeb"
+ * import { Effect, Schema } from "effect"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { allow: () => true, apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const Routes = MachineWeb.layer("counter", { commands: { Increment: {} } }, Counter, {
+ *   caller: () => Effect.succeed(Caller.web(null))
+ * })
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = <C extends Contract.Contract, M extends Implementation<C>, R = never>(
+  id: string,
+  contract: C,
+  machine: M,
+  options: Options<R>
+): Layer.Layer<never, InvalidOptions, M["Identifier"] | Exclude<R, HttpServerRequest> | RouterServices> => {
+  const api = HttpApi.make(id).add(MachineHttp.group<string, Contract.Contract>(id, contract))
+  const handlers = layerGroup(api, id, contract, machine, options)
+  return Layer.provide(HttpApiBuilder.layer(api, { openapiPath: `/${id}/openapi.json` }), handlers) as never
+}

@@ -1,0 +1,174 @@
+/**
+ * Node's HTTP server for `HttpRouter.serve`, set up to run behind a proxy: it has `/readyz`, drains before it stops, and
+ * bounds the frames and buffers of sockets.
+ *
+ * @since 0.1.0
+ */
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { Drains } from "@effect-raft/core/unstable"
+import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as NodeWS from "@effect/platform-node/NodeWS"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as HttpEffect from "effect/http/HttpEffect"
+import * as HttpServer from "effect/http/HttpServer"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import type { ServeError } from "effect/http/HttpServerError"
+import { HttpServerRequest } from "effect/http/HttpServerRequest"
+import { createServer } from "node:http"
+import { Closing, maxBodyBytes } from "./internal/Admission.ts"
+import { validateMillis } from "./internal/Settings.ts"
+
+/**
+ * Where the server listens, and how it stops.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Options<R = never> {
+  /** Default: "127.0.0.1". */
+  readonly host?: string | undefined
+  readonly port: number
+  /** How long it serves on after it has turned unready. Longer than the proxy needs to notice. Default: 5 seconds. */
+  readonly drainDelay?: Duration.Input | undefined
+  /** How long open requests may then take to finish. Default: 10 seconds. */
+  readonly drainTimeout?: Duration.Input | undefined
+  /**
+   * When a silent connection is closed. Longer than the proxy's, which could otherwise send a request just then. Default:
+   * 620 seconds; nginx has 60, Caddy 120, and Google's load balancer 600.
+   */
+  readonly idleTimeout?: Duration.Input | undefined
+  /**
+   * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: the `catchUp` of the process's node.
+   * A separate web process has none, so give it a cheap query.
+   */
+  readonly ready?: Effect.Effect<unknown, unknown, R> | undefined
+}
+
+const maxUnsentBytes = 16 * 1024 * 1024
+const dayMillis = 86_400_000
+
+/** Effect writes to a WebSocket without backpressure, so a client that asks and never reads would fill the memory. */
+class BoundedWebSocket extends NodeWS.WebSocket {
+  override send(data: string, ...options: Array<unknown>) {
+    if (this.bufferedAmount > maxUnsentBytes) this.terminate()
+    super.send(data, ...(options as []))
+  }
+
+  override pong(...args: Parameters<NodeWS.WebSocket["pong"]>) {
+    // RFC 6455 allows skipping pongs while earlier ones are unsent.
+    if (this.bufferedAmount === 0) super.pong(...args)
+  }
+}
+
+const closeAfterResponse = HttpEffect.appendPreResponseHandler((_, response) =>
+  Effect.succeed(HttpServerResponse.setHeader(response, "connection", "close"))
+)
+
+const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
+  const delayMillis = yield* validateMillis("drainDelay", options.drainDelay ?? "5 seconds", 0, dayMillis)
+  const timeoutMillis = yield* validateMillis(
+    "drainTimeout",
+    options.drainTimeout ?? "10 seconds",
+    0,
+    dayMillis
+  )
+  const idleMillis = yield* validateMillis(
+    "idleTimeout",
+    options.idleTimeout ?? "620 seconds",
+    1000,
+    dayMillis
+  )
+  const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
+  const ready = Effect.provideContext(
+    options.ready ?? node?.catchUp ?? Effect.void,
+    yield* Effect.context<R>()
+  )
+
+  const server = createServer({ keepAliveTimeout: idleMillis, requestTimeout: 60_000 }).setTimeout(idleMillis)
+  const listening = yield* NodeHttpServer.make(() => server, {
+    host: options.host ?? "127.0.0.1",
+    port: options.port,
+    // A larger frame closes its socket. Below that, an oversized command fails alone.
+    websocket: {
+      maxPayload: 2 * (yield* maxBodyBytes),
+      WebSocket: BoundedWebSocket
+    }
+  })
+
+  let isDraining = false
+  let requests = 0
+  const idle = Latch.makeUnsafe(true)
+  const closing = Latch.makeUnsafe()
+
+  const countRequest = Effect.acquireRelease(
+    Effect.suspend(() => (++requests === 1 ? idle.close : Effect.void)),
+    () => (--requests === 0 ? idle.open : Effect.void)
+  )
+
+  const readyz = Effect.gen(function* () {
+    const isReady = !isDraining && (yield* Effect.isSuccess(Effect.timeout(ready, "5 seconds")))
+    return HttpServerResponse.jsonUnsafe(
+      { status: isReady ? "ok" : "unavailable" },
+      { status: isReady ? 200 : 503, headers: { "cache-control": "no-store" } }
+    )
+  })
+
+  const close = Effect.gen(function* () {
+    server.close()
+    yield* closing.open
+    if (Option.isNone(yield* Effect.timeoutOption(idle.await, timeoutMillis)))
+      yield* Effect.logWarning(`${requests} requests have not finished within drainTimeout, and are cut off`)
+    server.closeAllConnections()
+  })
+
+  const drain = yield* Effect.cached(
+    Effect.suspend(() => {
+      isDraining = true
+      return Effect.delay(close, delayMillis)
+    })
+  )
+
+  return HttpServer.make({
+    address: listening.address,
+    serve: Effect.fnUntraced(function* (app, middleware) {
+      const handle = Effect.gen(function* () {
+        yield* countRequest
+        if (isDraining) yield* closeAfterResponse
+        return yield* (yield* HttpServerRequest).url === "/readyz" ? readyz : app
+      })
+      yield* Effect.provideService(
+        listening.serve(handle, middleware!),
+        Closing,
+        closing.await
+      ) as Effect.Effect<void>
+      const drains = yield* Drains
+      drains?.add(drain)
+      // After a failure, for example of the node, there is nothing left to serve.
+      yield* Effect.addFinalizer((exit) => (Exit.hasFails(exit) ? close : drain))
+    })
+  })
+})
+
+/**
+ * The `HttpServer`. At SIGTERM under `NodeRaft.launch`, or when it is released, `/readyz` turns to 503 and the server serves
+ * on for `drainDelay`. Then it stops listening, ends sockets and live queries, and finishes its requests. Only then does the
+ * node stop.
+ *
+ * A socket is closed at a frame of more than twice `HttpIncomingMessage.MaxBodySize`, by default 2 MiB, or with 16 MiB unsent.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = <R = never>(
+  options: Options<R>
+): Layer.Layer<
+  HttpServer.HttpServer | Layer.Success<typeof NodeHttpServer.layerHttpServices>,
+  InvalidOptions | ServeError,
+  R
+> => Layer.merge(Layer.effect(HttpServer.HttpServer, make(options)), NodeHttpServer.layerHttpServices)

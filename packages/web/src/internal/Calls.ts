@@ -1,0 +1,147 @@
+/** Calls a machine's methods for a web user. HTTP and the socket share this validation, and these public errors. */
+import * as Caller from "@effect-raft/core/Caller"
+import type { Contract, Method } from "@effect-raft/core/Contract"
+import { messageOf, RaftError } from "@effect-raft/core/RaftError"
+import {
+  ErrorText,
+  JsonCall,
+  type Machine,
+  Payloads,
+  releasesDifferKey,
+  withoutBuiltIns
+} from "@effect-raft/core/unstable"
+import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
+import * as Record from "effect/Record"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import type { ApiError } from "../ApiError.ts"
+import { payloadOf } from "./Endpoints.ts"
+import * as Errors from "./Errors.ts"
+
+/** How long a live query waits for its node to be up to date again. Then the caller is better served by another one. */
+const resubscribe = { interval: "250 millis", times: 40 } as const
+
+/** Why `machine` cannot serve `contract`, if so. */
+export const findMistake = (machine: Machine, contract: Contract): string | undefined => {
+  for (const kind of ["commands", "queries"] as const) {
+    const defined = withoutBuiltIns<{ readonly allow?: unknown }>(machine.definition[kind])
+    for (const name of Object.keys(contract[kind] ?? {})) {
+      if (!Object.hasOwn(defined, name))
+        return `${name} is not among the ${kind} of ${machine.name}; expected one of: ${Object.keys(defined).join(", ")}`
+      if (defined[name]!.allow === undefined)
+        return `${name} of ${machine.name} has no \`allow\`, so it cannot be served to the web. Add one, such as \`allow: () => true\` for everyone, or take it out of the contract`
+    }
+  }
+  return undefined
+}
+
+export const releasesDiffer = (service: object): boolean =>
+  (service as { readonly [releasesDifferKey]?: () => boolean })[releasesDifferKey]?.() === true
+
+export const deployInProgress = Errors.make(
+  503,
+  "A deploy is in progress, and this server does not know a part of the request. It had no effect; try again."
+)
+
+export const toBadRequest = ({ field, message }: Payloads.Invalid): ApiError =>
+  Errors.make(400, message, field)
+
+/** Unknown fields are dropped, except while a node of another release may know them. */
+const makeValidator = (service: object, schemas: Method) => {
+  const payload = payloadOf(schemas)
+  const decode = Payloads.makeDecoder(payload)
+  const decodeExactly = Payloads.makeDecoder(payload, { onExcessProperty: "error" })
+  return Effect.fnUntraced(function* (json: unknown) {
+    const input = yield* Effect.mapError(decode(json), toBadRequest)
+    if (!releasesDiffer(service)) return input
+    // A Struct without fields accepts every key.
+    if (Record.isEmptyReadonlyRecord(payload.fields) && Object.keys(json as object).length > 0)
+      return yield* Effect.fail(deployInProgress)
+    return yield* Effect.mapError(decodeExactly(json), () => deployInProgress)
+  })
+}
+
+/** The cause of a 5xx can name addresses and data, so the caller, who may be anyone, does not get it. */
+const failPublicly = (method: string, error: RaftError): Effect.Effect<never, ApiError> => {
+  const status = JsonCall.toStatus(error)
+  if (status < 500) return Effect.fail({ ...Errors.make(status, error.message), outcome: error.outcome })
+  if (error.reason._tag === "VersionNotActive")
+    return Effect.fail(
+      Errors.make(status, "The call needs a version that the cluster does not run yet. It had no effect.")
+    )
+  const logged = (status === 500 ? Effect.logError : Effect.logDebug)(
+    `${method} failed: ${ErrorText.format(error)}`
+  )
+  return Effect.andThen(logged, Effect.fail({ ...Errors.make(status), outcome: error.outcome }))
+}
+
+/** The socket would send a defect to the page as it is. */
+export const hideDefect = (name: string, defect: unknown): Effect.Effect<never, ApiError> =>
+  Effect.andThen(
+    Effect.logError(`${name} failed: ${ErrorText.format({ message: messageOf(defect), cause: defect })}`),
+    Effect.fail<ApiError>({ ...Errors.make(500), outcome: "unknown" })
+  )
+
+/** A declared error can have a method `toPublic`, which returns it without what strangers must not see. */
+const toPublic = (error: unknown): unknown =>
+  Predicate.hasProperty(error, "toPublic") && typeof error.toPublic === "function"
+    ? (error.toPublic as () => unknown)()
+    : error
+
+const isOutdated = (error: unknown) =>
+  error instanceof RaftError && ["NoLeader", "Lagging", "Unreachable"].includes(error.reason._tag)
+
+type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
+
+/** Both functions take the JSON of a payload, and fail with an error of the contract or an `ApiError`. */
+export const make = (service: object, name: string, schemas: Method) => {
+  const method = (service as Record<string, Call & Pick<JsonCall.Method, "changes">>)[name]!
+  const validate = makeValidator(service, schemas)
+  const isDeclared: (error: unknown) => boolean = Schema.is(
+    (schemas.error ?? Schema.Never) as Schema.Codec<unknown>
+  )
+  const fail = (error: unknown): Effect.Effect<never, unknown> => {
+    if (error instanceof RaftError) return failPublicly(name, error)
+    const shown = toPublic(error)
+    if (isDeclared(shown)) return Effect.fail(shown)
+    // Every SQL command can fail with it, but a contract cannot import its class.
+    return shown instanceof Error && Predicate.isTagged(shown, "ConstraintViolated")
+      ? Effect.fail(Errors.make(409, shown.message))
+      : hideDefect(`${name}, whose contract lacks this error,`, error)
+  }
+
+  const call = (caller: Caller.Caller, json: unknown, idempotencyKey?: string) =>
+    validate(json).pipe(
+      Effect.flatMap((input) =>
+        Effect.catch(method(input, idempotencyKey === undefined ? undefined : { idempotencyKey }), fail)
+      ),
+      Effect.provideService(Caller.Current, caller),
+      Effect.catchDefect((defect) => hideDefect(name, defect))
+    )
+
+  const subscribe = (
+    caller: Caller.Caller,
+    json: unknown,
+    onOutdated: Effect.Effect<unknown> = Effect.void
+  ) =>
+    validate(json).pipe(
+      Effect.map((input) =>
+        method.changes(input).pipe(
+          Stream.retry(($) =>
+            $(Schedule.spaced(resubscribe.interval)).pipe(
+              Schedule.while(({ attempt, input: error }) => attempt <= resubscribe.times && isOutdated(error))
+            )
+          ),
+          Stream.tapError((error) => (isOutdated(error) ? onOutdated : Effect.void)),
+          Stream.catch((error) => Stream.fromEffect(fail(error)))
+        )
+      ),
+      Stream.unwrap,
+      Stream.provideService(Caller.Current, caller),
+      Stream.catchDefect((defect) => Stream.fromEffect(hideDefect(name, defect)))
+    )
+
+  return { call, subscribe }
+}

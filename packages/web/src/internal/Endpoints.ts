@@ -1,0 +1,86 @@
+/** The HTTP endpoints of a contract. Typed clients load this file, so it imports nothing of a node. */
+import type { Contract, Method } from "@effect-raft/core/Contract"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
+import * as SchemaAST from "effect/SchemaAST"
+import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
+import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
+import * as OpenApi from "effect/http-api/OpenApi"
+import * as Errors from "./Errors.ts"
+
+type Field = Schema.Codec<unknown>
+type Fields = Readonly<Record<string, Field>>
+
+export const payloadOf = ({ payload = {} }: Method) =>
+  (Schema.isSchema(payload) ? payload : Schema.Struct(payload)) as unknown as Schema.Struct<Fields>
+
+/** A field with a constructor default can be left out, as in a call of the method. */
+const mapFields = (fields: Fields, f: (field: Field) => Schema.Top): Fields =>
+  Record.map(fields, (field) =>
+    field.ast.context?.isOptional === true || field.ast.context?.constructorDefault !== undefined
+      ? Schema.optionalKey(f(field))
+      : f(field)
+  ) as Fields
+
+const toBody = (fields: Fields): Fields => mapFields(fields, (field) => field)
+
+/** A URL has only strings, so any other value is written as JSON. */
+const toParameters = (fields: Fields): Fields =>
+  mapFields(fields, (field) =>
+    isText(SchemaAST.toEncoded(field.ast)) ? field : Schema.fromJsonString(Schema.toCodecJson(field))
+  )
+
+export const isText = (ast: SchemaAST.AST): boolean =>
+  SchemaAST.isUnion(ast)
+    ? ast.types.every((member) => SchemaAST.isUndefined(member) || isText(member))
+    : SchemaAST.isString(ast) ||
+      SchemaAST.isTemplateLiteral(ast) ||
+      (SchemaAST.isLiteral(ast) && typeof ast.literal === "string")
+
+/** `HttpApi` takes one status from each Schema, so the members of a union are listed. */
+const withStatus = (ast: SchemaAST.AST, status: number): ReadonlyArray<Schema.Top> => {
+  if ((SchemaAST.resolve(ast)?.httpApiStatus ?? ast.context?.annotations?.httpApiStatus) !== undefined)
+    return [Schema.make(ast)]
+  return SchemaAST.isUnion(ast) && ast.encoding === undefined
+    ? ast.types.flatMap((member) => withStatus(member, status))
+    : [HttpApiSchema.status(status)(Schema.make<Schema.Top>(ast))]
+}
+
+/** Proxies close a connection that is silent for longer. */
+const keepAlive = "15 seconds"
+
+const toResults = ({ error, success }: Method, status: number) => ({
+  success: (success ?? HttpApiSchema.NoContent) as unknown as Schema.Top,
+  error: [...Errors.schemas, ...(error === undefined ? [] : withStatus(error.ast, status))]
+})
+
+const headers = {
+  "idempotency-key": Schema.optionalKey(
+    Schema.String.annotate({ description: "A random UUID. A retry with the same key gets the first reply." })
+  )
+}
+
+/** The socket is an endpoint of the group, so that the group's prefix and middleware apply to it. */
+export const socket = "~socket"
+
+export const make = (
+  id: string,
+  { commands = {}, queries = {} }: Contract
+): ReadonlyArray<HttpApiEndpoint.Top> =>
+  [
+    HttpApiEndpoint.get(socket, `/${id}`, { error: Errors.schemas }).annotate(OpenApi.Exclude, true),
+    ...Object.entries(commands).map(([name, method]) => {
+      const payload = Schema.Struct(toBody(payloadOf(method).fields))
+      return HttpApiEndpoint.post(name, `/${id}/${name}`, { headers, payload, ...toResults(method, 409) })
+    }),
+    ...Object.entries(queries).flatMap(([name, method]) => {
+      const { fields } = payloadOf(method)
+      const payload = Record.isEmptyReadonlyRecord(fields) ? undefined : toParameters(fields)
+      const { error, success } = toResults(method, 404)
+      const events = HttpApiSchema.StreamSse({ data: success, error: Schema.Union(error), keepAlive })
+      return [
+        HttpApiEndpoint.get(name, `/${id}/${name}`, { payload, success, error }),
+        HttpApiEndpoint.get(`${name}.changes`, `/${id}/${name}/changes`, { payload, success: events, error })
+      ]
+    })
+  ] as never

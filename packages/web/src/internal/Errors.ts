@@ -1,0 +1,40 @@
+/** The statuses of an `ApiError`. Typed clients load this file. */
+import * as Schema from "effect/Schema"
+import { ApiError } from "../ApiError.ts"
+
+const descriptions: Readonly<Record<number, string>> = {
+  400: "The input is invalid. The call had no effect.",
+  401: "The credentials are missing or wrong. The call had no effect.",
+  403: "The caller may not do this. The call had no effect.",
+  409: "A constraint of the database is violated. The call had no effect.",
+  413: "The input is too large. The call had no effect.",
+  415: "The body is not application/json. The call had no effect.",
+  422: "The idempotency key was used for another call. This call had no effect.",
+  429: "The caller is over a limit. The call had no effect; retry it later.",
+  500: "The call failed in the server, whose log has the cause.",
+  503: "The cluster is unavailable. The call had no effect; retry it, here or at another server.",
+  504: "The command may have been applied, or may still be. Retry it only with the same idempotency key.",
+  507: "The storage is full. The call had no effect."
+}
+
+/** One Schema for each status, because `HttpApi` takes the status from the Schema. */
+export const schemas = Object.entries(descriptions).map(([status, description]) =>
+  Schema.Struct({ ...ApiError.fields, status: Schema.Literal(Number(status)) }).annotate({
+    identifier: `ApiError${status}`,
+    description,
+    httpApiStatus: Number(status)
+  })
+)
+
+/** A failure without effect. */
+export const make = (
+  status: ApiError["status"],
+  message = descriptions[status]!,
+  field?: string
+): ApiError => ({
+  _tag: "ApiError",
+  status,
+  outcome: "none",
+  message,
+  ...(field !== undefined && { field })
+})

@@ -1,0 +1,115 @@
+/** The handlers of the HTTP endpoints. They decode requests themselves, because the 400 of `HttpApiBuilder` does not say what is wrong. */
+import type { Caller } from "@effect-raft/core/Caller"
+import type { Contract, Method } from "@effect-raft/core/Contract"
+import { Payloads } from "@effect-raft/core/unstable"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
+import * as SchemaAST from "effect/SchemaAST"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import { HttpServerRequest, ParsedSearchParams } from "effect/http/HttpServerRequest"
+import { ApiError } from "../ApiError.ts"
+import { type Admission, maxBodyBytes } from "./Admission.ts"
+import * as Calls from "./Calls.ts"
+import { isText, payloadOf } from "./Endpoints.ts"
+import * as Errors from "./Errors.ts"
+
+export type Handler = (
+  caller: Caller
+) => Effect.Effect<unknown, unknown, HttpServerRequest | ParsedSearchParams | Scope.Scope>
+
+const JsonText = Schema.fromJsonString(Schema.Unknown)
+const parseBody = Payloads.makeParser(JsonText)
+const isApiError = Schema.is(ApiError)
+
+/** Reads the parameters of the URL as the JSON that a body would have. */
+const readParameters = (method: Method) => {
+  const fields = Record.map(payloadOf(method).fields, ({ ast }) =>
+    Schema.optionalKey(isText(SchemaAST.toEncoded(ast)) ? Schema.String : JsonText)
+  )
+  const parse = Payloads.makeParser(Schema.Struct(fields))
+  return Effect.flatMap(ParsedSearchParams, (parameters) =>
+    Effect.mapError(parse(parameters), Calls.toBadRequest)
+  )
+}
+
+/** The handlers by the names of their endpoints. */
+export const make = ({ commands = {}, queries = {} }: Contract, service: object, admission: Admission) => {
+  const handlers: Record<string, Handler> = {}
+  for (const [name, method] of Object.entries(commands)) {
+    const { call } = Calls.make(service, name, method)
+    handlers[name] = Effect.fnUntraced(function* (caller: Caller) {
+      yield* admission.countCall(caller)
+      const request = yield* HttpServerRequest
+      const body = yield* readBody(request)
+      const json = yield* Effect.mapError(parseBody(body), Calls.toBadRequest)
+      // The IETF's draft puts the key in quotes, and most clients do not.
+      const key = request.headers["idempotency-key"]?.replace(/^"(.*)"$/, "$1")
+      return yield* Effect.mapError(call(caller, json, key), (error) =>
+        isApiError(error) && error.status === 413 ? toTooLarge(body, error.message) : error
+      )
+    }, Effect.scoped)
+  }
+  for (const [name, method] of Object.entries(queries)) {
+    const { call, subscribe } = Calls.make(service, name, method)
+    const parameters = readParameters(method)
+    handlers[name] = Effect.fnUntraced(function* (caller: Caller) {
+      yield* admission.countCall(caller)
+      return yield* call(caller, yield* parameters)
+    }, Effect.scoped)
+    handlers[`${name}.changes`] = Effect.fnUntraced(function* (caller: Caller) {
+      yield* admission.countSubscription(caller)
+      const expiry = yield* Effect.forkScoped(admission.expired, { startImmediately: true })
+      const pull = yield* Stream.toPull(subscribe(caller, yield* parameters))
+      const next = Effect.raceFirst(Effect.andThen(Fiber.join(expiry), Effect.fail(expired)), pull)
+      // The response waits for the first answer, so that a query that fails at once gets the status of its error.
+      return Stream.concat(Stream.fromArray(yield* next), Stream.fromPull(Effect.succeed(next)))
+    })
+  }
+  return handlers
+}
+
+const expired = Errors.make(503, "The live query has expired, or its server stops. Subscribe again.")
+
+const toIncomplete = () => Errors.make(400, "The body is missing or incomplete; expected a JSON object")
+
+/** Effect's own limit for a body ends in a defect, without a response that the caller could understand. */
+const readBody = Effect.fnUntraced(function* (request: HttpServerRequest) {
+  // Another site can post some other types, or none, with the user's cookies.
+  if (!/^application\/json\s*(;|$)/i.test(request.headers["content-type"] ?? ""))
+    return yield* Effect.fail(Errors.make(415))
+  const maxBytes = yield* maxBodyBytes
+  // The server reads no more than the declared length, and a Stream costs more than most commands.
+  if (Number(request.headers["content-length"]) <= maxBytes)
+    return yield* Effect.mapError(request.text, toIncomplete)
+  let bytes = 0
+  const text = yield* request.stream.pipe(
+    Stream.takeUntil((chunk) => (bytes += chunk.length) > maxBytes),
+    Stream.decodeText,
+    Stream.mkString,
+    Effect.mapError(toIncomplete)
+  )
+  if (bytes <= maxBytes) return text
+  return yield* Effect.fail(toTooLarge(text, `The body is too large; at most ${maxBytes} bytes are allowed`))
+})
+
+/** Names the field that takes the most of `json`, which may be cut off and so cannot be parsed. */
+const toTooLarge = (json: string, message: string): ApiError => {
+  let largest: { readonly field?: string; readonly length: number } = { length: 0 }
+  let [depth, field, start] = [0, undefined as string | undefined, 0]
+  for (const { 0: token, index } of json.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"?|[[\]{},]/g)) {
+    if (token === "{" || token === "[") depth++
+    else if (token === "}" || token === "]") depth--
+    else if (depth === 1 && token === ",") field = undefined
+    else if (depth === 1 && field === undefined) [field, start] = [token.slice(1, -1).slice(0, 100), index]
+    const length = index + token.length - start
+    if (field !== undefined && length > largest.length) largest = { field, length }
+  }
+  return Errors.make(
+    413,
+    largest.field === undefined ? message : `${largest.field}: ${message}`,
+    largest.field
+  )
+}

@@ -1,0 +1,154 @@
+/** The server's side of a page's WebSocket. Its caller is that of the upgrade; no message can change it. */
+import type { Caller } from "@effect-raft/core/Caller"
+import type { Contract } from "@effect-raft/core/Contract"
+import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Predicate from "effect/Predicate"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as RpcSerialization from "effect/rpc/RpcSerialization"
+import * as RpcServer from "effect/rpc/RpcServer"
+import * as Socket from "effect/socket/Socket"
+import { HttpServerRequest } from "effect/http/HttpServerRequest"
+import { type Admission, maxBodyBytes } from "./Admission.ts"
+import * as Calls from "./Calls.ts"
+import * as Errors from "./Errors.ts"
+import * as Rpcs from "./Rpcs.ts"
+
+class Connection extends Context.Service<
+  Connection,
+  { readonly caller: Caller; readonly endMillis: number; readonly outdated: Latch.Latch; calls: number }
+>()("@effect-raft/web/Connection") {}
+
+/** What Node allows for a URL. A live query keeps its input in memory. */
+const maxQueryBytes = 16 * 1024
+
+const RequestId = Schema.Union([Schema.Int, Schema.String.check(Schema.isMaxLength(64))])
+
+/** `RpcServer` trusts the shape of a message. This also drops its headers, and the flags that turn off backpressure. */
+const decodeMessage = Schema.decodeUnknownSync(
+  Schema.Union([
+    Schema.TaggedStruct("Request", { id: RequestId, tag: Schema.String, payload: Schema.Unknown }),
+    Schema.Struct({ _tag: Schema.Literals(["Ack", "Interrupt"]), requestId: RequestId }),
+    Schema.Struct({ _tag: Schema.Literals(["Ping", "Eof"]) })
+  ])
+)
+
+/** A request that cannot be served becomes a call of this method, so that it fails alone and with an `ApiError`. */
+const refuse = "~refuse"
+
+const makeSerialization = (
+  { commands = {}, queries = {} }: Contract,
+  service: object,
+  maxCommandBytes: number
+): RpcSerialization.RpcSerialization["Service"] => {
+  const findRefusal = (name: string, bytes: number) => {
+    const isCommand = Object.hasOwn(commands, name)
+    if (!isCommand && !Object.hasOwn(queries, name))
+      return Calls.releasesDiffer(service)
+        ? Calls.deployInProgress
+        : Errors.make(400, `This server has no method ${name.slice(0, 100)}; reload the page`)
+    const maxBytes = isCommand ? maxCommandBytes : maxQueryBytes
+    return bytes > maxBytes
+      ? Errors.make(413, `The input is too large; at most ${maxBytes} bytes are allowed`)
+      : undefined
+  }
+  const decode = (frame: string | Uint8Array) => {
+    const message = decodeMessage(
+      JSON.parse(Predicate.isString(frame) ? frame : new TextDecoder().decode(frame))
+    )
+    if (message._tag !== "Request") return [message]
+    const refusal = findRefusal(message.tag, Buffer.byteLength(frame))
+    return [{ ...message, headers: [], ...(refusal && { tag: refuse, payload: refusal }) }]
+  }
+  return { ...RpcSerialization.json, makeUnsafe: () => ({ ...RpcSerialization.json.makeUnsafe(), decode }) }
+}
+
+/** `outdated` completes when the node has lost its cluster. It would still answer pings, so it must send its pages away. */
+export const make = Effect.fnUntraced(function* (
+  contract: Contract,
+  service: object,
+  admission: Admission,
+  outdated: Effect.Effect<void>
+) {
+  const { commands = {}, queries = {} } = contract
+
+  const admit = Effect.fnUntraced(function* (count: Admission["countCall"]) {
+    const connection = yield* Connection
+    // A server that was frozen still has requests in its sockets, whose keys the cluster may have forgotten.
+    if ((yield* Clock.currentTimeMillis) > connection.endMillis) {
+      yield* connection.outdated.open
+      return yield* Effect.fail(Errors.make(503, "The socket has expired; connect again"))
+    }
+    const calls = yield* Effect.acquireRelease(
+      Effect.sync(() => ++connection.calls),
+      () => Effect.sync(() => connection.calls--)
+    )
+    if (calls > admission.callsPerSocket)
+      return yield* Effect.fail(
+        Errors.make(
+          429,
+          `A socket may have at most ${admission.callsPerSocket} calls and live queries; end one first`
+        )
+      )
+    yield* count(connection.caller)
+    return connection
+  })
+
+  const group = Rpcs.make({ commands, queries: { ...queries, [refuse]: {} } }, () => Schema.Any)
+  const handlers = yield* group.toHandlers({
+    ...Record.map(commands, (method, name) => {
+      const { call } = Calls.make(service, name, method)
+      return ({ input, key }: { readonly input: unknown; readonly key: string }) =>
+        Effect.flatMap(admit(admission.countCall), ({ caller }) => call(caller, input, key))
+    }),
+    ...Record.map(queries, (method, name) => {
+      const { subscribe } = Calls.make(service, name, method)
+      return (input: unknown) =>
+        Stream.unwrap(
+          Effect.map(admit(admission.countSubscription), (connection) =>
+            subscribe(connection.caller, input, connection.outdated.open)
+          )
+        )
+    }),
+    [refuse]: (refusal: unknown) => Stream.fail(refusal)
+  } as never) as Effect.Effect<Context.Context<unknown>>
+
+  // By default, one defect would end all calls of its socket.
+  const serve = yield* RpcServer.toHttpEffectWebsocket(group, {
+    disableFatalDefects: true,
+    disableTracing: true
+  }).pipe(
+    Effect.provideService(
+      RpcSerialization.RpcSerialization,
+      makeSerialization(contract, service, yield* maxBodyBytes)
+    ),
+    Effect.provideContext(handlers)
+  )
+
+  return Effect.fnUntraced(function* (caller: Caller) {
+    if ((yield* HttpServerRequest).headers["upgrade"]?.toLowerCase() !== "websocket")
+      return yield* Effect.fail(
+        Errors.make(400, "Expected a WebSocket. A proxy must pass on the headers Upgrade and Connection")
+      )
+    yield* admission.countSocket(caller)
+    const endMillis = (yield* Clock.currentTimeMillis) + admission.maxAgeMillis
+    const connection = { caller, endMillis, outdated: Latch.makeUnsafe(), calls: 0 }
+    const served = Effect.provideService(serve, Connection, connection).pipe(
+      // A broken connection, an oversized frame or a repeated request id is the client's matter, and must not fill the log.
+      Effect.catchCause((cause) =>
+        Cause.hasInterruptsOnly(cause) || Socket.isSocketError(Cause.squash(cause))
+          ? Effect.logDebug("A socket has failed", cause)
+          : Effect.failCause(cause)
+      )
+    )
+    yield* Effect.raceAllFirst([outdated, connection.outdated.await, admission.expired, served])
+    // It is sent only if the socket has not opened.
+    return HttpServerResponse.empty({ status: 503 })
+  })
+})
