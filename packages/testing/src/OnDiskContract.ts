@@ -20,6 +20,7 @@ import {
   positionOf,
   readAll
 } from "./internal/contracts/OnDiskContractKit.ts"
+import { tableCases } from "./internal/contracts/OnDiskTableCases.ts"
 import { violated } from "./internal/contracts/StorageContractKit.ts"
 
 export type { ContractOptions } from "./internal/contracts/OnDiskContractKit.ts"
@@ -35,10 +36,12 @@ export const cases = <State, R = never>(
 ): ReadonlyArray<ContractCase<R>> => {
   const kit = makeKit(options)
   const { losePower } = options
+  const table = options.structure.onDisk?.table
   return [
     ...commitCases(kit),
     ...copyCases(kit),
     ...installCases(kit),
+    ...(table === undefined ? [] : tableCases(kit, table)),
     ...(losePower === undefined ? [] : powerCases(kit, losePower))
   ]
 }
