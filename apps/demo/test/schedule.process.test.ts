@@ -184,7 +184,9 @@ scenario(
       yield* Effect.gen(function* () {
         yield* Http.awaitReady(url)
         expect(yield* run("status", "-e", url)).toContain("paused in the schedule of app/Post: all items")
-        expect(yield* exitCode("resume", "--name", "Deliver")).toBe(2)
+        const refused = yield* InProcess.run(["schedule", "resume", "--name", "Deliver", "-e", url])
+        expect(refused.code).toBe(2)
+        expect(refused.errorLines.join("\n")).toContain("`effect-raft schedule resume`: all items")
         expect(server.delivered).toEqual(["ann"])
         yield* schedule("resume")
         yield* awaitCount("Pending", 0)

@@ -7,7 +7,7 @@ import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
-import { fail } from "../client/ExitCode.ts"
+import { CommandFailed, fail } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
@@ -169,6 +169,15 @@ const makeSwitch = <const Verb extends "pause" | "resume">(verb: Verb, descripti
         nodes,
         (admin) => (paused ? admin.pauseSchedule : admin.resumeSchedule)({ machine, name }),
         "effect-raft status"
+      ).pipe(
+        // The node's answer names the method of its API.
+        Effect.mapError(
+          ({ exitCode, message }) =>
+            new CommandFailed({
+              exitCode,
+              message: message.replace(`${verb}Schedule`, `\`effect-raft schedule ${verb}\``)
+            })
+        )
       )
       const selection = `${name ?? "all items"}${machine === undefined ? "" : ` of ${machine}`}`
       yield* Console.log(json ? JSON.stringify({ paused }) : `${paused ? "paused" : "resumed"} ${selection}`)
