@@ -219,7 +219,8 @@ export class RaftNode extends Context.Service<
 
     /**
      * Prepares a shutdown: this node starts no more jobs, and waits for the running ones for the `gracePeriod` of `layerJobs`.
-     * Then it interrupts them, which does not count as an attempt. `NodeRaft.launch` calls it at SIGTERM.
+     * Then it interrupts them, which does not count as an attempt. Closing `layerJobs` does the same; `NodeRaft.launch`
+     * calls it earlier, before it transfers the leadership.
      */
     readonly drainJobs: Effect.Effect<void>
 

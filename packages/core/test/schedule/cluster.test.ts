@@ -128,3 +128,50 @@ it.effect("a version that could not run a scheduled item waits until that is can
     assert.strictEqual(yield* version, 1)
   }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
 })
+
+class Careless extends StateMachine.Service<Careless>()("test/Post", {
+  state: Schema.Int,
+  initial: 0,
+  jobs: { Mail: {} },
+  commands: {
+    Send: {
+      apply: (state, _, meta) => {
+        meta.schedule("Mail", {})
+        return { state }
+      }
+    }
+  }
+}) {}
+
+class Careful extends StateMachine.Service<Careful>()("test/Post", {
+  previous: Careless,
+  jobs: { Mail: { maxAttempts: 1, onFailure: "Count" } },
+  commands: { Count: { apply: (state) => ({ state: state + 1 }) } }
+}) {}
+
+it.effect(
+  "an onFailure of a version that is not active waits for the upgrade, also under an old leader",
+  () =>
+    Effect.gen(function* () {
+      const app = Careful.layerJobs({ Mail: () => Effect.fail("refused") })
+      const cluster = yield* RaftTest.make(Careful, { startWith: Careless, app })
+      const lead = Effect.fnUntraced(function* (nodeId: string) {
+        const leader = yield* cluster.awaitLeader()
+        if (leader !== nodeId) yield* cluster.drive(cluster.node(leader).transferLeadership({ to: nodeId }))
+        yield* cluster.advance("2 seconds")
+      })
+      yield* cluster.deploy("n1", Careful)
+      yield* lead("n1")
+      yield* cluster.remote(Careless, "n1").Send()
+      yield* cluster.advance("2 seconds")
+      yield* lead("n2")
+      const items = yield* cluster.node("n2").scheduled()
+      assert.sameMembers(
+        items.map(({ name, state }) => `${name} ${state}`),
+        ["Mail Failed", "Count Pending"]
+      )
+      for (const nodeId of ["n2", "n3"]) yield* cluster.deploy(nodeId, Careful)
+      yield* cluster.advance("5 seconds")
+      assert.strictEqual(cluster.stateOf(Careful, "n1"), 1)
+    })
+)

@@ -124,3 +124,61 @@ it.effect("a failure that is reported after an operator's retry does not fail th
     expect(yield* items).toMatchObject([{ state: "Pending" }])
   })
 )
+
+it.effect(
+  "closing a node lets a job finish, and names a slow one without counting an attempt",
+  withLog((lines) =>
+    Effect.gen(function* () {
+      const { cluster, items, runs } = yield* start(["quick", "slow"], (name) =>
+        name === "slow" ? Effect.never : Effect.sleep("1 second")
+      )
+      for (let round = 0; round < 2; round++) {
+        yield* cluster.restart(yield* cluster.awaitLeader())
+        yield* cluster.advance("2 seconds")
+      }
+      assert.deepEqual(runs, ["quick 1", "slow 1", "slow 1", "slow 1"])
+      assert.include(
+        lines.join("\n"),
+        `(${(yield* items)[0]!.id}) is interrupted after the grace period of 5 s`
+      )
+    })
+  )
+)
+
+it.effect("a job that is cancelled while it waits to run alone holds up no other", () =>
+  Effect.gen(function* () {
+    const { cluster, crash, items, leader, runs } = yield* start(["a"], () => Effect.never)
+    for (const count of [2, 3]) {
+      yield* crash
+      yield* cluster.until("the job runs", () => runs.length === count)
+    }
+    yield* crash
+    const suspect = (yield* items)[0]!
+    for (const name of ["long", "new"]) {
+      yield* cluster.client(Tasks).Add({ names: [name] })
+      yield* cluster.advance("2 seconds")
+    }
+    assert.deepEqual(runs.slice(3), ["long 1"])
+    yield* cluster.drive((yield* leader).cancelScheduled(suspect.id))
+    yield* cluster.advance(100)
+    assert.deepEqual(runs.slice(3), ["long 1", "new 1"])
+  })
+)
+
+it.effect(
+  "each leader logs that its schedule is paused, and when that ends",
+  withLog((lines) =>
+    Effect.gen(function* () {
+      const { cluster, crash, leader } = yield* start(["a"], () => Effect.never)
+      yield* cluster.drive((yield* leader).pauseSchedule({ name: "Work" }))
+      yield* Effect.andThen(crash, cluster.advance("3 seconds"))
+      yield* cluster.drive((yield* leader).resumeSchedule())
+      yield* cluster.advance(10)
+      expect(lines.join("\n").match(/(?<=the schedule is )[\w ]+/g)).toEqual([
+        "paused for Work",
+        "paused for Work",
+        "no longer paused"
+      ])
+    })
+  )
+)

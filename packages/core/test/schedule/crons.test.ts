@@ -11,6 +11,7 @@ import { ScheduleTable } from "../../src/internal/schedule/ScheduleTable.ts"
 import { LogIndex } from "../../src/LogEntry.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
+import { withLog } from "./Tasks.ts"
 
 const [minute, day] = [60_000, 86_400_000]
 const everyMinute = Cron.parseUnsafe("* * * * *")
@@ -201,4 +202,20 @@ it.effect("a pause holds timers and crons also under the next leader, and afterw
     yield* cluster.advance("5 seconds")
     assert.lengthOf(yield* runs.state(), 5 + 1)
   })
+)
+
+it.effect(
+  "the leader logs a cron that is added, changed or removed",
+  withLog((lines) =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(makeRelease(everyMinute), { size: 1, config: slow, trace: false })
+      yield* cluster.advance(minute)
+      for (const cron of [everyMinute, Cron.parseUnsafe("0 * * * *"), undefined]) {
+        yield* cluster.deploy("n1", makeRelease(cron))
+        yield* cluster.advance(minute)
+      }
+      const changes = lines.flatMap((line) => line.match(/(?<=the cron regular is )\w+/g) ?? [])
+      assert.deepEqual(changes, ["added", "changed", "removed"])
+    })
+  )
 )

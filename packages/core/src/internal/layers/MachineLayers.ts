@@ -140,7 +140,7 @@ const defaultConcurrency = 16
 export interface JobsOptions {
   /** How many jobs of each name run at a time. Default: 16. */
   readonly concurrency?: number | undefined
-  /** How long running jobs may take to finish at SIGTERM. Default: 5 seconds. */
+  /** How long running jobs may take to finish at SIGTERM, or when the layer closes (except on `layerMemory`). Default: 5 seconds. */
   readonly gracePeriod?: Duration.Input | undefined
 }
 
@@ -176,7 +176,7 @@ const layerJobs = (
         () => Effect.sync(() => withJobs.delete(node))
       )
       return yield* Effect.forkScoped(
-        node["~runJobs"]({ handlers: handlers ?? {}, concurrency, gracePeriodMillis }),
+        node["~runJobs"]({ handlers: handlers ?? {}, concurrency, gracePeriodMillis, drainsOnClose: true }),
         {
           startImmediately: true
         }

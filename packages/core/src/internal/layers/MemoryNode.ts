@@ -106,7 +106,11 @@ export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machin
   })
   const schedulerOf: typeof running.schedulerOf = (replica) => {
     const scheduler = running.schedulerOf(replica)
-    return { ...scheduler, runJobs: (...args) => withScheduler(scheduler.runJobs(...args)) }
+    // Nobody advances a `TestClock` while a test ends, so a grace period would never be over.
+    return {
+      ...scheduler,
+      runJobs: (options) => withScheduler(scheduler.runJobs({ ...options, drainsOnClose: false }))
+    }
   }
   return { node: { ...node, running: { ...running, schedulerOf } }, wrap }
 })

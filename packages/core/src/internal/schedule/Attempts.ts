@@ -9,7 +9,7 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import * as Semaphore from "effect/Semaphore"
-import { messageOf } from "../../RaftError.ts"
+import { messageOf, VersionNotActive } from "../../RaftError.ts"
 import * as Proposals from "../calls/Proposals.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import * as Codecs from "../machine/Codecs.ts"
@@ -65,7 +65,20 @@ export const makeIsolation = () => {
   const pass = turnstile.withPermit(Effect.void)
   return {
     together: (run: Effect.Effect<void>) => Effect.andThen(pass, running.withPermit(run)),
-    alone: (run: Effect.Effect<void>) => turnstile.withPermit(running.withPermits(allPermits)(run))
+    /** Stops waiting for its turn when `cancelled` returns. A run that has begun is not affected. */
+    alone: Effect.fnUntraced(function* (run: Effect.Effect<void>, cancelled: Effect.Effect<unknown>) {
+      let hasBegun = false
+      const begin = Effect.suspend(() => {
+        hasBegun = true
+        return run
+      })
+      // An item is cancelled while an entry is applied, which must end before other runs begin.
+      const giveUp = cancelled.pipe(
+        Effect.andThen(Effect.yieldNow),
+        Effect.flatMap(() => (hasBegun ? Effect.never : Effect.void))
+      )
+      yield* Effect.raceFirst(turnstile.withPermit(running.withPermits(allPermits)(begin)), giveUp)
+    })
   }
 }
 export type Isolation = ReturnType<typeof makeIsolation>
@@ -137,7 +150,10 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     const { fields } = Codecs.payloadOf(machine.definition.commands[name]!)
     const offered = Object.entries({ error, ...Versions.decodeJob(machine, item.payload) })
     const payload = Object.fromEntries(offered.filter(([field]) => Object.hasOwn(fields, field)))
-    return { onFailure: { name, payload: Versions.at(machine, version()).encodeItem(name, payload).bytes } }
+    const asActive = Result.try(() => Versions.at(machine, version()).encodeItem(name, payload))
+    // If only this binary's version accepts the command, its timer waits for the upgrade.
+    const { bytes } = Result.getOrElse(asActive, () => machine.encodeItem(name, payload))
+    return { onFailure: { name, payload: bytes } }
   }
 
   /** Ends the item's attempt in `term` as its last one. */
@@ -189,7 +205,7 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
 
   /**
    * Takes the due items that this binary can run. Another release may have scheduled the others, so they wait while releases
-   * differ, and are failed after that.
+   * differ, and are failed after that. An `onFailure` command of a later version waits until that is active.
    */
   const takeFitting = Effect.fnUntraced(function* (queue: DueQueue, max: number, term: number) {
     const fitting: Array<Item> = []
@@ -202,6 +218,8 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
         }
         const decoded = Result.try(() => decode(item))
         if (Result.isSuccess(decoded)) fitting.push(item)
+        else if (item.kind === "Command" && decoded.failure instanceof VersionNotActive)
+          queue.retry(item, misfitRetryMillis)
         else failures.push(fail(item, item.startedTerm ?? term, describeMisfit(decoded.failure)))
       }
       if (failures.length > 0) yield* Effect.all(failures, { concurrency: "unbounded", discard: true })

@@ -39,11 +39,14 @@ export const run = Effect.fnUntraced(function* ({ activeVersion, logMillis, mach
   yield* Effect.addFinalizer(() => Effect.sync(stop))
 
   // The next round reads from the table what has become of an entry.
-  const propose = (entry: ScheduleEntry.ScheduleEntry) =>
-    Effect.matchEffect(node.propose(ScheduleEntry.toProposal(machine, entry)), {
-      onSuccess: ({ reply }) => (reply === true ? Effect.void : Effect.sleep(1)),
+  const propose = (entry: ScheduleEntry.ScheduleEntry) => {
+    const change = describeChange(table, entry)
+    const log = change === undefined ? Effect.void : Effect.logInfo(`${machine.name}: ${change}`)
+    return Effect.matchEffect(node.propose(ScheduleEntry.toProposal(machine, entry)), {
+      onSuccess: ({ reply }) => (reply === true ? log : Effect.sleep(1)),
       onFailure: () => Effect.sleep(pollMillis)
     })
+  }
 
   while (true) {
     const active = activeVersion()
@@ -91,6 +94,17 @@ const plan = (table: ScheduleTable, crons: ReadonlyArray<CompiledCron>, nowMilli
       })
   }
   return { entries, waitMillis }
+}
+
+/** What an entry that is not applied yet will do to the recorded crons. */
+const describeChange = (table: ScheduleTable, entry: ScheduleEntry.ScheduleEntry): string | undefined => {
+  if (entry._tag === "Cancel") {
+    const key = table.get(entry.id)?.key
+    return key && `the cron ${key.slice(cronKeyPrefix.length)} is removed`
+  }
+  if (entry._tag !== "SetCron") return undefined
+  const verb = table.withKey(cronKeyPrefix + entry.label) === undefined ? "added" : "changed"
+  return `the cron ${entry.label} is ${verb}, and runs ${entry.name} at ${entry.text}`
 }
 
 const isRecordOf = (cron: CompiledCron, item: Item): boolean =>

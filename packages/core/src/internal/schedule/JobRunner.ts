@@ -39,6 +39,8 @@ export interface Options {
   /** For each name. */
   readonly concurrency: number
   readonly gracePeriodMillis: number
+  /** Whether running jobs get the grace period also when their layer closes. */
+  readonly drainsOnClose: boolean
 }
 
 interface Job extends JobPolicy.JobPolicy {
@@ -46,8 +48,8 @@ interface Job extends JobPolicy.JobPolicy {
   readonly handler: JobHandler
 }
 
-/** Why a run is over. `Released` is an orderly stop, which does not count as an attempt. */
-type End = "Returned" | "TimedOut" | "Cancelled" | "Released" | "LeadershipLost"
+/** Why a run is over. `HandedOver` and `GraceExpired` are orderly stops, which do not count as attempts. */
+type End = "Returned" | "TimedOut" | "Cancelled" | "HandedOver" | "GraceExpired" | "LeadershipLost"
 
 interface Run {
   readonly job: Job
@@ -90,6 +92,7 @@ export const make = Effect.fnUntraced(function* (
   const queues = new Map<string, DueQueue.DueQueue>()
   const fibers = yield* FiberSet.make()
   let isDraining = false
+  let isDrained = false
   const stopListening = table.onRemove(({ id }) => end(runs.get(id), "Cancelled"))
   yield* Effect.addFinalizer(() => Effect.sync(stopListening))
 
@@ -146,7 +149,12 @@ export const make = Effect.fnUntraced(function* (
         : reportFailure(run, item, exit.cause)
 
     fiber.interruptUnsafe()
-    if (reason === "Released") yield* release(run)
+    if (reason === "GraceExpired")
+      yield* attempts.warn(
+        `grace ${item.name}`,
+        `${Attempts.describe(item)} is interrupted after the grace period of ${gracePeriodMillis / 1000} s, and will run again`
+      )
+    if (reason === "HandedOver" || reason === "GraceExpired") yield* release(run)
     if (reason === "TimedOut")
       yield* reportFailure(run, item, Cause.fail(`it has timed out after ${timeoutMillis / 1000} s`))
     yield* Effect.timeoutOption(Fiber.await(fiber), interruptionMillis)
@@ -174,7 +182,9 @@ export const make = Effect.fnUntraced(function* (
     const { isRecorded, item, leadership } = run
     if (isRecorded) yield* attempts.awaitReports([item], leadership)
     const isAlone = isRecorded && Attempts.mustRunAlone(table.get(item.id) ?? item, leadership.term)
-    yield* (isAlone ? isolation.alone : isolation.together)(runAttempt(run))
+    yield* isAlone
+      ? isolation.alone(runAttempt(run), Deferred.await(run.ended))
+      : isolation.together(runAttempt(run))
     runs.delete(item.id)
     // The queue may have offered the item during this run, in vain.
     if (attempts.findDue(item, node.state().currentTerm) !== undefined) queues.get(item.name)?.retry(item, 1)
@@ -216,19 +226,20 @@ export const make = Effect.fnUntraced(function* (
       Effect.forEach(jobs, (job) => dispatch(job, leadership), { concurrency: "unbounded" }).pipe(
         Effect.andThen(Effect.never),
         Effect.ensuring(
-          Effect.sync(() => endAll(node.hasHandedOver(leadership.term) ? "Released" : "LeadershipLost"))
+          Effect.sync(() => endAll(node.hasHandedOver(leadership.term) ? "HandedOver" : "LeadershipLost"))
         )
       ),
     /** Starts no more jobs, and interrupts those that have not ended after the grace period. */
     drain: Effect.gen(function* () {
       isDraining = true
-      if (runs.size === 0) return
+      if (isDrained || runs.size === 0) return
       yield* Effect.logInfo(
         `${machine.name}: waiting up to ${gracePeriodMillis / 1000} s for running jobs: ${runs.size}`
       )
       yield* Effect.timeoutOption(FiberSet.awaitEmpty(fibers), gracePeriodMillis)
-      endAll("Released")
+      endAll("GraceExpired")
       yield* Effect.timeoutOption(FiberSet.awaitEmpty(fibers), 2 * interruptionMillis)
+      isDrained = true
     })
   }
 })

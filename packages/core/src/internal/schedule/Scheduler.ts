@@ -9,23 +9,28 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import type { ReadingNode } from "../calls/Reads.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
+import type { Paused } from "../model/Snapshot.ts"
 import * as Attempts from "./Attempts.ts"
 import * as CronRunner from "./CronRunner.ts"
 import * as DueQueue from "./DueQueue.ts"
 import type { Group, Item } from "./Item.ts"
 import * as JobRunner from "./JobRunner.ts"
 import { toProposal } from "./ScheduleEntry.ts"
-import { toLastError } from "./ScheduleRules.ts"
+import { countCrash, toLastError } from "./ScheduleRules.ts"
 import { type Filter, matches } from "./ScheduleTable.ts"
 
 export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNode, "confirmRead"> {
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
+  /** Fails when the node has stopped. */
+  readonly ended: Effect.Effect<never, unknown>
   readonly replicas: { readonly clock: { readonly termStartMillis: number } }
 }
 
@@ -64,6 +69,14 @@ export const make = (
       const added = Deferred.makeUnsafe<void>()
       const stop = table.onPut((item) => matches(item, filter) && Deferred.doneUnsafe(added, Effect.void))
       return Deferred.await(added).pipe(Effect.ensuring(Effect.sync(stop)), Effect.andThen(Effect.yieldNow))
+    })
+
+  const awaitRemoval = ({ id }: Item) =>
+    Effect.suspend(() => {
+      if (table.get(id) === undefined) return Effect.void
+      const removed = Deferred.makeUnsafe<void>()
+      const stop = table.onRemove((item) => item.id === id && Deferred.doneUnsafe(removed, Effect.void))
+      return Effect.ensuring(Deferred.await(removed), Effect.sync(stop))
     })
 
   /** The read makes sure that the table has the removals of earlier leaders, so that no job is repeated needlessly. */
@@ -128,7 +141,7 @@ export const make = (
     const { term } = leadership
     /** The timers whose start was recorded in this term. */
     const started = new Set<string>()
-    const waitingAlone = new Set<string>()
+    const waiting = new Set<string>()
     // A handler is synchronous, so if this node lives to see its term end, no timer has crashed it.
     const release = (id: string) => attempts.report({ _tag: "AttemptReleased", id, term })
     yield* Effect.addFinalizer(() =>
@@ -140,12 +153,18 @@ export const make = (
       started.add(item.id)
       return attempts.start(item, term)
     }
-    const fireAlone = Effect.fnUntraced(function* (item: Item) {
-      yield* start(item)
-      yield* fire(queue, keepDue([item]), term)
-      waitingAlone.delete(item.id)
-      queue.retry(item, 1)
-    }, isolation.alone)
+    /** Timers that may have crashed a leader wait for jobs, in a fiber of their own so that the other timers go on. */
+    const forkSuspects = (items: ReadonlyArray<Item>, isolate: Attempts.Isolation["together"]) => {
+      for (const { id } of items) waiting.add(id)
+      return Effect.gen(function* () {
+        yield* Effect.forEach(items, start, allAtOnce)
+        yield* fire(queue, keepDue(items), term)
+        for (const item of items) {
+          waiting.delete(item.id)
+          queue.retry(item, 1)
+        }
+      }).pipe(isolate, Effect.forkScoped)
+    }
 
     let isFirst = true
     const needsRecord = (item: Item) => Attempts.needsRecord(item, leadership, isFirst)
@@ -153,16 +172,16 @@ export const make = (
       let items = yield* attempts.takeFitting(queue, batchSize, term)
       if (items.some(needsRecord)) {
         yield* attempts.awaitReports(items, leadership)
-        items = keepDue(items).filter(({ id }) => !waitingAlone.has(id))
-        const together = items.filter((item) => !Attempts.mustRunAlone(item, term))
+        items = keepDue(items).filter(({ id }) => !waiting.has(id))
+        const unsuspected = items.filter((item) => countCrash(item, term).crashes === 0)
         const alone = items.filter((item) => Attempts.mustRunAlone(item, term))
-        yield* Effect.forEach(together.filter(needsRecord), start, allAtOnce)
-        yield* fire(queue, keepDue(together), term)
-        for (const item of alone) {
-          waitingAlone.add(item.id)
-          // It waits for the running jobs, which must not hold up the other timers.
-          yield* Effect.forkScoped(fireAlone(item))
-        }
+        const together = items.filter((item) => !unsuspected.includes(item) && !alone.includes(item))
+        yield* Effect.forEach(unsuspected.filter(needsRecord), start, allAtOnce)
+        yield* fire(queue, keepDue(unsuspected), term)
+        // A job that runs alone would be failed for their next crash.
+        if (together.length > 0) yield* forkSuspects(together, isolation.together)
+        for (const item of alone)
+          yield* forkSuspects([item], (run) => isolation.alone(run, awaitRemoval(item)))
       } else yield* fire(queue, items, term)
       isFirst = false
     }
@@ -189,9 +208,30 @@ export const make = (
     else yield* Effect.sleep(oldest.dueMillis - untilMillis + 60_000)
   }).pipe(Effect.retry(Schedule.spaced("1 second")), Effect.forever)
 
+  /** Logs what is paused at the start of a term, and each change. */
+  const logPauses = Effect.gen(function* () {
+    const changed = Latch.makeUnsafe(table.pauses.current !== undefined)
+    const stop = table.pauses.onChange(() => changed.openUnsafe())
+    yield* Effect.addFinalizer(() => Effect.sync(stop))
+    let logged: Paused | undefined
+    while (true) {
+      yield* changed.await
+      changed.closeUnsafe()
+      const paused = table.pauses.current
+      if (paused === logged) continue
+      logged = paused
+      if (paused === undefined) yield* Effect.logInfo(`${machine.name}: the schedule is no longer paused`)
+      else
+        yield* Effect.logWarning(
+          `${machine.name}: the schedule is paused for ${paused === "All" ? "all items" : paused.join(", ")}, until an operator resumes it`
+        )
+    }
+  })
+
   const fireCommands = Effect.fnUntraced(function* (leadership: Attempts.Leadership) {
     yield* Effect.forkScoped(warnWithoutHandlers)
     yield* Effect.forkScoped(expireFailed)
+    yield* Effect.forkScoped(logPauses)
     const queue = yield* DueQueue.make(
       table,
       logMillis,
@@ -210,7 +250,11 @@ export const make = (
     runJobs: Effect.fnUntraced(function* (options: JobRunner.Options) {
       const runner = yield* JobRunner.make(node, replica, attempts, isolation, options)
       drainJobs = runner.drain
-      yield* whileLeading(runner.lead)
+      // A fiber of its own, so that the runs go on during the drain. A node that has stopped cannot record their ends.
+      const leading = yield* Effect.forkScoped(whileLeading(runner.lead), { startImmediately: true })
+      if (options.drainsOnClose)
+        yield* Effect.addFinalizer(() => Effect.raceFirst(Effect.ignore(node.ended), runner.drain))
+      yield* Fiber.join(leading)
     }, Effect.scoped),
     drainJobs: Effect.suspend(() => drainJobs ?? Effect.void)
   }
