@@ -38,7 +38,7 @@ export const evaluationBugs: ReadonlyArray<Bug> = [
     claim: "the database never shows anything uncommitted (docs/decisions/evaluation.md)",
     package: "sqlite",
     file: "sql/Evaluation.ts",
-    find: "database.transaction.batch.close(false)",
-    replace: "database.transaction.batch.close(true)"
+    find: "() => database.transaction.batch.close(false)",
+    replace: "() => database.transaction.batch.close(true)"
   }
 ]
