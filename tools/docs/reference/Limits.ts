@@ -27,6 +27,8 @@ export const limits = (): string =>
       ["pending requests per connection", format(settings.maxClientRequests), "`Overloaded`"],
       ["streams per connection", format(settings.maxClientStreams), "`Overloaded`"],
       ["sessions", format(settings.maxSessions), "`Overloaded`"],
+      ["idempotency keys of a caller", limit("core/sessions/KeyTable", "maxCallerBytes"), "`Overloaded`"],
+      ["all idempotency keys", limit("core/sessions/KeyTable", "maxTableBytes"), "`Overloaded`"],
       ["pending commands per session", format(settings.maxSessionReplies), "waits, then `Overloaded`"],
       ...[
         ["nested levels in a payload's field", "maxDepth"],

@@ -200,6 +200,19 @@ class Board extends StateMachine.Service<Board>()("test/Board", {
   commands: { Post: { allow: () => true, apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
+it("a client that may not forward web users cannot read their idempotency keys", () => {
+  const { machine } = Board.internals
+  const forged = { kind: "web", id: "ann", via: { kind: "client", id: "eve" } } as const
+  const denial = checkProposal(
+    machine,
+    standalone(machine).view(),
+    forged,
+    () => ({ _tag: "Post" }),
+    () => true
+  )
+  assert.strictEqual(denial?._tag, "AccessDenied")
+})
+
 class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {
   previous: Board,
   commands: { Post: { payload: { text: Schema.optionalKey(Schema.String) }, apply: (state) => ({ state }) } },

@@ -2,11 +2,17 @@
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as FiberSet from "effect/FiberSet"
 import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
+import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as TestClock from "effect/testing/TestClock"
+import { NoLeader } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
+import * as FirstAnswers from "../../src/internal/live/FirstAnswers.ts"
 import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import { standalone } from "./Standalone.ts"
@@ -109,3 +115,42 @@ it("a client that resumes gets an answer when the node has reached its index, al
   assert.isDefined(item)
   assert.strictEqual(instance.subscribe(request, constVoid).next(), item, "it is encoded once")
 })
+
+it.effect("the first answers at a follower that is behind include an acknowledged write", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Counter)
+    const leader = yield* cluster.awaitLeader()
+    const follower = cluster.nodeIds.find((id) => id !== leader)!
+    for (const [before, { Count }] of [
+      cluster.at(Counter, follower),
+      cluster.remote(Counter, follower)
+    ].entries()) {
+      yield* cluster.cut({ from: leader, to: follower })
+      yield* cluster.drive(cluster.at(Counter, leader).Add({ by: 1 }))
+      const first = Stream.runCollect(Stream.take(Count.changes({ unit: 1 }), 1))
+      const all = yield* Effect.forkChild(Effect.replicateEffect(first, 20, { concurrency: "unbounded" }))
+      yield* cluster.advance(50)
+      assert.strictEqual(cluster.stateOf(Counter, follower), before)
+      yield* cluster.heal
+      assert.deepStrictEqual(new Set((yield* cluster.drive(Fiber.join(all))).flat()), new Set([before + 1]))
+    }
+  })
+)
+
+it.effect("subscriptions share a read, but not one that began before them, and fail if theirs does", () =>
+  Effect.gen(function* () {
+    const reads = yield* Queue.unbounded<void, NoLeader>()
+    const afterCatchUp = FirstAnswers.make(Queue.take(reads), yield* FiberSet.makeRuntime())
+    const open = () => afterCatchUp({ next: () => 1, close: constVoid }, constVoid)
+    const early = open()
+    yield* Effect.yieldNow
+    const late = Array.from({ length: 5000 }, open)
+    yield* Effect.andThen(Queue.offer(reads, undefined), TestClock.adjust(1))
+    assert.deepStrictEqual([early.next(), late[0]!.next()], [1, undefined])
+    yield* Effect.andThen(Queue.offer(reads, undefined), TestClock.adjust(1))
+    assert.isTrue(late.every(({ next }) => next() === 1))
+    const failing = open()
+    yield* Effect.andThen(Queue.fail(reads, new NoLeader({ waitedMillis: 1 })), TestClock.adjust(1))
+    assert.throws(failing.next, "No leader")
+  })
+)

@@ -145,6 +145,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     follow,
     view: instance.view,
     outdated: Deferred.await(failure),
+    isRetry: () => false,
     releasesDiffer: () => false
   }
   const config = ResolvedConfig.make({})

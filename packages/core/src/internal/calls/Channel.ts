@@ -18,6 +18,7 @@ import {
   QueryTooExpensive,
   messageOf,
   type RaftError,
+  type RaftErrorReason,
   ReleaseMismatch,
   StorageFailure,
   VersionNotActive
@@ -74,6 +75,8 @@ export interface LocalState {
   readonly follow: (query: Uint8Array, caller?: Caller) => Stream.Stream<Uint8Array, RaftError>
   /** The applied state, at once. Only for a short check that must not wait behind reads. */
   readonly view: () => AppliedState
+  /** Whether the caller has used the idempotency key of this valid command before. */
+  readonly isRetry: (command: Uint8Array, caller: Caller) => boolean
   /** Whether a connected member runs another release. */
   readonly releasesDiffer: () => boolean
   /** Fails when the node stops or is not up to date. */
@@ -86,19 +89,30 @@ export const releasesDifferKey = Symbol("releasesDiffer")
 export const invalidCommand = (cause: unknown): RaftError =>
   fromReason(new InvalidCommand({ detail: messageOf(cause) }))
 
+/** What a live query throws if its node could not confirm that it is up to date. */
+export class UnconfirmedRead extends Error {
+  readonly reason: RaftErrorReason
+
+  constructor(reason: RaftErrorReason) {
+    super(reason.message)
+    this.reason = reason
+  }
+}
+
 /** Why a query has thrown. After a `StorageFailure` the node stops, and a client asks another one. */
-export const invalidQuery = (cause: unknown): RaftError =>
-  fromReason(
+export const invalidQuery = (cause: unknown): RaftError => {
+  if (cause instanceof UnconfirmedRead) return fromReason(cause.reason)
+  if (cause instanceof StorageError) return fromReason(new StorageFailure({ detail: cause.message }))
+  return fromReason(
     cause instanceof AccessDenied ||
       cause instanceof Forbidden ||
       cause instanceof QueryTooExpensive ||
       cause instanceof ReleaseMismatch ||
       cause instanceof VersionNotActive
       ? cause
-      : cause instanceof StorageError
-        ? new StorageFailure({ detail: cause.message })
-        : LocalCause.attach(new InvalidQuery({ detail: messageOf(cause) }), cause)
+      : LocalCause.attach(new InvalidQuery({ detail: messageOf(cause) }), cause)
   )
+}
 
 /**
  * Like `Effect.try`, but runs `code` at once, so that `Effect.flatMapEager` continues without a step of the fiber. Only for

@@ -23,12 +23,16 @@ import type { SessionTable } from "../sessions/SessionTable.ts"
 import { encode, type EvaluatedCommand, findCommand, noBytes, stepBytes } from "./EvaluatedCommand.ts"
 import * as Limits from "./Limits.ts"
 import { PlannedSchedule } from "./PlannedSchedule.ts"
+import * as KeyHeader from "../model/KeyHeader.ts"
+import { toId } from "../sessions/KeyStore.ts"
+import type { KeyTable } from "../sessions/KeyTable.ts"
 
 /** What an evaluation reads of a replica. */
 export interface EvaluatedReplica {
   readonly machine: Machine
   readonly schedule: ScheduleTable
   readonly sessions: Pick<SessionTable, "isSettled">
+  readonly keys: Pick<KeyTable, "findVerdict">
   readonly view: () => AppliedState
   readonly isFull: () => boolean
   readonly stateName: () => StateName | undefined
@@ -53,7 +57,7 @@ interface Batch {
   readonly planner: Planner
   /** Read once for the batch, because it takes a system call. Earlier commands add at most a time slice. */
   readonly beganCpuMillis: number
-  /** The commands of sessions that it has evaluated, by {@link toSessionKey}. */
+  /** The commands of sessions that it has evaluated, by {@link toSessionKey}, and the ids of its idempotency keys. */
   readonly seen: Set<string>
   /** The name of the state after its commands so far. */
   stateName: StateName
@@ -103,6 +107,15 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
       if (seen.has(key) || replica.sessions.isSettled(record, clock)) return false
       seen.add(key)
     }
+    return true
+  }
+
+  /** The same prediction for an idempotency key. */
+  const admitKey = (command: Uint8Array, { seen }: Batch): boolean => {
+    const call = KeyHeader.find(command)
+    if (call === undefined) return true
+    if (seen.has(toId(call)) || replica.keys.findVerdict(call) !== undefined) return false
+    seen.add(toId(call))
     return true
   }
 
@@ -209,7 +222,8 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
       let batchBytes = 0
       for (const proposal of proposals) {
         const bytes = findCommand(proposal)!
-        const command = admit(proposal, batch) ? evaluate(proposal, bytes, batch) : undefined
+        const mayRun = admit(proposal, batch) && (!KeyHeader.mayHaveKey[bytes[0]!] || admitKey(bytes, batch))
+        const command = mayRun ? evaluate(proposal, bytes, batch) : undefined
         const payload = encode(proposal.payload, bytes, command)
         entries.push({ kind: proposal.kind, machine: machine.id, payload, decoded: { command } })
         batchBytes += payload.byteLength

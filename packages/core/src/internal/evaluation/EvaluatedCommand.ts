@@ -1,6 +1,6 @@
 /**
- * What the leader logs in the place of a command whose handler it has run. It follows the command's `CallerHeader`, in an entry of
- * the kind `Command`, `Session` or `Schedule`, and can be read without the application. Little-endian:
+ * What the leader logs in the place of a command whose handler it has run. It follows the command's `CallerHeader` and `KeyHeader`, in
+ * an entry of the kind `Command`, `Session` or `Schedule`, and can be read without the application. Little-endian:
  *
  * | bytes | what |
  * | --- | --- |
@@ -21,6 +21,7 @@ import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import { decodeItem, encodeItem, type Item, sizeOf } from "../schedule/Item.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import { Reader, Writer } from "../wire/MessageBytes.ts"
+import * as KeyHeader from "../model/KeyHeader.ts"
 
 const outcomes = ["NotEvaluated", "Success", "Error", "Defect"] as const
 
@@ -60,16 +61,24 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const toUtf8 = (text: string) => (text === "" ? noBytes : encoder.encode(text))
 
+const measureHeaders = (command: Uint8Array): number => {
+  const callerBytes = command[0] === CallerHeader.firstByte ? (CallerHeader.lengthAt(command, 0) ?? 0) : 0
+  return (
+    callerBytes +
+    (command[callerBytes] === KeyHeader.firstByte ? KeyHeader.lengthAt(command, callerBytes) : 0)
+  )
+}
+
 /**
  * A copy of `payload`, with `evaluated` in the place of the `command` that ends it. Without `evaluated`, the entry only asks for the
- * verdict of its session or of the schedule.
+ * verdict of its session, of its idempotency key or of the schedule.
  */
 export const encode = (
   payload: Uint8Array,
   command: Uint8Array,
   evaluated?: EvaluatedCommand
 ): Uint8Array => {
-  const headBytes = payload.byteLength - command.byteLength + (CallerHeader.lengthAt(command, 0) ?? 0)
+  const headBytes = payload.byteLength - command.byteLength + measureHeaders(command)
   const numbers = evaluated ? [...evaluated.before, evaluated.timestampMillis, ...evaluated.after] : []
   const parts = evaluated ? toParts(evaluated) : []
   let sizeBytes = headBytes + 5 + 8 * numbers.length
@@ -110,7 +119,7 @@ export const stepBytes = (step: Item | string): number =>
 
 /** Returns a reader that is at the outcome. */
 const open = (command: Uint8Array): Reader => {
-  const reader = new Reader(command, CallerHeader.lengthAt(command, 0) ?? 0, command.byteLength)
+  const reader = new Reader(command, measureHeaders(command), command.byteLength)
   if (reader.uint32() !== evaluatedMarker)
     throw new Error("the entry is of a state machine in memory, but this binary keeps that machine on disk")
   return reader

@@ -24,9 +24,19 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
   const { command: codec } = machine
 
   const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
-    const { read, view } = node.local()
+    const { isRetry, read, view } = node.local()
     const check = (applied: AppliedState) =>
-      tryEager(() => checkProposal(machine, applied, caller, () => codec.decode(command)), invalidCommand)
+      tryEager(
+        () =>
+          checkProposal(
+            machine,
+            applied,
+            caller,
+            () => codec.decode(command),
+            () => isRetry(command, caller)
+          ),
+        invalidCommand
+      )
     const send = () =>
       Effect.flatMapEager(
         tryEager(() => CallerHeader.insert(caller, command), invalidCommand),

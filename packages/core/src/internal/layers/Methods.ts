@@ -21,6 +21,7 @@ import { validate } from "./Parameters.ts"
 import { isBuiltIn, type Machine, stateQuery, withoutBuiltIns } from "../machine/Machine.ts"
 import * as RemoteStreams from "../live/RemoteStreams.ts"
 import * as Versions from "../machine/Versions.ts"
+import * as KeyHeader from "../model/KeyHeader.ts"
 
 export const make = (machine: Machine, channel: Channel): Record<string, unknown> => {
   const { commands, queries = {}, streams = {} } = machine.definition
@@ -57,6 +58,11 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
     }
   }
   const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
+  const addKey = (key: string, payload: object | undefined, command: Uint8Array) =>
+    tryEager(
+      () => KeyHeader.prepend(key, KeyHeader.digestCall(machine.name, tag, payload), command),
+      invalidCommand
+    )
   return (payload?: object, options?: CommandOptions) =>
     Effect.withFiber((fiber) => {
       const encoded = tryEager(
@@ -68,7 +74,11 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
         options === undefined
           ? propose(command)
           : Effect.flatMapEager(validate("command", { options }, tag), (valid) =>
-              propose(command, valid.options)
+              valid.options?.idempotencyKey === undefined
+                ? propose(command, valid.options)
+                : Effect.flatMapEager(addKey(valid.options.idempotencyKey, payload, command), (keyed) =>
+                    propose(keyed, valid.options)
+                  )
             )
       )
       return commandSpan(fiber, span, channel.attributes, Effect.matchCauseEffect(sent, handlers))

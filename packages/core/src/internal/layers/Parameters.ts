@@ -15,6 +15,7 @@ import { LogIndex } from "../model/LogIndex.ts"
 import { MembershipChange } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
 import { ScheduledItem } from "../model/RaftStatus.ts"
+import { expectedKey, keyPattern } from "../model/KeyHeader.ts"
 
 const Callback = Schema.declare(Predicate.isFunction, { expected: "a function" })
 
@@ -29,7 +30,10 @@ const command = Schema.Struct({
   options: options({
     // Not 0: a session record encodes "no token" as 0, so the command would be applied in any term.
     token: Schema.optional(Schema.Int.check(Schema.isGreaterThan(0))),
-    exactlyOnce: Schema.optional(Schema.Boolean)
+    exactlyOnce: Schema.optional(Schema.Boolean),
+    idempotencyKey: Schema.optional(
+      Schema.String.check(Schema.isPattern(keyPattern, { expected: expectedKey }))
+    )
   })
 })
 

@@ -9,6 +9,7 @@ import * as RemoteStreams from "./RemoteStreams.ts"
 import { type Machine, stateQuery } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 import type { Caller } from "../../Caller.ts"
+import type { AfterCatchUp } from "./FirstAnswers.ts"
 
 /** Returns the encoded answer. Throws if the query is invalid, and `AccessDenied` or `Forbidden` if the caller may not ask it. */
 export const ask = (
@@ -30,20 +31,21 @@ export const ask = (
     : Versions.answer(machine, applied.current, asked, { caller: admitted })
 }
 
-/** Refuses a live query that needs another release, so that its client asks another node. */
-export const withExactQueries = (
-  machine: Machine,
-  checkExact: (machine: Machine, kind: "query", bytes: Uint8Array) => Error | undefined,
-  open: Subscribe
-): Subscribe => {
-  if (machine.release === undefined) return open
-  return (bytes, onReady) => {
+/** Refuses a live query that needs another release, so that its client asks another node. Any other waits for a linearizable read. */
+export const withLiveQueryChecks =
+  (
+    machine: Machine,
+    checkExact: (machine: Machine, kind: "query", bytes: Uint8Array) => Error | undefined,
+    afterCatchUp: AfterCatchUp,
+    open: Subscribe
+  ): Subscribe =>
+  (bytes, onReady) => {
     const request = RemoteStreams.request.decode(CallerHeader.split(bytes)?.rest ?? bytes)
-    const mismatch = request._tag === "Answers" ? checkExact(machine, "query", request.query) : undefined
+    if (request._tag !== "Answers") return open(bytes, onReady)
+    const mismatch = machine.release && checkExact(machine, "query", request.query)
     if (mismatch !== undefined) throw mismatch
-    return open(bytes, onReady)
+    return afterCatchUp(open(bytes, onReady), onReady)
   }
-}
 
 /**
  * Opens a subscription. Throws if its request is invalid.

@@ -88,12 +88,15 @@ export const checkQueryRole = (role: CertificateRole.CertificateRole, query: Tag
 /**
  * Why a caller may not propose a command or a `sessionCall`. It keeps denied commands out of the
  * log; `runHandler` checks again. `call` is evaluated only if it is needed.
+ *
+ * A retry with a known idempotency key skips the method's rule, because its first call may have revoked the permission.
  */
 export const checkProposal = (
   machine: Machine,
   applied: AppliedState,
   caller: Sender,
-  call: () => Tagged
+  call: () => Tagged,
+  isRetry?: () => boolean
 ): AccessDenied | Forbidden | VersionNotActive | undefined => {
   const { role } = caller
   if (role !== undefined) {
@@ -101,5 +104,6 @@ export const checkProposal = (
     if (!CertificateRole.includes(role, needed)) return new Forbidden({ role, needed })
   }
   const admitted = admit(machine, applied.current, caller, call)
-  return admitted instanceof Error ? admitted : undefined
+  if (!(admitted instanceof Error)) return undefined
+  return isRetry?.() === true ? checkForwarding(machine, applied.current, caller) : admitted
 }

@@ -524,7 +524,7 @@ type Method<P, A, E, Options> =
 
 type Followed<P, A, E> = {
   /**
-   * The answer of one node, which may be behind the leader, and then each new one. Answers that are replaced quickly may
+   * A linearizable answer, also after a reconnect, and then each new one of that node. Answers that are replaced quickly may
    * be left out, and the query's `error` ends the stream. A remote client continues at another node; in a node, the stream fails when the node stops
    * or is not up to date (see `RaftNode.outdated`).
    */

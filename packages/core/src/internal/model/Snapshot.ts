@@ -72,6 +72,11 @@ export const Section = Schema.Struct({
       })
     )
   ),
+  /**
+   * The idempotency keys; absent if there are none. `usedBytes` counts towards their quota. They are the last `savedBytes` of
+   * `sessionBytes`, unless they are rows of the state.
+   */
+  keys: Schema.optionalKey(Schema.Struct({ usedBytes: Schema.Natural, savedBytes: Schema.Natural })),
   sessionBytes: Schema.Natural,
   scheduleBytes: Schema.Natural
 })

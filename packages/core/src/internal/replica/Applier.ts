@@ -289,6 +289,7 @@ const hasAppliedCommand = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean
   if (reply === stale) return false
   if (kind === "Session") return SessionRecord.hasAppliedCommand(reply as SessionRecord.SessionAnswer)
   if (reply instanceof CommandFailed) return reply.isApplied
+  if (kind === "Command") return (reply as CommandResult | undefined)?.isSkipped !== true
   return kind !== "Schedule" || reply !== undefined
 }
 

@@ -18,6 +18,7 @@ import type { Tagged } from "../model/Handler.ts"
 import type { SessionId } from "../model/SessionId.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Applier } from "./Applier.ts"
+import * as KeyHeader from "../model/KeyHeader.ts"
 
 export interface Committed<Command> extends EntryId {
   readonly command: Command
@@ -59,7 +60,12 @@ export const from = (
           if (command === undefined) continue
           const restored = node.restoredIndex()
           // A snapshot contains the final state of the sessions and the schedule, but not which earlier entries were repetitions or stale.
-          if ((entry.kind !== "Command" || machine.kind === "Disk") && entry.index <= restored) {
+          if (
+            entry.index <= restored &&
+            (entry.kind !== "Command" ||
+              machine.kind === "Disk" ||
+              KeyHeader.find(entry.payload) !== undefined)
+          ) {
             if (commands.length > 0) return [commands, entry.index] as const
             return yield* fromReason(
               new Compacted({ requested: entry.index, firstHeld: LogIndex.plus(restored, 1) })

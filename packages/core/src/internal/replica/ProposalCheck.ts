@@ -5,6 +5,7 @@
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import {
   CommandTooLarge,
+  InvalidArgument,
   InvalidCommand,
   MachineNotActive,
   messageOf,
@@ -18,8 +19,9 @@ import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
 import * as Versions from "../machine/Versions.ts"
+import * as KeyHeader from "../model/KeyHeader.ts"
 
-type Rejection = CommandTooLarge | InvalidCommand | MachineNotActive | VersionNotActive
+type Rejection = CommandTooLarge | InvalidArgument | InvalidCommand | MachineNotActive | VersionNotActive
 
 /** Returns the proposal with its decoded command, or why it is rejected. */
 type Check = (proposal: Proposal) => Proposal | Rejection
@@ -55,6 +57,9 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
     if (bytes.byteLength > maxBytes) return new CommandTooLarge({ bytes: bytes.byteLength, maxBytes })
     try {
       const command = machine.command.decode(bytes)
+      const keyed = KeyHeader.mayHaveKey[bytes[0]!] ? KeyHeader.find(bytes) : undefined
+      const detail = keyed && KeyHeader.validate(keyed)
+      if (detail !== undefined) return new InvalidArgument({ method: command._tag, detail })
       if (!Versions.checkCommand(machine, version(), command, bytes))
         return { kind, machine: machine.id, payload }
       // A command counts as at least 64 bytes, so that tiny commands do not make the list long.

@@ -51,6 +51,8 @@ import * as DiskBackend from "./DiskBackend.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
 import { encodeReply } from "./Replies.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
+import * as KeyHeader from "../model/KeyHeader.ts"
+import { KeyTable } from "../sessions/KeyTable.ts"
 
 /** The group has not switched to `version`, and the state is unchanged. */
 export interface UpgradeFailure {
@@ -70,6 +72,7 @@ export interface Replica {
   readonly machine: Machine
   readonly schedule: ScheduleTable
   readonly sessions: Pick<SessionTable, "isSettled">
+  readonly keys: Pick<KeyTable, "findVerdict" | "has">
   /** Only a state on disk has one. */
   readonly stateName: () => StateName | undefined
   /** "Absent" until the first entry of this machine is applied. */
@@ -144,6 +147,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
   let backend: StateBackend = makeBackend(machine, files, schedule)
   let liveQueries = LiveQueries.make(machine, backend.applied)
   const sessions = new SessionTable()
+  const keys = new KeyTable(table && (() => table(backend.applied.state, "keys")))
   const planner = new Planner(machine, schedule)
   let version = machine.firstVersion
   let upgradeIndex: LogIndex | undefined
@@ -215,6 +219,26 @@ export const make = (machine: Machine, files?: Files): Replica => {
     return result
   }
 
+  /** Applies a command unless its idempotency key is known or has no room. `undefined` if it has no key. */
+  const applyKeyed = (
+    bytes: Uint8Array,
+    clock: LogClock,
+    decoded: Tagged | undefined
+  ): CommandResult | CommandFailed | typeof stale | undefined => {
+    const call = KeyHeader.find(bytes)
+    if (call === undefined) return undefined
+    const encoded = keys.findVerdict(call)
+    if (encoded !== undefined)
+      return { tag: "", version, isError: false, value: undefined, encoded, isSkipped: true }
+    if (backend.isStale?.(bytes, clock)) return stale
+    const result = applyCommand(bytes, toMeta(clock), decoded)
+    keys.recordReply(call, clock, toReply(clock, result))
+    return result
+  }
+
+  const toReply = ({ index }: LogClock, result: CommandResult | CommandFailed) =>
+    result instanceof CommandFailed ? result : encodeReply(machine, index, result)
+
   /** Applies the entry of a session. Its command runs only if the session table has not seen it before. */
   const applyOnce = (
     payload: Uint8Array,
@@ -225,6 +249,16 @@ export const make = (machine: Machine, files?: Files): Replica => {
     const verdict = sessions.admit(record, meta)
     if (verdict !== undefined) return verdict
     const admitted = record as SessionRecord.Command
+    const keyed = KeyHeader.mayHaveKey[admitted.command[0]!] && applyKeyed(admitted.command, meta, decoded)
+    if (keyed === stale) return stale
+    if (keyed) {
+      const answer = sessions.recordReply(
+        admitted,
+        meta,
+        toReply(meta, keyed as CommandResult | CommandFailed)
+      )
+      return "isSkipped" in keyed && answer._tag === "Applied" ? { ...answer, isRepeated: true } : answer
+    }
     if (backend.isStale?.(admitted.command, meta)) return stale
     const result = applyCommand(admitted.command, meta, decoded)
     const reply = result instanceof CommandFailed ? result : encodeReply(machine, meta.index, result)
@@ -245,6 +279,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
     upgradeFailure: undefined,
     onCommand: undefined,
     sessions,
+    keys,
     stateName: () => backend.stateName?.current,
     lifecycle: () => lifecycle,
     checkRemoved: () =>
@@ -258,6 +293,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
     firstAlarm: firstAlarm.await,
     advance: (from, to) => {
       sessions.passTime(from, to)
+      if (to.uptimeMillis >= keys.nextExpiryMillis) keys.expire(to.uptimeMillis)
       backend.beforeEntry?.(from, to, lifecycle === "Present")
       backend.applied.reach(to.index)
     },
@@ -272,8 +308,11 @@ export const make = (machine: Machine, files?: Files): Replica => {
         Versions.checkNotDeleted(machine, kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0)
       lifecycle = "Present"
       switch (kind) {
-        case "Command":
+        case "Command": {
+          const keyed = KeyHeader.mayHaveKey[payload[0]!] && applyKeyed(payload, clock, decoded)
+          if (keyed) return keyed
           return backend.isStale?.(payload, clock) ? stale : applyCommand(payload, toMeta(clock), decoded)
+        }
         case "Session":
           return applyOnce(payload, toMeta(clock), decoded)
         case "Schedule":
@@ -325,6 +364,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
       if (lifecycle === "Removed") return
       lifecycle = "Removed"
       sessions.restore(undefined)
+      keys.restore()
       schedule.clear()
       const { state } = backend.applied
       // Wakes the subscribers, so that they fail.
@@ -338,6 +378,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
     snapshot: () => {
       const sessionTable = sessions.toSection() ?? new Uint8Array()
       const items = schedule.snapshot()
+      const { chunks: keyChunks, totals } = keys.snapshot()
       return {
         section: {
           name: machine.name,
@@ -348,16 +389,28 @@ export const make = (machine: Machine, files?: Files): Replica => {
           ...ScheduleReport.summarize(schedule),
           ...(backend.stateName && { stateName: backend.stateName.current }),
           signatureHash: Signature.hash(machine.signatures()[version]!),
-          sessionBytes: sessionTable.byteLength,
+          ...(totals && { keys: totals }),
+          sessionBytes: sessionTable.byteLength + (totals?.savedBytes ?? 0),
           ...items.section
         },
-        chunks: concat(sessionTable.byteLength > 0 ? [sessionTable] : [], items.chunks, backend.snapshot())
+        chunks: concat(
+          sessionTable.byteLength > 0 ? [sessionTable] : [],
+          keyChunks,
+          items.chunks,
+          backend.snapshot()
+        )
       }
     },
     encodeState: () => backend.snapshot(),
     digest: () =>
       StateDigest.combine([
-        StateDigest.ofChunks(concat([sessions.toSection() ?? new Uint8Array()], schedule.snapshot().chunks)),
+        StateDigest.ofChunks(
+          concat(
+            [sessions.toSection() ?? new Uint8Array()],
+            keys.snapshot().chunks,
+            schedule.snapshot().chunks
+          )
+        ),
         backend.digest()
       ]),
     restore: (section, index) => {
@@ -384,7 +437,11 @@ export const make = (machine: Machine, files?: Files): Replica => {
               `the snapshot has ${filled} bytes of ${machine.name}, but its metadata says that the sessions and the schedule have ${tableBytes}`
             )
           items.finish()
-          sessions.restore(sessionBytes === 0 ? undefined : sessionTable)
+          const keysStart = sessionBytes - (section.keys?.savedBytes ?? 0)
+          if (keysStart < 0)
+            throw new RangeError(`the snapshot lacks the idempotency keys of ${machine.name}`)
+          sessions.restore(keysStart === 0 ? undefined : sessionTable.subarray(0, keysStart))
+          keys.restore(section.keys, sessionTable.subarray(keysStart))
           restoration.finish()
           items.install()
           version = to

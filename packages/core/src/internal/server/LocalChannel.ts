@@ -25,6 +25,7 @@ import type { LiveQueries } from "../live/LiveQueries.ts"
 import type { Machine } from "../machine/Machine.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as Requests from "../live/Requests.ts"
+import * as KeyHeader from "../model/KeyHeader.ts"
 
 export interface LocalChannel extends NodeChannel {
   /** With a `caller`, the state machine's rules decide whether it may ask. */
@@ -49,8 +50,9 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
         ),
         fromReason
       ),
-    follow: (query, caller) => follow(replica.liveQueries(), local, query, caller),
+    follow: (query, caller) => follow(node, replica.liveQueries(), local, query, caller),
     view: replica.view,
+    isRetry: (command, caller) => replica.keys.has(KeyHeader.find(command, caller)),
     releasesDiffer: node.releases.differ,
     outdated: node.untilOutdated
   }
@@ -152,6 +154,7 @@ const makeQuery =
 
 /** An answer is taken when the consumer asks for it, so a slow one gets only the latest. */
 const follow = (
+  { afterCatchUp }: RunningNode,
   liveQueries: LiveQueries,
   { outdated, read }: LocalState,
   query: Uint8Array,
@@ -162,14 +165,16 @@ const follow = (
       const wakeUps = yield* Queue.dropping<void, RaftError>(1)
       const wake = () => void Queue.offerUnsafe(wakeUps, undefined)
       const answers = yield* Effect.acquireRelease(
-        Effect.try({ try: () => liveQueries.follow(query, caller, wake), catch: invalidQuery }),
+        Effect.try({
+          try: () => afterCatchUp(liveQueries.follow(query, caller, wake), wake),
+          catch: invalidQuery
+        }),
         ({ close }) => Effect.sync(close)
       )
       yield* Effect.forkScoped(
         Effect.catch(outdated, (error) => Queue.fail(wakeUps, error)),
         { startImmediately: true }
       )
-      wake()
       const next = Effect.flatten(read(() => tryEager(answers.next, invalidQuery), { consistency: "stale" }))
       return Queue.take(wakeUps).pipe(
         Effect.andThen(next),
