@@ -39,6 +39,7 @@ export const watchRequest = (
 /** Without a node nothing is scheduled, so the test sends `LeaseExpire` itself. */
 export const withoutSchedule = (meta: ApplyMeta): CommandMeta => ({
   ...meta,
+  caller: { kind: "operator", id: null },
   schedule: constVoid,
   cancel: constVoid
 })

@@ -52,14 +52,11 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
 
   return {
     ...session,
+    withoutCaller: session,
     propose: (command, options) =>
-      Effect.withFiber((fiber) => {
-        const caller = fiber.getRef(Caller.Current)
-        if (caller === undefined) return session.propose(command, options)
-        return withValid(caller, (valid) =>
-          valid === undefined ? session.propose(command, options) : proposeAs(valid, command, options)
-        )
-      }),
+      withCaller((caller) =>
+        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
+      ),
     query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
     subscribe: ({ request }) =>
       Stream.unwrap(
@@ -89,19 +86,11 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
 export const withForwarding = (channel: Channel): Channel => {
   const addUser = (caller: Caller.Caller | undefined, bytes: Uint8Array) =>
     caller?.kind === "web" ? CallerHeader.insert(caller, bytes) : bytes
-  const forward =
-    <Options>(send: (bytes: Uint8Array, options?: Options) => Effect.Effect<Uint8Array, RaftError>) =>
-    (bytes: Uint8Array, options?: Options) =>
-      Effect.withFiber((fiber) => {
-        const caller = fiber.getRef(Caller.Current)
-        return caller === undefined
-          ? send(bytes, options)
-          : withValid(caller, (valid) => send(addUser(valid, bytes), options))
-      })
   return {
     ...channel,
-    propose: forward(channel.propose),
-    query: forward(channel.query),
+    withoutCaller: channel,
+    propose: (command, options) => withCaller((caller) => channel.propose(addUser(caller, command), options)),
+    query: (query, options) => withCaller((caller) => channel.query(addUser(caller, query), options)),
     subscribe: (options) =>
       Stream.unwrap(
         withCaller((caller) =>

@@ -99,6 +99,7 @@ export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machin
   })
   const wrap = (channel: Channel): Channel => ({
     ...channel,
+    withoutCaller: undefined,
     propose: (command, options) =>
       Effect.flatMap(Effect.exit(channel.propose(command, options)), (exit) =>
         report.pipe(Effect.andThen(reportFailure), Effect.andThen(exit))

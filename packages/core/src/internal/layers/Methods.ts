@@ -9,6 +9,7 @@ import type * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
+import * as Caller from "../../Caller.ts"
 import { fromReason, InvalidReply, messageOf, RaftError, ReleaseMismatch } from "../../RaftError.ts"
 import { type Channel, invalidCommand, invalidQuery, releasesDifferKey, tryEager } from "../calls/Channel.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
@@ -46,7 +47,10 @@ export const makeBuiltIns = (machine: Machine, channel: Channel): Record<string,
 const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
   const { decodeReply, variants } = machine
   const makePayload = machine.payloadMaker(tag)
-  const propose = variants.command.get(tag)!.since === 0 ? channel.propose : retryUntilActive(channel.propose)
+  const toPropose = ({ propose }: Pick<Channel, "propose">) =>
+    variants.command.get(tag)!.since === 0 ? propose : retryUntilActive(propose)
+  const withCaller = toPropose(channel)
+  const withoutCaller = toPropose(channel.withoutCaller ?? channel)
   const span = Spans.nameOf(machine.name, tag)
   const toResult = (reply: Uint8Array): Effect.Effect<unknown, unknown> => {
     try {
@@ -65,6 +69,7 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
     )
   return (payload?: object, options?: CommandOptions) =>
     Effect.withFiber((fiber) => {
+      const propose = fiber.getRef(Caller.Current) === undefined ? withoutCaller : withCaller
       const encoded = tryEager(
         () => machine.command.encode({ _tag: tag, ...makePayload(payload) }),
         invalidCommand
@@ -114,11 +119,12 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
   const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
   const ask = (payload?: object, options?: QueryOptions) =>
     Effect.withFiber((fiber) => {
+      const target = fiber.getRef(Caller.Current) === undefined ? (channel.withoutCaller ?? channel) : channel
       const answered = Effect.flatMapEager(encode(payload), (query) =>
         options === undefined
-          ? channel.query(query)
+          ? target.query(query)
           : Effect.flatMapEager(validate("query", { options }, tag), (valid) =>
-              channel.query(query, valid.options)
+              target.query(query, valid.options)
             )
       )
       return querySpan(fiber, span, channel.attributes, Effect.matchCauseEffect(answered, handlers))
