@@ -17,6 +17,7 @@ allowBuilds:
 # encoding are marked unstable there and may change in a minor release.
 catalog:
   "@changesets/cli": 3.2.0
+  "@effect/atom-react": 4.2.1
   "@effect/platform-node": 4.2.1
   "@effect/platform-node-shared": 4.2.1
   "@effect/sql-sqlite-node": 4.2.1
@@ -27,7 +28,10 @@ catalog:
   "@preact/signals": 2.11.4
   "@types/node": 26.6.12
   "@types/node-forge": 1.3.14
+  "@types/react": 19.3.4
+  "@types/react-dom": 19.3.0
   "@types/ws": 8.18.2
+  "@vitejs/plugin-react": 6.4.0
   axe-core: 4.14.1
   drizzle-orm: 0.45.4
   effect: 4.2.1
@@ -41,10 +45,14 @@ catalog:
   playwright-core: 1.66.1
   preact: 11.3.0
   publint: 0.3.25
+  react: 19.3.1
+  react-dom: 19.3.1
   rolldown: 1.5.1
+  scheduler: 0.28.0
   typescript: 7.0.2
   uplot: 1.6.32
   vega: 6.4.0
   vega-lite: 6.5.0
+  vite: 8.3.8
   vitest: 5.1.2
   ws: 8.23.4

@@ -30,6 +30,25 @@ export const request = (
     catch: (error) => new Error(`${method} ${url} had no answer: ${String(error)}`)
   })
 
+/** Starts a guest session at the shop of `effect-raft init`, and returns a function that holds a seat as that guest. */
+export const logInToShop = (url: string) =>
+  Effect.promise(async () => {
+    const session = await fetch(`${url}/session`, { method: "PUT" })
+    const headers = {
+      "content-type": "application/json",
+      cookie: session.headers.get("set-cookie")!.split(";")[0]!
+    }
+    return (seat: string) =>
+      Effect.promise(async () => {
+        const response = await fetch(`${url}/shop/Hold`, {
+          method: "POST",
+          headers,
+          body: JSON.stringify({ seat })
+        })
+        return `${response.status} ${await response.text()}`
+      })
+  })
+
 /** Waits until a server answers. */
 export const awaitListening = (url: string): Effect.Effect<void> =>
   until(Effect.isSuccess(request("GET", url)))

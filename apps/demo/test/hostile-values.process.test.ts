@@ -44,13 +44,14 @@ const invalidJson = [
 ]
 const longNumbers = [1001, 10_000, 900_000].map((digits) => `"${"9".repeat(digits)}"`)
 
-const shopMethods = { port: "shop", machine: Shop, command: "Hold", query: "Seats" } as const
-const profileMethods = { port: "profiles", machine: Profiles, command: "Save", query: "Measure" } as const
+// No public query of the shop has a payload.
+const shopMethods = { port: "shop", machine: Shop, command: "Hold", queries: [] } as const
+const profileMethods = { port: "profiles", machine: Profiles, command: "Save", queries: ["Measure"] } as const
 const targets = [
-  { ...shopMethods, field: "user", others: '"seat":"Z1",', values: [...invalidJson, ...longNumbers] },
-  { ...profileMethods, field: "settings", others: "", values: invalidJson },
-  { ...profileMethods, field: "folders", others: "", values: invalidJson },
-  { ...profileMethods, field: "points", others: "", values: longNumbers }
+  { ...shopMethods, field: "seat", values: [...invalidJson, ...longNumbers] },
+  { ...profileMethods, field: "settings", values: invalidJson },
+  { ...profileMethods, field: "folders", values: invalidJson },
+  { ...profileMethods, field: "points", values: longNumbers }
 ]
 
 const post = (port: Port, path: string, body: string) => ({
@@ -62,15 +63,18 @@ const post = (port: Port, path: string, body: string) => ({
 })
 
 const httpRequests: ReadonlyArray<Apis.Request & { readonly port: Port }> = [
-  ...targets.flatMap(({ command, field, others, port, query, values }) =>
+  ...targets.flatMap(({ command, field, port, queries, values }) =>
     values.flatMap((json) => [
-      post(port, `/${port}/${command}`, `{${others}"${field}":${json}}`),
-      post("admin", "/call", `{"name":"${command}","payload":{${others}"${field}":${json}}}`),
-      ...["/call", "/call/changes"].map((path) =>
-        post("admin", path, `{"name":"${query}","payload":{"${field}":${json}}}`)
+      post(port, `/${port}/${command}`, `{"${field}":${json}}`),
+      post("admin", "/call", `{"name":"${command}","payload":{"${field}":${json}}}`),
+      ...["/call", "/call/changes"].flatMap((path) =>
+        queries.map((query) => post("admin", path, `{"name":"${query}","payload":{"${field}":${json}}}`))
       ),
       // In a URL, a short text is a valid name, and Node refuses a long one.
-      ...(json.length > 40 && json.length < 15_000 ? [query, `${query}/changes`] : []).map((name) => ({
+      ...(json.length > 40 && json.length < 15_000
+        ? queries.flatMap((query) => [query, `${query}/changes`])
+        : []
+      ).map((name) => ({
         port,
         method: "GET",
         path: `/${port}/${name}`,
@@ -88,7 +92,7 @@ const httpRequests: ReadonlyArray<Apis.Request & { readonly port: Port }> = [
 
 /** The name of a method, and then a payload that its Schema would not encode. */
 const forge = (codec: Machine["command"], _tag: string, payload: Uint8Array) => {
-  const valid = { _tag, seat: "Z1", user: "eve" }
+  const valid = { _tag, seat: "Z1" }
   return Buffer.concat([codec.encode(valid).subarray(0, 4), payload])
 }
 
@@ -112,7 +116,7 @@ const nativeRequests = ({
   command,
   field,
   machine,
-  query
+  queries: names
 }: (typeof targets)[number]): Array<ClientRequest> => {
   const codecs = machine.internals.machine
   const payloads = [
@@ -124,7 +128,7 @@ const nativeRequests = ({
   const commands = [...payloads, ...(machine === Shop ? [longSeconds] : [])].map((payload) =>
     forge(codecs.command, command, payload)
   )
-  const queries = payloads.map((payload) => forge(codecs.query, query, payload))
+  const queries = names.flatMap((name) => payloads.map((payload) => forge(codecs.query, name, payload)))
   return [
     ...commands.map((bytes) => ({ _tag: "Propose", command: bytes }) as const),
     ...queries.map((bytes) => ({ _tag: "Query", consistency: "stale", query: bytes }) as const),
@@ -216,8 +220,8 @@ scenario("the shop refuses deep, huge and malformed values at every port, and it
       for (const target of targets) reasons.push(...(yield* sendNative(address("clients", n), target)))
       for (const port of ["peers", "clients"] as const)
         yield* Apis.send(url(port, n), post(port, "/", deepJson))
-      const hold = post("shop", "/shop/Hold", `{"seat":"A${n}","user":"ann"}`)
-      expect(yield* Apis.send(url("shop", n), hold)).toEqual({ status: 204, text: "" })
+      const hold = yield* Http.logInToShop(url("shop", n))
+      expect(yield* hold(`A${n}`)).toBe("204 ")
     }
     expect(faults).toEqual([])
     expect(new Set(reasons.filter((reason) => reason !== "NotLeader"))).toEqual(

@@ -8,14 +8,15 @@ import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import { chromium, type Page } from "playwright-core"
+import { type BrowserContext, chromium, type Page } from "playwright-core"
 import { relativeLinks } from "../../../tools/check/markdown/relativeLinks.ts"
 import * as Chromium from "../../../tools/vitest/Chromium.ts"
 import manifest from "../package.json" with { type: "json" }
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import * as Http from "./Http.ts"
-import { run, scenario, start, temporaryDirectory } from "./Command.ts"
+import { run, type Running, scenario, start, temporaryDirectory } from "./Command.ts"
+import { buy, checkBundle, checkOut, hold, loseReplies, seat, watchFlicker } from "./ShopPage.ts"
 
 const root = NodePath.resolve(import.meta.dirname, "../../..")
 const path = [NodePath.dirname(process.execPath), process.env["PATH"]].join(NodePath.delimiter)
@@ -175,57 +176,106 @@ scenario(
   600_000
 )
 
-/** A seat as a customer sees it, for example "A1, your hold". */
-const seat = (page: Page, label: string) => page.getByRole("button", { name: label, exact: true })
+/** Opens the port at this offset. Tabs of one `context` share their cookies and connections. */
+type Open = (offset: number, context?: BrowserContext) => Promise<Page>
 
-const buy = async (page: Page, name: string) => {
-  await seat(page, `${name}, your hold`).waitFor()
-  await page.getByRole("button", { name: "Buy" }).click()
-  await seat(page, `${name}, your ticket`).waitFor()
+const edit = (file: string, from: string, to: string) => {
+  const text = NodeFs.readFileSync(file, "utf8")
+  expect(text).toContain(from)
+  NodeFs.writeFileSync(file, text.replace(from, to))
 }
 
-/** One tab is on the leader and one on a follower, and the dashboard kills the leader. */
-const sellThroughFailover = async (open: (offset: number) => Promise<Page>) => {
-  const dashboard = await open(100)
-  await dashboard.getByRole("heading", { name: /^n\d leads\. One node may fail/ }).waitFor()
-  const leader = Number(/^n(\d)/.exec(await dashboard.title())![1])
-  const [ann, bob] = [await open(300 + leader), await open(301 + (leader % 3))]
-  await seat(ann, "B2, free").click()
-  await seat(bob, "B2, held").waitFor()
+/** The server's next release has a migration, and a further field in a payload and in an answer. */
+const buildNextRelease = (directory: string) => {
+  const source = (name: string) => NodePath.join(directory, "src", name)
+  edit(source("migrations.ts"), "\n]", ', "ALTER TABLE seats ADD price INTEGER NOT NULL DEFAULT 25"]')
+  edit(source("contract.ts"), "isMine:", "price: Schema.Int, isMine:")
+  edit(source("contract.ts"), "{ seat, seconds }", "{ seat, seconds, note: Schema.optionalKey(seat) }")
+  edit(source("features/Seats.ts"), "SELECT seat,", "SELECT price, seat,")
+  return Effect.runPromise(shell(directory, "npm run build", { NODE_ENV: "production" }))
+}
 
-  const connection = await ann.getByText(/^Live from/).innerText()
-  await dashboard.getByRole("button", { name: "Kill the leader" }).click()
-  await ann
-    .getByText(/^Live from/)
-    .filter({ hasNotText: connection })
-    .waitFor()
-  await buy(ann, "B2")
-  await seat(bob, "B2, sold").waitFor()
-
-  // Each request is held back until the other is there, so both customers have seen the seat as free.
-  const bothSent = Promise.withResolvers<void>()
-  let sent = 0
-  for (const page of [ann, bob]) {
-    await page.route("**/shop/Hold", async (route) => {
-      if (++sent === 2) bothSent.resolve()
-      await bothSent.promise
-      await route.continue()
-    })
-    await seat(page, "C3, free").click()
+/** Ann has eight tabs on the leader, and Bob has one on a follower. No tab is reloaded after the first purchase. */
+const sellThroughFaults = async (open: Open, cluster: Running, directory: string) => {
+  const last = (pattern: string) =>
+    Number([...cluster.stdout().matchAll(new RegExp(pattern, "gm"))].at(-1)![1])
+  const pidOf = (n: number) => last(`^n${n} .*pid (\\d+)`)
+  const leader = last("leader n(\\d) ")
+  const ann = await open(300 + leader)
+  await seat(ann, "A1, free").waitFor()
+  const tabs = [ann]
+  while (tabs.length < 8) tabs.push(await open(300 + leader, ann.context()))
+  const bob = await open(301 + (leader % 3))
+  const lost = await loseReplies(bob)
+  const flickers = await Promise.all([...tabs, bob].map(watchFlicker))
+  let annsServer = leader
+  const base = Number(new URL(ann.url()).port) - 300 - leader
+  ann.on("websocket", (socket) => (annsServer = Number(new URL(socket.url()).port) - base - 300))
+  const url = (offset: number) => `http://127.0.0.1:${base + offset}`
+  const restart = async (n: number, pid: number) => {
+    await Effect.runPromise(cluster.waitForOutput(new RegExp(`pid ${pid}$[^]*^n${n} .*ended`, "m")))
+    const started = await ann.request.post(`${url(100)}/faults`, { data: { _tag: "Start", node: `n${n}` } })
+    expect(started.status(), await started.text()).toBe(204)
+    await Effect.runPromise(cluster.waitForOutput(new RegExp(`pid ${pid}$[^]*^n${n} .*pid (?!${pid})`, "m")))
+    await Effect.runPromise(Effect.andThen(Http.awaitListening(url(300 + n)), Http.awaitReady(url(300 + n))))
   }
-  const answers = await Promise.all([ann, bob].map((page) => page.getByText(/C3 is/).innerText()))
-  expect(answers.toSorted()).toEqual(["C3 is yours for ten minutes.", "Sorry, C3 is no longer available."])
-  const [winner, loser] = answers[0]!.startsWith("Sorry") ? [bob, ann] : [ann, bob]
-  await buy(winner, "C3")
-  await seat(loser, "C3, sold").waitFor()
 
-  await dashboard.getByRole("button", { name: `Start n${leader}` }).click()
-  await dashboard.getByRole("heading", { name: /One node may fail/ }).waitFor()
-  await seat(await open(300 + leader), "C3, sold").waitFor()
+  for (const [at, tab] of tabs.entries()) await buy(tab, `A${at + 1}`)
+  await buy(bob, "B1")
+  expect(lost.size).toBe(2)
+
+  // The checkout is on its way when the leader dies.
+  await hold(ann, "B2")
+  const killed = pidOf(leader)
+  await ann.locator("#buy").click()
+  process.kill(killed, "SIGKILL")
+  await ann.getByText("You have ordered B2.").waitFor()
+  await buy(ann, "B3")
+  await restart(leader, killed)
+
+  // The frozen server reads its copy of the checkout when it thaws.
+  await hold(ann, "B4")
+  const frozen = pidOf(annsServer)
+  process.kill(frozen, "SIGSTOP")
+  const reply = checkOut(ann, "B4")
+  await seat(ann, "B4, your ticket").waitFor()
+  await reply
+  process.kill(frozen, "SIGCONT")
+
+  await buildNextRelease(directory)
+  for (const n of [1, 2, 3]) {
+    const pid = pidOf(n)
+    process.kill(pid, "SIGTERM")
+    await Promise.all([buy(ann, `C${n}`), restart(n, pid)])
+  }
+  const get = async (page: Page, query: string): Promise<unknown> =>
+    (await page.request.get(`${url(301)}/shop/${query}`)).json()
+  const patience = { timeout: 60_000 }
+  await expect.poll(() => get(ann, "Seats"), patience).toContainEqual(expect.objectContaining({ price: 25 }))
+  await buy(ann, "C4")
+
+  for (const [page, seats] of [
+    [ann, "A1 A2 A3 A4 A5 A6 A7 A8 B2 B3 B4 C1 C2 C3 C4"],
+    [bob, "B1"]
+  ] as const)
+    await expect
+      .poll(() => get(page, "Orders"), patience)
+      .toMatchObject(seats.split(" ").map((name) => ({ seat: name, status: "paid" })))
+  for (const tab of tabs) await seat(tab, "C4, your ticket").waitFor()
+  await seat(bob, "C4, sold").waitFor()
+  for (const listFlickers of flickers) expect(await listFlickers()).toEqual([])
+
+  // A logout reaches the other tabs, and a copy of the cookie is worthless afterwards.
+  const cookies = await ann.context().cookies()
+  expect(cookies).toMatchObject([{ name: "session", httpOnly: true }])
+  await ann.getByRole("button", { name: "Log out" }).click()
+  for (const tab of tabs) await seat(tab, "C4, sold").waitFor()
+  await bob.context().addCookies(cookies)
+  expect(await get(bob, "Orders")).toMatchObject({ status: 403 })
 }
 
 scenario(
-  "init: from an empty folder to a seat that is bought in a browser, and two tabs that outlive the leader",
+  "init: from an empty folder to a seat that is bought in a browser, and eight tabs through faults and a deployment",
   () =>
     Effect.gen(function* () {
       const browser = yield* Effect.acquireRelease(
@@ -234,10 +284,10 @@ scenario(
       )
       const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 3)))
       const errors: Array<string> = []
-      const open = async (offset: number) => {
+      const open: Open = async (offset, context) => {
         const url = `http://127.0.0.1:${base + offset}`
         await Effect.runPromise(Http.awaitListening(url))
-        const page = await browser.newPage()
+        const page = await (context ?? (await browser.newContext())).newPage()
         page.setDefaultTimeout(120_000)
         page.on("pageerror", ({ message }) => errors.push(message))
         await page.goto(url)
@@ -247,8 +297,9 @@ scenario(
       const directory = NodePath.join(folder, "shop")
       const npmRun = (...args: ReadonlyArray<string>) =>
         start(args, "", {
-          shell: 'shift 2 && cd "$DIRECTORY" && exec npm run "$@"',
-          env: { DIRECTORY: directory, PATH: path, PORT: `${base + 1}`, DASHBOARD_PORT: `${base + 2}` },
+          // With Vitest's NODE_ENV, Vite would bundle React's development build.
+          shell: 'shift 2 && unset NODE_ENV && cd "$DIRECTORY" && exec npm run "$@"',
+          env: { DIRECTORY: directory, PATH: path, PORT: `${base + 1}`, DASHBOARD_PORT: `${base + 3}` },
           detached: true
         })
 
@@ -258,13 +309,16 @@ scenario(
         npm_config_cache: NodePath.join(folder, "cache")
       })
       yield* shell(directory, "npm install --no-audit --no-fund")
-      expect(yield* shell(directory, "npm test")).toMatch(/2 passed/)
+      expect(yield* shell(directory, "npm test")).toMatch(/4 passed/)
       const dev = yield* npmRun("dev")
       yield* dev.waitForOutput(/Listening on/)
       yield* Effect.promise(async () => {
         const page = await open(1)
-        await seat(page, "A1, free").click()
         await buy(page, "A1")
+        // Hot reload keeps the state of the page.
+        edit(NodePath.join(directory, "page/Page.tsx"), "at eight", "at nine")
+        await page.getByText("Tonight at nine").waitFor()
+        await page.getByText("You have ordered A1.").waitFor()
         await page.close()
       })
       const seconds = Math.round((performance.now() - startedMillis) / 1000)
@@ -284,7 +338,8 @@ scenario(
       const timing = ["--election-timeout", "2000", "--heartbeat", "200"]
       const cluster = yield* npmRun("cluster", "--", "--base-port", `${base}`, ...timing)
       for (const n of [1, 2, 3]) yield* cluster.waitForOutput(new RegExp(`^n${n} .*leader n\\d `, "m"))
-      yield* Effect.promise(() => sellThroughFailover(open))
+      yield* Console.log(`The page has ${checkBundle(NodePath.join(directory, "bundle/public/assets"))}`)
+      yield* Effect.promise(() => sellThroughFaults(open, cluster, directory))
       expect(errors).toEqual([])
       cluster.kill("SIGINT")
       yield* cluster.ended

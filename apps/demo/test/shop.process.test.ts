@@ -4,6 +4,7 @@
  * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
  */
 import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import * as Caller from "@effect-raft/core/Caller"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
@@ -60,10 +61,17 @@ const command = (...args: Array<string>) =>
     return outputLines.join("\n")
   })
 
-/** Waits until every hold is released or sold, and returns the seats. The seats `stillHeld` are left out. */
+const asAnn = Effect.provideService(Caller.Current, Caller.web("ann"))
+
+const readPaid = (shop: Shop["Service"]) =>
+  Effect.map(asAnn(shop.Orders()), (orders) =>
+    orders.filter(({ status }) => status === "paid").map(({ orderId }) => orderId)
+  )
+
+/** Waits until every hold is released or sold, and returns the seats. Those with a timer in `stillHeld` are left out. */
 const awaitSettled = (shop: Shop["Service"], stillHeld: ReadonlyArray<string | null> = []) =>
   Effect.repeat(
-    Effect.map(shop.Seats(), (seats) => seats.filter(({ seat }) => !stillHeld.includes(seat))),
+    Effect.map(shop.Seats(), (seats) => seats.filter(({ seat }) => !stillHeld.includes(`hold ${seat}`))),
     {
       until: (seats) => seats.every(({ status }) => status === "sold"),
       schedule: Schedule.spaced("250 millis")
@@ -87,7 +95,7 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
     NodeRaft.layer(machines, { nodeId: "n1", members: { n1: address }, directory, config })
   )
   const shop = yield* Effect.provide(Shop, node)
-  const restored = (yield* shop.Seats()).filter(({ orderId }) => orderId !== null)
+  const restored = yield* asAnn(shop.Orders())
   // A backup between a customer's Hold and Checkout has a hold that lasts for minutes. Its timer must be there.
   const timers = yield* Effect.provide(
     RaftNode.use(({ scheduled }) => scheduled({ limit: 10_000 })),
@@ -105,7 +113,8 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
     sharding: { shardLockExpiration: "6 seconds" }
   })
   yield* Effect.provide(Layer.build(Layer.fresh(Layer.provide(App, [runner, providers]))), node)
-  const sold = (yield* awaitSettled(shop, stillHeld)).map(({ orderId }) => orderId)
+  yield* awaitSettled(shop, stillHeld)
+  const sold = yield* readPaid(shop)
   expect(sold).toEqual(restored.map(({ orderId }) => orderId))
   expect(sold).toEqual(expect.arrayContaining([...orders]))
   expect(sold.filter((orderId) => countKeys(allCharges, orderId) !== 1)).toEqual([])
@@ -154,13 +163,14 @@ scenario(
       const orders: Array<number> = []
       let [holds, isOpen] = [0, true]
       const customer = Effect.gen(function* () {
-        const hold = { seat: `${++holds}`, user: "ann" }
+        const hold = { seat: `${++holds}` }
         if (holds % 3 === 0) return yield* shop.Hold({ ...hold, seconds: 2 })
         yield* shop.Hold(hold)
         orders.push(yield* shop.Checkout(hold))
-      }).pipe(Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
+      }).pipe(asAnn, Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
+      yield* shop.StartSession({ guest: "ann" })
       // So each backup has a long hold.
-      yield* shop.Hold({ seat: "undecided", user: "bob" })
+      yield* asAnn(shop.Hold({ seat: "undecided" }))
       const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
 
       const backups: Array<Backup> = []
@@ -194,7 +204,7 @@ scenario(
       yield* shop.Release({ seat: "undecided" })
 
       const seats = yield* awaitSettled(shop)
-      expect(new Set(seats.map(({ orderId }) => orderId))).toEqual(new Set(orders))
+      expect(new Set(yield* readPaid(shop))).toEqual(new Set(orders))
       yield* until(
         Effect.sync(
           () => new Set(parseCalls(processes, "mails").map(({ orderId }) => orderId)).size === orders.length
@@ -266,12 +276,11 @@ scenario("up --program: the shop gets a fourth node, and its processes end when 
     expect(yield* post(`${url(100)}/faults`, { _tag: "Cut", links: [["n1", "n2"]] })).toMatch(
       /^409 .*--program/
     )
-    for (const offset of [301, 304]) yield* Http.awaitListening(url(offset))
-    expect(yield* post(`${url(304)}/shop/Hold`, { seat: "A1", user: "ann" })).toBe("204 ")
+    yield* Http.awaitListening(url(304))
+    const hold = yield* Http.logInToShop(url(304))
+    expect(yield* hold("A1")).toBe("204 ")
     // On a real socket, the response arrives although the body is not read to its end.
-    expect(yield* post(`${url(301)}/shop/Hold`, { seat: "A2", user: "x".repeat(2_000_000) })).toMatch(
-      /^413 .*"field":"user"/
-    )
+    expect(yield* hold("x".repeat(2_000_000))).toMatch(/^413 .*"field":"seat"/)
 
     up.kill("SIGKILL")
     yield* until(Effect.map(Ports.taken(ClusterPlan.portsFrom(base, 4)), (taken) => taken.length === 0))

@@ -1,5 +1,5 @@
 /** What the dashboard shows of an application's state machines. */
-import { RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
+import { Caller, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { NodeHttp } from "@effect-raft/node"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -30,11 +30,14 @@ it("the page shows the release, the migrations, size, tables, commands and sched
     )
   )
   onTestFinished(() => node.dispose())
-  const hold = (seat: string, user = "ann") =>
-    node.runPromiseExit(Shop.use((shop) => shop.Hold({ seat, user })))
+  const hold = (seat: string) =>
+    node.runPromiseExit(
+      Shop.use((shop) => shop.Hold({ seat })).pipe(Effect.provideService(Caller.Current, Caller.web("ann")))
+    )
   await node.runPromise(Orders.use((orders) => orders.Place({ card: "4242" })))
+  await node.runPromise(Shop.use((shop) => shop.StartSession({ guest: "ann" })))
   for (const seat of ["a1", "a2"]) await hold(seat)
-  await hold("a1", "bob")
+  await hold("a1")
 
   const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
   const section = (name: string) => page.locator(".machine", { hasText: name })
@@ -48,7 +51,7 @@ it("the page shows the release, the migrations, size, tables, commands and sched
     .locator(".last li", { hasText: /^Hold.*SeatTaken/ })
     .waitFor()
   await section(Shop.key)
-    .locator(".schedule li", { hasText: /^Releasea2in \d+ min$/ })
+    .locator(".schedule li", { hasText: /^Releasehold a2in \d+ min$/ })
     .waitFor()
   await hold("a3")
   await row(/^seats 3$/)

@@ -14,15 +14,27 @@ const Payment = Workflow.make("Payment", {
 const PaymentLive = Payment.toLayer(
   Effect.fnUntraced(function* ({ orderId }, executionId) {
     const [providers, shop] = [yield* Providers, yield* Shop]
-    yield* Activity.make({ name: "charge", execute: providers.charge(orderId, executionId) })
+    const charge = providers.charge(orderId, executionId).pipe(
+      Effect.tapError(Effect.logWarning),
+      Effect.retry({
+        while: ({ _tag }) => _tag === "ProviderError",
+        schedule: Schedule.exponential("1 second"),
+        times: 7
+      }),
+      Effect.isSuccess
+    )
+    const isPaid = yield* Activity.make({ name: "charge", success: Schema.Boolean, execute: charge })
     yield* DurableClock.sleep({ name: "clearing", duration: "1 second", inMemoryThreshold: 0 })
+    const end = isPaid ? shop.Settle({ orderId }) : shop.Cancel({ orderId })
     // The command fails while there is no quorum.
-    const settle = shop.Settle({ orderId }).pipe(Effect.retry(Schedule.spaced("1 second")), Effect.orDie)
-    yield* Activity.make({ name: "settle", execute: settle })
+    yield* Activity.make({
+      name: "settle",
+      execute: end.pipe(Effect.retry(Schedule.spaced("1 second")), Effect.orDie)
+    })
   })
 )
 
-/** The leader runs each job until it has succeeded. */
+/** The leader runs each job, and retries it with backoff. */
 const Jobs = Shop.layerJobs({
   Pay: (order) => Payment.execute(order, { discard: true }),
   Mail: ({ orderId }, { id }) => Providers.use((providers) => providers.mail(orderId, id))

@@ -1,12 +1,14 @@
 import { Effect, Layer } from "effect"
 import { TestClock } from "effect/testing"
 import { RaftCluster } from "@effect-raft/cluster"
-import { StateMachine } from "@effect-raft/core"
+import { Caller, StateMachine } from "@effect-raft/core"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { Providers } from "../shop/src/Jobs.ts"
 import { Shop } from "../shop/src/Shop.ts"
 import { App, machines } from "./App.ts"
+
+const asGuest = (guest: string) => Effect.provideService(Caller.Current, Caller.web(guest))
 
 /** The application, with providers that record their calls. */
 const makeApp = () => {
@@ -22,9 +24,13 @@ it.effect("a checkout is charged, settled and confirmed", () => {
   const { app, calls } = makeApp()
   return Effect.gen(function* () {
     const shop = yield* Shop
-    yield* shop.Hold({ seat: "a1", user: "ann" })
-    assert.strictEqual((yield* Effect.flip(shop.Checkout({ seat: "a1", user: "bob" })))._tag, "NotHeld")
-    yield* shop.Checkout({ seat: "a1", user: "ann" })
+    for (const guest of ["ann", "bob"]) yield* shop.StartSession({ guest })
+    yield* shop.Hold({ seat: "a1" }).pipe(asGuest("ann"))
+    assert.strictEqual(
+      (yield* Effect.flip(shop.Checkout({ seat: "a1" }).pipe(asGuest("bob"))))._tag,
+      "NotHeld"
+    )
+    yield* shop.Checkout({ seat: "a1" }).pipe(asGuest("ann"))
     yield* TestClock.adjust("5 seconds")
     assert.deepEqual(calls, ["charge 1", "mail 1"])
   }).pipe(Effect.provide(Layer.provideMerge(app, StateMachine.layerMemory(machines))))
@@ -40,22 +46,26 @@ it.effect(
       const cluster = yield* RaftTest.make(machines, { app, config })
       const shop = cluster.client(Shop)
       const leader = yield* cluster.awaitLeader({ within: "1 minute" })
-      yield* shop.Hold({ seat: "a1", user: "ann" })
-      yield* shop.Hold({ seat: "a2", user: "bob" })
+      for (const guest of ["ann", "bob"]) yield* shop.StartSession({ guest })
+      yield* shop.Hold({ seat: "a1" }).pipe(asGuest("ann"))
+      yield* shop.Hold({ seat: "a2" }).pipe(asGuest("bob"))
 
       // The job needs a write of its own to start the workflow, and is not that far when the command returns.
       yield* cluster.setLinks({ requestDelay: ["10 millis", "10 millis"] })
-      yield* cluster.at(Shop, leader).Checkout({ seat: "a1", user: "ann" })
+      yield* cluster.at(Shop, leader).Checkout({ seat: "a1" }).pipe(asGuest("ann"))
       const pending = yield* cluster.machineNode(Shop, leader).status
       yield* cluster.kill(leader)
-      assert.strictEqual(pending.schedule.count, 2, "the payment of a1, and the release of a2")
+      assert.strictEqual(pending.schedule.count, 4, "two sessions, the payment of a1, and the release of a2")
       assert.deepEqual(calls, [])
       yield* cluster.until("the ticket is mailed", () => calls.length === 2, { within: "30 seconds" })
       assert.deepEqual(calls, ["charge 1", "mail 1"])
 
       yield* cluster.advance("9 minutes")
-      assert.strictEqual((yield* Effect.flip(shop.Hold({ seat: "a2", user: "eve" })))._tag, "SeatTaken")
+      assert.strictEqual(
+        (yield* Effect.flip(shop.Hold({ seat: "a2" }).pipe(asGuest("ann"))))._tag,
+        "SeatTaken"
+      )
       yield* cluster.advance("1 minute")
-      assert.deepEqual(yield* shop.Seats(), [{ seat: "a1", status: "sold", orderId: 1, isMine: false }])
+      assert.deepEqual(yield* shop.Seats(), [{ seat: "a1", status: "sold", isMine: false }])
     })
 )

@@ -132,7 +132,7 @@ const handler = Effect.fnUntraced(
         `Wrote a ticket shop to ${directory}.${note} Run there:`,
         "",
         "  npm install",
-        "  npm run dev       one node, at http://127.0.0.1:3000",
+        "  npm run dev       one node with hot reload, at http://127.0.0.1:3000",
         "  npm run cluster   three nodes, and a dashboard that can kill them",
         "  npm test"
       ].join("\n")
@@ -161,7 +161,7 @@ export const init = Command.make(
   handler
 ).pipe(
   Command.withDescription(
-    "Write a small, complete application: a ticket shop with SQLite, a timer, jobs, an HTTP API, a live page and tests. " +
+    "Write a small, complete application: a ticket shop with SQLite, a timer, jobs, sessions, an HTTP API, a live React page and tests. " +
       "It never overwrites a file. Exit codes: 0 written; 1 a file exists or cannot be written, or the packages are missing; 2 wrong usage."
   ),
   Command.withShortDescription("Write a new application")

@@ -1,16 +1,18 @@
 /** What each process runs beside its node: the web server, the jobs and the dashboard. */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
+import * as WebServer from "@effect-raft/web/WebServer"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
-import { createServer } from "node:http"
-import { Api, Handlers } from "./Api.ts"
+import * as HttpStaticServer from "effect/http/HttpStaticServer"
+import { contract } from "./contract.ts"
 import { Jobs, LoggingProviders } from "./Jobs.ts"
+import { caller, Login } from "./Login.ts"
+import { Shop } from "./Shop.ts"
 
 const Web = Layer.unwrap(
   Effect.gen(function* () {
@@ -18,16 +20,18 @@ const Web = Layer.unwrap(
     const port = yield* Config.Port("PORT").pipe(Config.withDefault(3000))
     // The web servers of all nodes. A page continues at another one when its own is gone.
     const servers = yield* Config.Array(Schema.String, "SERVERS").pipe(Config.withDefault([]))
+    const origins = servers.flatMap((url) => [url, url.replace("127.0.0.1", "localhost")])
+    // Without a proxy, nobody watches /readyz.
+    const drainDelay = yield* Config.Duration("DRAIN_DELAY").pipe(Config.withDefault(0))
 
     const routes = Layer.mergeAll(
-      Layer.provide(HttpApiBuilder.layer(Api, { openapiPath: "/openapi.json" }), Handlers),
-      HttpRouter.add("GET", "/", HttpServerResponse.file(`${import.meta.dirname}/../public/index.html`)),
-      HttpRouter.add("GET", "/servers", HttpServerResponse.json(servers)),
-      // An empty list would allow every origin.
-      servers.length === 0 ? Layer.empty : HttpRouter.cors({ allowedOrigins: servers })
+      MachineWeb.layer("shop", contract, Shop, { caller, origins: origins.length > 0 ? origins : undefined }),
+      Login,
+      HttpRouter.add("GET", "/servers", HttpServerResponse.json(origins)),
+      // The build puts the page beside the server, into `bundle/public`.
+      HttpStaticServer.layer({ root: `${import.meta.dirname}/public`, cacheControl: "no-cache" })
     )
-    // A live query does not end by itself, so a stop must not wait long for open requests.
-    const server = NodeHttpServer.layer(createServer, { host, port, gracefulShutdownTimeout: "1 second" })
+    const server = WebServer.layer({ host, port, drainDelay })
     return Layer.provide(HttpRouter.serve(routes, { disableLogger: true }), server)
   })
 )

@@ -1,17 +1,20 @@
-/** What the shop does outside its database. The leader runs each job until it has succeeded. */
+/** What the shop does outside its database. The leader runs each job, and retries it with backoff. */
+import type { PermanentFailure } from "@effect-raft/core/StateMachine"
 import * as Context from "effect/Context"
+import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Shop } from "./Shop.ts"
 
+export class ProviderError extends Data.TaggedError("ProviderError")<{ readonly message: string }> {}
+
+/** A `ProviderError` is retried. A `PermanentFailure`, as for a declined card, is not. */
+type Call = (orderId: number, idempotencyKey: string) => Effect.Effect<void, ProviderError | PermanentFailure>
+
 /** The payment provider and the mail server. After a crash a call can be repeated, with the same key. */
-export class Providers extends Context.Service<
-  Providers,
-  {
-    readonly charge: (orderId: number, idempotencyKey: string) => Effect.Effect<void>
-    readonly mail: (orderId: number, idempotencyKey: string) => Effect.Effect<void>
-  }
->()("tickets/Providers") {}
+export class Providers extends Context.Service<Providers, { readonly charge: Call; readonly mail: Call }>()(
+  "tickets/Providers"
+) {}
 
 /** Replace these with real ones. */
 export const LoggingProviders = Layer.succeed(Providers, {
@@ -21,8 +24,11 @@ export const LoggingProviders = Layer.succeed(Providers, {
 
 export const Jobs = Shop.layerJobs({
   Pay: Effect.fnUntraced(function* ({ orderId }, job) {
+    const shop = yield* Shop
+    // An operator may retry the job of an order that is cancelled.
+    if (!(yield* shop.IsPaying({ orderId }))) return
     yield* Providers.use((providers) => providers.charge(orderId, job.id))
-    yield* Shop.use((shop) => shop.Settle({ orderId }))
+    yield* shop.Settle({ orderId })
   }),
   Mail: ({ orderId }, job) => Providers.use((providers) => providers.mail(orderId, job.id))
 })

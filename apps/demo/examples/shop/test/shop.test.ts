@@ -1,34 +1,58 @@
 /** These tests run in virtual time, without ports or files. */
+import * as Caller from "@effect-raft/core/Caller"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
-import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as HttpServer from "effect/http/HttpServer"
-import * as HttpApiTest from "effect/http-api/HttpApiTest"
 import * as TestClock from "effect/testing/TestClock"
-import { Api, Handlers } from "../src/Api.ts"
-import { Jobs, Providers } from "../src/Jobs.ts"
+import { Jobs, ProviderError, Providers } from "../src/Jobs.ts"
 import { Shop } from "../src/Shop.ts"
 
-const ann = { seat: "A1", user: "ann" }
-const bob = { seat: "A1", user: "bob" }
+const asAnn = Effect.provideService(Caller.Current, Caller.web("ann"))
+const asBob = Effect.provideService(Caller.Current, Caller.web("bob"))
+const seat = "A1"
+
+const holdForAnn = Effect.fnUntraced(function* (shop: Shop["Service"]) {
+  for (const guest of ["ann", "bob"]) yield* shop.StartSession({ guest })
+  yield* asAnn(shop.Hold({ seat }))
+})
 
 it.effect("a held seat is taken for others, until its hold ends after ten minutes", () =>
   Effect.gen(function* () {
-    const { shop } = yield* HttpApiTest.groups(Api, ["shop"])
-    yield* shop.Hold({ headers: {}, payload: ann })
-    yield* shop.Hold({ headers: {}, payload: ann })
-    assert.strictEqual((yield* Effect.flip(shop.Hold({ headers: {}, payload: bob })))._tag, "SeatTaken")
-    assert.strictEqual((yield* Effect.flip(shop.Checkout({ headers: {}, payload: bob })))._tag, "NotHeld")
+    const shop = yield* Shop
+    yield* holdForAnn(shop)
+    assert.strictEqual((yield* Effect.flip(asBob(shop.Hold({ seat }))))._tag, "SeatTaken")
+    assert.strictEqual((yield* Effect.flip(asBob(shop.Checkout({ seat }))))._tag, "NotHeld")
     yield* TestClock.adjust("10 minutes")
-    yield* shop.Hold({ headers: {}, payload: bob })
-  }).pipe(
-    Effect.provide([Layer.provide(Handlers, Shop.layerMemory), HttpServer.layerServices]),
-    // The cause of a 500 is in the log, which `it.effect` would hide.
-    Effect.provideService(Console.Console, console)
-  )
+    yield* asBob(shop.Hold({ seat }))
+  }).pipe(Effect.provide(Shop.layerMemory))
 )
+
+it.effect("only its guest sees an order, and not after a logout", () =>
+  Effect.gen(function* () {
+    const shop = yield* Shop
+    yield* holdForAnn(shop)
+    yield* asAnn(shop.Checkout({ seat }))
+    assert.lengthOf(yield* asAnn(shop.Orders()), 1)
+    assert.lengthOf(yield* asBob(shop.Orders()), 0)
+    yield* shop.EndSession({ guest: "ann" })
+    assert.nestedPropertyVal(yield* Effect.flip(asAnn(shop.Orders())), "reason._tag", "AccessDenied")
+  }).pipe(Effect.provide(Shop.layerMemory))
+)
+
+it.effect("a payment that keeps failing cancels its order, and frees the seat", () => {
+  const providers = Layer.mock(Providers, {
+    charge: () => Effect.fail(new ProviderError({ message: "down" }))
+  })
+  return Effect.gen(function* () {
+    const shop = yield* Shop
+    yield* holdForAnn(shop)
+    const orderId = yield* asAnn(shop.Checkout({ seat }))
+    yield* TestClock.adjust("5 minutes")
+    assert.deepEqual(yield* asAnn(shop.Orders()), [{ orderId, seat, status: "failed" }])
+    yield* asBob(shop.Hold({ seat }))
+  }).pipe(Effect.provide(Layer.provideMerge(Jobs, [providers, Shop.layerMemory])))
+})
 
 it.effect("the leader is killed during a payment: the next one completes it, with the same key", () =>
   Effect.gen(function* () {
@@ -41,14 +65,14 @@ it.effect("the leader is killed during a payment: the next one completes it, wit
     const cluster = yield* RaftTest.make(Shop, { app: Layer.provide(Jobs, providers) })
     const shop = cluster.client(Shop)
     const leader = yield* cluster.awaitLeader()
-    yield* shop.Hold(ann)
-    const orderId = yield* shop.Checkout(ann)
+    yield* holdForAnn(shop)
+    const orderId = yield* asAnn(shop.Checkout({ seat }))
 
     yield* cluster.until("the payment has begun", () => keys.length === 1)
     yield* cluster.kill(leader)
     yield* cluster.until("the ticket is mailed", () => mailed.length === 1, { within: "30 seconds" })
 
     assert.deepEqual(keys, [keys[0], keys[0]])
-    assert.deepEqual(yield* shop.Seats(ann), [{ seat: "A1", status: "sold", orderId, isMine: true }])
+    assert.deepEqual(yield* asAnn(shop.Orders()), [{ orderId, seat, status: "paid" }])
   })
 )

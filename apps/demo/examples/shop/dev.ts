@@ -1,0 +1,18 @@
+/** `npm run dev`: Vite serves the page with hot reload, and forwards the rest to a node that restarts on edits. */
+import { spawn } from "node:child_process"
+import { createServer } from "vite"
+
+const port = Number(process.env["PORT"] ?? 3000)
+const proxy = { "^/(shop|session|servers)": { target: `http://127.0.0.1:${port + 1}`, ws: true } }
+const vite = await createServer({
+  clearScreen: false,
+  server: { host: "127.0.0.1", port, strictPort: true, proxy }
+})
+await vite.listen()
+vite.printUrls()
+
+const node = spawn(process.execPath, ["--watch", "--watch-preserve-output", "src/dev-node.ts"], {
+  stdio: "inherit",
+  env: { ...process.env, PORT: `${port + 1}`, SERVERS: `http://127.0.0.1:${port}` }
+})
+process.on("exit", () => node.kill())

@@ -1,0 +1,117 @@
+import type { ApiError } from "@effect-raft/web/ApiError"
+import { useAtomValue } from "@effect/atom-react"
+import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
+import * as AsyncResult from "effect/reactivity/AsyncResult"
+import { useState } from "react"
+import type { NotHeld, Seat, SeatTaken } from "../src/contract.ts"
+import { buySeat, holdSeat, logOut, shop } from "./atoms.ts"
+
+const hall = ["A", "B", "C", "D", "E"].flatMap((row) =>
+  Array.from({ length: 8 }, (_, at) => `${row}${at + 1}`)
+)
+const labels = { free: "Free", mine: "Your hold", held: "Held", bought: "Your ticket", sold: "Sold" }
+
+const toLook = (taken: typeof Seat.Type | undefined) => {
+  if (taken === undefined) return "free"
+  if (taken.status === "held") return taken.isMine ? "mine" : "held"
+  return taken.isMine ? "bought" : "sold"
+}
+
+const describe = (
+  exit: Exit.Exit<unknown, SeatTaken | NotHeld | ApiError>,
+  seat: string,
+  success: string
+) => {
+  if (Exit.isSuccess(exit)) return success
+  const error = Option.getOrUndefined(Exit.findErrorOption(exit))
+  if (error?._tag === "SeatTaken" || error?._tag === "NotHeld")
+    return `Sorry, ${seat} is no longer available.`
+  if (error?.outcome === "none") return error.message
+  return `The shop does not answer. When it is back, the plan shows whether you have ${seat}.`
+}
+
+export const Page = () => {
+  const answer = useAtomValue(shop.live("Seats", {}))
+  const orders = AsyncResult.getOrElse(useAtomValue(shop.live("Orders", {})), () => [])
+  const isConnected = useAtomValue(shop.isConnected)
+  const hold = useAtomValue(holdSeat)
+  const buy = useAtomValue(buySeat)
+  const reconnect = useAtomValue(shop.reconnect)
+  const [message, setMessage] = useState("Pick a seat. It is yours for ten minutes.")
+
+  if (AsyncResult.isFailure(answer)) {
+    const isDenied = Option.exists(
+      AsyncResult.error(answer),
+      ({ status }) => status === 401 || status === 403
+    )
+    return (
+      <p role="alert">
+        {isDenied ? "Your session has ended." : "The seats cannot be loaded."} <a href="/">Start again</a>
+      </p>
+    )
+  }
+
+  const seats = AsyncResult.getOrElse(answer, () => [])
+  const myHolds = seats.filter((taken) => toLook(taken) === "mine")
+  const onHold = async (seat: string) =>
+    setMessage(describe(await hold({ seat }), seat, `${seat} is yours for ten minutes.`))
+  const onLogOut = () => reconnect(logOut).then(() => setMessage("You are now a new guest."))
+  const onBuy = async () => {
+    const texts = myHolds.map(async ({ seat }) =>
+      describe(await buy({ seat }), seat, `You have ordered ${seat}.`)
+    )
+    setMessage((await Promise.all(texts)).join(" "))
+  }
+
+  return (
+    <>
+      <header>
+        <h1>The Quorum Trio</h1>
+        <p>Tonight at eight. The show goes on if one of them drops out.</p>
+      </header>
+      <p id="stage">STAGE</p>
+      <div id="hall" role="group" aria-label="Seats">
+        {hall.map((seat) => {
+          const look = toLook(seats.find((taken) => taken.seat === seat))
+          return (
+            <button
+              key={seat}
+              className={look}
+              aria-label={`${seat}, ${labels[look].toLowerCase()}`}
+              disabled={look !== "free" || AsyncResult.isInitial(answer)}
+              onClick={() => void onHold(seat)}
+            >
+              {seat}
+            </button>
+          )
+        })}
+      </div>
+      <ul>
+        {Object.entries(labels).map(([look, label]) => (
+          <li key={look}>
+            <span className={look} />
+            {label}
+          </li>
+        ))}
+      </ul>
+      <div id="order">
+        <span role="status">{message}</span>
+        <button id="buy" className="mine" disabled={myHolds.length === 0} onClick={() => void onBuy()}>
+          {myHolds.length > 1 ? `Buy ${myHolds.length} seats` : "Buy"}
+        </button>
+      </div>
+      {orders
+        .filter(({ status }) => status === "failed")
+        .map(({ orderId, seat }) => (
+          <p key={orderId} role="alert">
+            The payment of order {orderId} has failed, so {seat} was released.
+          </p>
+        ))}
+      <footer>
+        <p role="status">{isConnected ? "Live" : "Connecting…"}</p>
+        <button onClick={() => void onLogOut()}>Log out</button>
+      </footer>
+    </>
+  )
+}

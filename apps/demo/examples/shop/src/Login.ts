@@ -1,0 +1,45 @@
+/** Guest sessions. The cookie has a random token, and the guest's id is its hash: a backup logs nobody in. */
+import * as Caller from "@effect-raft/core/Caller"
+import * as Effect from "effect/Effect"
+import * as HttpRouter from "effect/http/HttpRouter"
+import type { HttpServerRequest } from "effect/http/HttpServerRequest"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import { hash, randomUUID } from "node:crypto"
+import { sessionLifetime } from "./features/Sessions.ts"
+import { Shop } from "./Shop.ts"
+
+const toGuest = (token: string) => hash("sha256", token, "base64url")
+const readGuest = ({ cookies: { session } }: HttpServerRequest) => (session ? toGuest(session) : null)
+
+/** Anyone can invent a token. `isGuest` checks that it has a session. */
+export const caller = (request: HttpServerRequest) => Effect.succeed(Caller.web(readGuest(request)))
+
+const setCookie = ({ headers }: HttpServerRequest, token: string) =>
+  HttpServerResponse.setCookieUnsafe(HttpServerResponse.empty(), "session", token, {
+    path: "/",
+    httpOnly: true,
+    sameSite: "lax",
+    secure: headers["origin"]?.startsWith("https:"),
+    maxAge: token === "" ? 0 : sessionLifetime
+  })
+
+const logIn = Effect.fnUntraced(function* (request: HttpServerRequest) {
+  const shop = yield* Shop
+  const guest = readGuest(request)
+  if (guest !== null && (yield* shop.HasSession({ guest }))) return HttpServerResponse.empty()
+  const token = randomUUID()
+  yield* shop.StartSession({ guest: toGuest(token) })
+  return setCookie(request, token)
+})
+
+const logOut = Effect.fnUntraced(function* (request: HttpServerRequest) {
+  const guest = readGuest(request)
+  if (guest !== null) yield* Shop.use((shop) => shop.EndSession({ guest }))
+  return setCookie(request, "")
+})
+
+// Not POST, which a form on another site could send.
+export const Login = HttpRouter.addAll([
+  HttpRouter.route("PUT", "/session", logIn),
+  HttpRouter.route("DELETE", "/session", logOut)
+])

@@ -1,0 +1,34 @@
+/** What the web may call. The page imports this file, and nothing else of the server. */
+import * as Contract from "@effect-raft/core/Contract"
+import * as Schema from "effect/Schema"
+
+export class SeatTaken extends Schema.TaggedError<SeatTaken>()("SeatTaken", {}) {}
+export class NotHeld extends Schema.TaggedError<NotHeld>()("NotHeld", {}) {}
+
+const seat = Schema.NonEmptyString.check(Schema.isMaxLength(40))
+const seconds = Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 600 })))
+
+/** A seat that is not free. */
+export const Seat = Schema.Struct({
+  seat,
+  status: Schema.Literals(["held", "paying", "sold"]),
+  isMine: Schema.Boolean
+})
+
+export const Order = Schema.Struct({
+  orderId: Schema.Int,
+  seat,
+  status: Schema.Literals(["paying", "paid", "failed"])
+})
+
+export const seats = {
+  commands: { Hold: { payload: { seat, seconds }, error: SeatTaken } },
+  queries: { Seats: { success: Schema.Array(Seat) } }
+}
+
+export const orders = {
+  commands: { Checkout: { payload: { seat }, success: Schema.Int, error: NotHeld } },
+  queries: { Orders: { success: Schema.Array(Order) } }
+}
+
+export const contract = Contract.merge(seats, orders)

@@ -1,0 +1,62 @@
+/** A checkout starts the job `Pay`. That settles the order, or fails, which cancels the order and frees its seat. */
+import * as Contract from "@effect-raft/core/Contract"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as Schema from "effect/Schema"
+import { NotHeld, type Order, orders } from "../contract.ts"
+import { isGuest, serverOnly } from "./Sessions.ts"
+
+const payload = { orderId: Schema.Int }
+const internal = {
+  jobs: { Pay: { payload }, Mail: { payload } },
+  commands: { Settle: { payload }, Cancel: { payload } },
+  queries: { IsPaying: { payload, success: Schema.Boolean } }
+}
+
+/** Returns nothing if the payment has ended before: a job can run twice. */
+const endPayment = (sql: SqlMachine.Sql, orderId: number, status: "paid" | "failed") =>
+  sql.get<{ seat: string }>`
+    UPDATE orders SET status = ${status} WHERE id = ${orderId} AND status = 'paying' RETURNING seat`
+
+export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
+  Checkout: {
+    allow: isGuest,
+    apply: (sql, { seat }, meta) => {
+      const guest = meta.caller.id
+      const changed = sql.run`
+        UPDATE seats SET status = 'paying' WHERE seat = ${seat} AND guest = ${guest} AND status = 'held'`
+      if (changed === 0) return { error: new NotHeld() }
+      const { id } = sql.get<{ id: number }>`
+        INSERT INTO orders (seat, guest, status) VALUES (${seat}, ${guest}, 'paying') RETURNING id`!
+      meta.cancel(`hold ${seat}`)
+      meta.schedule("Pay", { orderId: id })
+      return { success: id }
+    }
+  },
+  Pay: { maxAttempts: 8, onFailure: "Cancel" },
+  Settle: {
+    allow: serverOnly,
+    apply: (sql, { orderId }, meta) => {
+      const order = endPayment(sql, orderId, "paid")
+      if (order === undefined) return
+      sql.run`UPDATE seats SET status = 'sold' WHERE seat = ${order.seat}`
+      meta.schedule("Mail", { orderId })
+    }
+  },
+  Cancel: {
+    allow: serverOnly,
+    apply: (sql, { orderId }) => {
+      const order = endPayment(sql, orderId, "failed")
+      if (order !== undefined) sql.run`DELETE FROM seats WHERE seat = ${order.seat}`
+    }
+  },
+  IsPaying: {
+    allow: serverOnly,
+    read: (sql, { orderId }) =>
+      sql.get`SELECT 1 FROM orders WHERE id = ${orderId} AND status = 'paying'` !== undefined
+  },
+  Orders: {
+    allow: isGuest,
+    read: (sql, _, { caller }) => sql.all<typeof Order.Type>`
+      SELECT id AS orderId, seat, status FROM orders WHERE guest = ${caller.id} ORDER BY id`
+  }
+})

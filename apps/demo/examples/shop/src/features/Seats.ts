@@ -1,0 +1,36 @@
+/** A guest holds a seat, until a checkout or a timer ends the hold. */
+import * as Contract from "@effect-raft/core/Contract"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as Schema from "effect/Schema"
+import { type Seat, seats, SeatTaken } from "../contract.ts"
+import { isGuest, serverOnly } from "./Sessions.ts"
+
+/** Not in the page's contract, so the web cannot call it. */
+const internal = { commands: { Release: { payload: { seat: Schema.String } } } }
+
+export const Seats = SqlMachine.implement(Contract.merge(seats, internal), {
+  Hold: {
+    allow: isGuest,
+    apply: (sql, { seat, seconds = 600 }, meta) => {
+      if (sql.get`SELECT 1 FROM seats WHERE seat = ${seat}` !== undefined) return { error: new SeatTaken() }
+      sql.run`INSERT INTO seats (seat, guest, status) VALUES (${seat}, ${meta.caller.id}, 'held')`
+      // A timer. It is replicated, so it survives the loss of this node.
+      meta.schedule("Release", { seat }, { after: `${seconds} seconds`, key: `hold ${seat}` })
+      return undefined
+    }
+  },
+  Release: {
+    allow: serverOnly,
+    apply: (sql, { seat }) => {
+      sql.run`DELETE FROM seats WHERE seat = ${seat} AND status = 'held'`
+    }
+  },
+  Seats: {
+    allow: isGuest,
+    read: (sql, _, { caller }) => {
+      const rows = sql.all<Omit<typeof Seat.Type, "isMine"> & { guest: string }>`
+        SELECT seat, status, guest FROM seats ORDER BY seat`
+      return rows.map(({ guest, ...seat }) => ({ ...seat, isMine: guest === caller.id }))
+    }
+  }
+})

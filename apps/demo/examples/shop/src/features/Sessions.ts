@@ -1,0 +1,43 @@
+/** The guests who are logged in. Only the server calls these methods, in `Login.ts`. */
+import type { Caller } from "@effect-raft/core/Caller"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as Schema from "effect/Schema"
+
+export const sessionLifetime = "30 days"
+
+const hasSession = (sql: SqlMachine.ReadSql, guest: string | null) =>
+  sql.get`SELECT 1 FROM sessions WHERE guest = ${guest}` !== undefined
+
+/** The `allow` of all public methods. It reads the table, so a logout also ends the guest's live queries. */
+export const isGuest = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller) =>
+  kind === "web" && hasSession(sql, id)
+
+/** Timers, operators and the server's own calls do not need `allow`. */
+export const serverOnly = () => false
+
+const payload = { guest: Schema.String }
+const internal = {
+  commands: { StartSession: { payload }, EndSession: { payload } },
+  queries: { HasSession: { payload, success: Schema.Boolean } }
+}
+
+export const Sessions = SqlMachine.implement(internal, {
+  StartSession: {
+    allow: serverOnly,
+    apply: (sql, { guest }, meta) => {
+      sql.run`INSERT INTO sessions (guest) VALUES (${guest})`
+      meta.schedule("EndSession", { guest }, { after: sessionLifetime, key: `session ${guest}` })
+    }
+  },
+  EndSession: {
+    allow: serverOnly,
+    apply: (sql, { guest }, meta) => {
+      sql.run`DELETE FROM sessions WHERE guest = ${guest}`
+      meta.cancel(`session ${guest}`)
+    }
+  },
+  HasSession: {
+    allow: serverOnly,
+    read: (sql, { guest }) => hasSession(sql, guest)
+  }
+})

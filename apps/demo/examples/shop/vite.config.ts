@@ -1,0 +1,14 @@
+import react from "@vitejs/plugin-react"
+import { defineConfig } from "vite"
+
+// React gets a file of its own, which stays in the browser's cache from one release to the next.
+const groups = [{ name: "react", test: /node_modules[\\/](react|react-dom|scheduler)[\\/]/ }]
+
+export default defineConfig({
+  plugins: [react()],
+  build: {
+    outDir: "bundle/public",
+    sourcemap: true,
+    rolldownOptions: { output: { codeSplitting: { groups } } }
+  }
+})
