@@ -27,7 +27,8 @@ import * as Rpcs from "./internal/Rpcs.ts"
 export type Update<Queries> = <Name extends keyof Queries>(
   query: Name,
   payload: Input<Queries[Name]>,
-  apply: (answer: Success<Queries[Name]>) => Success<Queries[Name]>
+  // Without NoInfer, a literal in the result would be widened to `string`.
+  apply: NoInfer<(answer: Success<Queries[Name]>) => Success<Queries[Name]>>
 ) => void
 
 /**
