@@ -252,7 +252,9 @@ it.effect(
 it.effect("an old node's web server refuses an unknown field only while releases differ", () =>
   Effect.gen(function* () {
     const { cluster, deploy, notes } = yield* start("n3")
-    const methods = Old.internals.makeMethods(cluster.channel("n1"))
+    // The test kit would check a caller against the new release, so these calls go without one.
+    const channel = cluster.channel("n1")
+    const methods = Old.internals.makeMethods({ ...channel, ...channel.withoutCaller })
     const post = (name: string, json: object) => {
       const { call } = Calls.make(methods, name, Old.internals.machine.definition.commands[name]!)
       return cluster.drive(call({ kind: "web", id: null }, json))
