@@ -25,10 +25,9 @@ class Old extends SqlMachine.Service<Old>()("test/Notes", {
   commands: {
     Add: {
       payload: { note: Schema.Struct({ text: Schema.String }) },
-      allow: () => true,
       apply: (sql, { note }) => insert(sql, note.text)
     },
-    Dropped: { allow: () => true, apply: (sql) => insert(sql, "dropped") },
+    Dropped: { apply: (sql) => insert(sql, "dropped") },
     Touch: {
       payload: { fails: Schema.Boolean },
       success: Schema.Int,
@@ -48,7 +47,6 @@ class New extends SqlMachine.Service<New>()("test/Notes", {
   commands: {
     Add: {
       payload: { note: Schema.Struct({ text: Schema.String, tag: Schema.optional(Schema.String) }) },
-      allow: () => true,
       apply: (sql, { note }) => insert(sql, note.text + (note.tag ?? ""))
     },
     Added: { apply: (sql) => insert(sql, "added") },
@@ -257,7 +255,8 @@ it.effect("an old node's web server refuses an unknown field only while releases
     const methods = Old.internals.makeMethods({ ...channel, ...channel.withoutCaller })
     const post = (name: string, json: object) => {
       const { call } = Calls.make(methods, name, Old.internals.machine.definition.commands[name]!)
-      return cluster.drive(call({ kind: "web", id: null }, json))
+      // The test cluster would check any other caller against the class `New`.
+      return cluster.drive(call({ kind: "client", id: null, role: "node" }, json))
     }
     for (const name of ["Add", "Dropped"])
       expect(yield* Effect.flip(post(name, tagged))).toMatchObject({ status: 503, outcome: "none" })

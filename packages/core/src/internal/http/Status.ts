@@ -4,10 +4,15 @@ import type { RaftError } from "../../RaftError.ts"
 export const toStatus = ({ outcome, reason }: RaftError): number => {
   switch (reason._tag) {
     case "InvalidCommand":
+    case "InvalidArgument":
     case "QueryTooExpensive":
       return 400
     case "CommandTooLarge":
       return 413
+    case "IdempotencyKeyReused":
+      return 422
+    case "Overloaded":
+      return reason.bound === "idempotencyKeys" ? 429 : 503
     case "QuotaExceeded":
       return 507
     case "AccessDenied":

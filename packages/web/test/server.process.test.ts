@@ -1,0 +1,175 @@
+/** HTTP and the socket as an attacker with an account would use them, and the drain. */
+import * as Caller from "@effect-raft/core/Caller"
+import { expect, it } from "@effect/vitest"
+import { Effect, Fiber, Latch } from "effect"
+import { serve } from "./Served.ts"
+
+const [ann, bob] = [{ user: "ann" }, { user: "bob" }]
+const key = "3b0c6c1e-8f0b-4b53-9d0e-6f1d6a2c7e55"
+const failure = (status: number) => ({ exit: { cause: [{ error: { _tag: "ApiError", status } }] } })
+const readText = (response: Response) => Effect.promise(() => response.text())
+
+it.effect.each(["node", "client"] as const)(
+  "a message cannot change its socket's caller, or reach beyond the contract: %s",
+  (via) =>
+    Effect.gen(function* () {
+      const { add, connect, get } = yield* serve({ via })
+      yield* add("secret", ann)
+      expect(yield* (yield* connect(ann)).request("Mine", {})).toMatchObject({ values: [["secret"]] })
+      const { request } = yield* connect(bob)
+      expect(yield* request("Mine", ann, { headers: [["user", "ann"]] })).toMatchObject({ values: [[]] })
+      expect(yield* readText(yield* get("/notes/Mine?user=ann", bob))).toBe("[]")
+      for (const name of ["Clear", "~SqlWrite", "~refuse", "constructor"])
+        expect(yield* request(name, { key, input: {} })).toMatchObject(failure(400))
+      expect(yield* (yield* connect()).request("Add", { key, input: { text: "a" } })).toMatchObject(
+        failure(401)
+      )
+    })
+)
+
+it.effect.each(["node", "client"] as const)(
+  "an idempotency key holds across HTTP and the socket, for its caller only: %s",
+  (via) =>
+    Effect.gen(function* () {
+      const { add, connect } = yield* serve({ via })
+      for (const each of [key, key, `"${key}"`])
+        expect(yield* add("a", { ...ann, "idempotency-key": each })).toEqual({ status: 200, body: 1 })
+      const { request } = yield* connect(ann)
+      expect(yield* request("Add", { key, input: { text: "a" } })).toMatchObject({ exit: { value: 1 } })
+      expect((yield* add("b", { ...ann, "idempotency-key": key })).status).toBe(422)
+      expect((yield* add("a", { ...ann, "idempotency-key": "k".repeat(1000) })).status).toBe(400)
+      expect(yield* add("a", { ...bob, "idempotency-key": key })).toEqual({ status: 200, body: 2 })
+    })
+)
+
+it.effect("the option caller cannot make an operator", () =>
+  Effect.gen(function* () {
+    const { add } = yield* serve({ caller: () => Effect.succeed({ kind: "client", id: null, role: "node" }) })
+    expect((yield* add("a", {})).status).toBe(401)
+  })
+)
+
+it.effect.each([undefined, "https://notes.example"])(
+  "another origin is refused, with %s as the allowed one",
+  (origin) =>
+    Effect.gen(function* () {
+      const { add, connect, url } = yield* serve({ origins: origin === undefined ? undefined : [origin] })
+      for (const other of ["https://notes.example.evil.example", "null"]) {
+        expect(yield* Effect.flip(connect({ origin: other }))).toBe(403)
+        expect((yield* add("a", { ...ann, origin: other })).status).toBe(403)
+      }
+      yield* connect({ origin: origin ?? url })
+    })
+)
+
+it.effect("invalid input fails alone, and only an oversized frame closes the socket", () =>
+  Effect.gen(function* () {
+    const { closed, request, send, socket } = yield* (yield* serve()).connect(ann)
+    const deep = "[".repeat(100_000) + "]".repeat(100_000)
+    const payload = `{"key":"${key}","input":{"text":"a","extra":${deep}}}`
+    expect(yield* send(`{"_tag":"Request","id":"deep","tag":"Add","payload":${payload}}`)).toMatchObject(
+      failure(400)
+    )
+    for (const input of [{ text: 1 }, null])
+      expect(yield* request("Add", { key, input })).toMatchObject(failure(400))
+    expect(yield* request("Add", { key, input: { text: "x".repeat(1_100_000) } })).toMatchObject(failure(413))
+    expect(yield* request("Mine", { text: "x".repeat(20_000) })).toMatchObject(failure(413))
+    for (const text of ["null", "{", deep]) expect(yield* send(text)).toMatchObject({ _tag: "Defect" })
+    expect(yield* request("Mine", {})).toMatchObject({ values: [[]] })
+    socket.send("x".repeat(2_200_000))
+    expect(yield* closed).toBe(1009)
+  })
+)
+
+it.effect(
+  "sockets and live queries are limited for each socket, each caller and in all, over both transports",
+  () =>
+    Effect.gen(function* () {
+      const limits = { sockets: 3, socketsPerCaller: 2, subscriptionsPerCaller: 2, callsPerSocket: 1 }
+      const { connect, get } = yield* serve({ limits })
+      const [first, second] = [yield* connect(ann), yield* connect(ann)]
+      expect(yield* Effect.flip(connect(ann))).toBe(429)
+      yield* connect(bob)
+      expect(yield* Effect.flip(connect(bob))).toBe(503)
+
+      yield* first.request("Mine", {})
+      expect(yield* first.request("Mine", {})).toMatchObject(failure(429))
+      const events = yield* get("/notes/Mine/changes", ann)
+      expect(yield* second.request("Mine", {})).toMatchObject(failure(429))
+      yield* first.send('{"_tag":"Interrupt","requestId":0}')
+      expect(yield* second.request("Mine", {})).toMatchObject({ values: [[]] })
+      expect(events.status).toBe(200)
+    })
+)
+
+it.effect("a client that asks and never reads is disconnected", () =>
+  Effect.gen(function* () {
+    const { add, connect, get } = yield* serve()
+    yield* add("x".repeat(900_000), ann)
+    const { closed, socket } = yield* connect(ann)
+    socket.pause()
+    for (let id = 0; id < 50; id++) {
+      socket.send(JSON.stringify({ _tag: "Request", id, tag: "Mine", payload: {} }))
+      yield* readText(yield* get("/notes/Mine"))
+    }
+    socket.resume()
+    expect(yield* closed).toBe(1006)
+  })
+)
+
+it.effect("a socket and a stream expire, and no response may be cached or buffered", () =>
+  Effect.gen(function* () {
+    const { cluster, connect, get } = yield* serve({ maxConnectionAge: "10 seconds" })
+    const { closed, request } = yield* connect(ann)
+    const events = yield* get("/notes/Mine/changes", ann)
+    expect(events.headers.get("x-accel-buffering")).toBe("no")
+    for (const { headers } of [events, yield* get("/notes/Mine"), yield* get("/notes")])
+      expect(headers.get("cache-control")).toBe("no-store")
+    yield* cluster.advance("8 seconds")
+    expect(yield* request("Mine", {})).toMatchObject({ values: [[]] })
+    yield* cluster.advance("2 seconds")
+    yield* closed
+    expect(yield* readText(events)).toContain("has expired")
+  })
+)
+
+it.effect("a node without a quorum limits the calls that wait, and sends its pages away", () =>
+  Effect.gen(function* () {
+    const { add, cluster, connect, leader } = yield* serve({ size: 3, limits: { callsPerCaller: 1 } })
+    const { closed, send, socket } = yield* connect(ann)
+    yield* cluster.isolate(leader)
+    socket.send(
+      JSON.stringify({ _tag: "Request", id: 0, tag: "Add", payload: { key, input: { text: "a" } } })
+    )
+    yield* send('{"_tag":"Ping"}')
+    expect((yield* add("b", ann)).status).toBe(429)
+    yield* cluster.advance("10 seconds")
+    yield* closed
+    expect(yield* Effect.flip(connect(ann))).toBe(503)
+  })
+)
+
+it.effect("a server that stops turns unready, serves on, ends its streams, and finishes its requests", () =>
+  Effect.gen(function* () {
+    const [arrived, released] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
+    const wait = Effect.andThen(arrived.open, released.await)
+    const { add, cluster, connect, get, stop } = yield* serve({
+      drainDelay: 3000,
+      caller: ({ headers }) => Effect.as("slow" in headers ? wait : Effect.void, Caller.web("ann"))
+    })
+    const ready = yield* get("/readyz")
+    expect([ready.status, ready.headers.get("keep-alive")]).toEqual([200, "timeout=620"])
+    const [{ closed }, events] = [yield* connect(), yield* get("/notes/Mine/changes")]
+    const stopping = yield* Effect.forkChild(stop)
+    expect((yield* get("/readyz")).status).toBe(503)
+    const slow = yield* Effect.forkChild(add("a", { slow: "yes" }))
+    yield* arrived.await
+    yield* cluster.advance("4 seconds")
+    yield* closed
+    expect(yield* readText(events)).toContain("its server stops")
+    expect(stopping.pollUnsafe()).toBeUndefined()
+    yield* released.open
+    expect(yield* Fiber.join(slow)).toEqual({ status: 200, body: 1 })
+    yield* Fiber.join(stopping)
+  })
+)
