@@ -16,6 +16,7 @@ allowBuilds:
 # One place for versions. `effect` and its platform packages are pinned: socket, http, cli and
 # encoding are marked unstable there and may change in a minor release.
 catalog:
+  "@aws-sdk/client-s3": 3.1194.0
   "@changesets/cli": 3.2.0
   "@effect/atom-react": 4.2.1
   "@effect/platform-node": 4.2.1

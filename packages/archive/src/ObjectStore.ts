@@ -1,0 +1,59 @@
+/**
+ * Where an archive is kept: objects that are written once, and found by the prefix of their keys.
+ *
+ * @since 0.1.0
+ */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as MemoryStore from "./internal/stores/MemoryStore.ts"
+import { ObjectStoreError } from "./internal/stores/ObjectStoreError.ts"
+import type { ObjectInfo, Service } from "./internal/stores/Service.ts"
+
+export {
+  /**
+   * A call of a store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the URL, the key or
+   * the credentials are wrong, and otherwise `Unavailable`: a later call may succeed.
+   *
+   * @category errors
+   * @since 0.1.0
+   */
+  ObjectStoreError
+}
+
+export type {
+  /**
+   * An object in a listing.
+   *
+   * @category models
+   * @since 0.1.0
+   */
+  ObjectInfo,
+  /**
+   * The calls of a store. A key is names joined by `/`; no name is empty or begins with a dot.
+   * A `put` or `delete` that fails may have taken effect, and may be repeated.
+   *
+   * @category models
+   * @since 0.1.0
+   */
+  Service
+}
+
+/**
+ * The store of an archive.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class ObjectStore extends Context.Service<ObjectStore, Service>()(
+  "@effect-raft/archive/ObjectStore"
+) {}
+
+/**
+ * An empty store in memory, for tests.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeMemory: Effect.Effect<Service> = Effect.sync(MemoryStore.make)
+
+// Next commit: `open(url: string): Effect<Service, ObjectStoreError, Scope>` for `file:` and `s3:`, which makes no request.

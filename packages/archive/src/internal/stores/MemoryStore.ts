@@ -1,0 +1,30 @@
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import type { Service } from "./Service.ts"
+import { notFound } from "./ObjectStoreError.ts"
+
+const url = "memory:"
+
+export const make = (): Service => {
+  const objects = new Map<string, Uint8Array>()
+  return {
+    url,
+    put: (key, content) =>
+      Effect.map(Stream.runCollect(Stream.map(content, (chunk) => new Uint8Array(chunk))), (chunks) => {
+        if (!objects.has(key)) objects.set(key, Buffer.concat(chunks))
+      }),
+    get: (key) =>
+      Stream.suspend(() => {
+        const bytes = objects.get(key)
+        return bytes === undefined ? Stream.fail(notFound(url, key)) : Stream.succeed(new Uint8Array(bytes))
+      }),
+    list: (prefix) =>
+      Effect.sync(() =>
+        [...objects.keys()]
+          .filter((key) => key.startsWith(prefix))
+          .toSorted()
+          .map((key) => ({ key, sizeBytes: objects.get(key)!.byteLength }))
+      ),
+    delete: (key) => Effect.sync(() => void objects.delete(key))
+  }
+}
