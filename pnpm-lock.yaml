@@ -69,6 +69,9 @@ catalogs:
     highlight.js:
       specifier: 11.12.0
       version: 11.12.0
+    jose:
+      specifier: 6.3.1
+      version: 6.3.1
     knip:
       specifier: 6.56.0
       version: 6.56.0
@@ -666,6 +669,9 @@ importers:
       effect:
         specifier: 'catalog:'
         version: 4.2.1
+      jose:
+        specifier: 'catalog:'
+        version: 6.3.1
       vitest:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
@@ -2367,6 +2373,9 @@ packages:
 
   jju@1.4.0:
     resolution: {integrity: sha512-8wb9Yw966OSxApiCt0K3yNJL8pnNeIv+OEq2YMidz4FKP6nonSRoOXc80iXY4JaN2FC11B9qsNmDsm+ZOfMROA==}
+
+  jose@6.3.1:
+    resolution: {integrity: sha512-mk93iX+xGxYGLrE4ClUZQ7ejfBIr6BO8ZZJ0/sFHlMAA1lJJRkVTN1eOOf+OWHvX6d0yEAixxyPOE7P6oZhOEg==}
 
   json-stringify-pretty-compact@4.0.0:
     resolution: {integrity: sha512-3CNZ2DnrpByG9Nqj6Xo8vqbjT4F6N+tb4Gb28ESAZjYZ5yqvmc56J+/kuIwkaAMOyblTQhUW7PxMkUb8Q36N3Q==}
@@ -4138,6 +4147,8 @@ snapshots:
   jiti@2.7.0: {}
 
   jju@1.4.0: {}
+
+  jose@6.3.1: {}
 
   json-stringify-pretty-compact@4.0.0: {}
 

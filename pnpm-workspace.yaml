@@ -37,6 +37,7 @@ catalog:
   drizzle-orm: 0.45.4
   effect: 4.2.1
   highlight.js: 11.12.0
+  jose: 6.3.1
   knip: 6.56.0
   kysely: 0.29.10
   node-forge: 1.4.5

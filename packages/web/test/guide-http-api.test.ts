@@ -1,7 +1,8 @@
-/** The examples of docs/guides/http-api.md, which stand in this file word for word. */
+/** The example of docs/guides/http-api.md that joins the user's own HttpApi, word for word. */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as MachineHttp from "@effect-raft/web/MachineHttp"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import { assert, it } from "@effect/vitest"
 import { Context, Effect, Layer, Schema, Stream } from "effect"
 import { HttpEffect, HttpRouter, HttpServer } from "effect/http"
@@ -27,17 +28,11 @@ class Shop extends StateMachine.Service<Shop>()("app/Shop", {
 
 const findUser = (session: string | undefined) => Effect.succeed(session === "secret" ? "ann" : null)
 
-// guide: routes
-import * as MachineWeb from "@effect-raft/web/MachineWeb"
-import * as WebServer from "@effect-raft/web/WebServer"
-
 const options: MachineWeb.Options = {
   origins: ["https://tickets.example"],
   caller: ({ cookies }) => Effect.map(findUser(cookies["session"]), Caller.web)
 }
 const Routes = MachineWeb.layer("shop", contract, Shop, options)
-export const Web = Layer.provide(HttpRouter.serve(Routes), WebServer.layer({ port: 3000 }))
-// guide: end
 
 it.effect("the routes are added to a router, with the OpenAPI document", () =>
   Effect.gen(function* () {

@@ -1,0 +1,228 @@
+/** The application of docs/guides/http-api.md, word for word, on a real port. The test plays the provider and the browser. */
+import * as Caller from "@effect-raft/core/Caller"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as MachineAtoms from "@effect-raft/web/MachineAtoms"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
+import * as WebServer from "@effect-raft/web/WebServer"
+import { assert, it } from "@effect/vitest"
+import { Context, Effect, Exit, Layer, Schema, Stream } from "effect"
+import { HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
+import { AsyncResult, AtomRegistry } from "effect/reactivity"
+import * as jose from "jose"
+import { afterEach, vi } from "vitest"
+
+// guide: contract
+const payload = { seat: Schema.NonEmptyString.check(Schema.isMaxLength(40)) }
+const contract = {
+  commands: { Hold: { payload }, Release: { payload } },
+  queries: { MySeats: { success: Schema.Array(Schema.String) } }
+}
+// guide: end
+
+// guide: allow
+const isCustomer = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller.Caller) =>
+  kind === "web" && id !== null && sql.get`SELECT 1 FROM banned WHERE id = ${id}` === undefined
+
+const Seats = SqlMachine.implement(contract, {
+  Hold: {
+    allow: isCustomer,
+    apply: (sql, { seat }, { caller }) => {
+      sql.run`INSERT INTO seats VALUES (${seat}, ${caller.id})`
+    }
+  },
+  Release: {
+    allow: (sql, { seat }, caller) =>
+      isCustomer(sql, {}, caller) &&
+      sql.get`SELECT 1 FROM seats WHERE seat = ${seat} AND owner = ${caller.id}` !== undefined,
+    apply: (sql, { seat }) => {
+      sql.run`DELETE FROM seats WHERE seat = ${seat}`
+    }
+  },
+  MySeats: {
+    allow: isCustomer,
+    read: (sql, _, { caller }) =>
+      sql.all<{ seat: string }>`SELECT seat FROM seats WHERE owner = ${caller.id}`.map(({ seat }) => seat)
+  }
+})
+
+class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
+  migrations: [
+    "CREATE TABLE seats (seat TEXT PRIMARY KEY, owner TEXT NOT NULL)",
+    "CREATE TABLE banned (id TEXT PRIMARY KEY)"
+  ],
+  queries: Seats.queries,
+  commands: {
+    ...Seats.commands,
+    // Not in the contract, and without `allow`: only for operators.
+    Ban: {
+      payload: { id: Schema.String },
+      apply: (sql, { id }) => {
+        sql.run`INSERT INTO banned VALUES (${id})`
+      }
+    }
+  }
+}) {}
+// guide: end
+
+// guide: login
+// `jwks_uri` and `issuer` are in the provider's /.well-known/openid-configuration.
+const keys = jose.createRemoteJWKSet(new URL("https://id.example/jwks"))
+const expected = { issuer: "https://id.example", audience: "your-client-id", requiredClaims: ["exp"] }
+
+const isBadToken = (error: unknown) =>
+  error instanceof jose.errors.JOSEError && /^ERR_(JWT|JWS|JWKS_NO_MATCH|JOSE_NOT_SUPPORTED)/.test(error.code)
+
+/** The user's id, or null. Fails if the provider's keys cannot be fetched. */
+const verify = (token = "") =>
+  Effect.tryPromise(() => jose.jwtVerify(token, keys, expected)).pipe(
+    Effect.map((verified) => verified.payload.sub ?? null),
+    Effect.catch(({ cause }) => (isBadToken(cause) ? Effect.succeed(null) : Effect.die(cause)))
+  )
+
+const cookie = { path: "/", httpOnly: true, secure: true, sameSite: "lax" } as const
+const setToken = (token: string) =>
+  HttpServerResponse.setCookieUnsafe(HttpServerResponse.empty(), "__Host-token", token, cookie)
+
+// Not POST, which a form on another site could send.
+const Login = HttpRouter.addAll([
+  HttpRouter.route("PUT", "/session", ({ headers }) => {
+    const token = headers["authorization"]?.replace(/^Bearer /, "") ?? ""
+    return Effect.map(verify(token), (id) =>
+      id === null ? HttpServerResponse.empty({ status: 401 }) : setToken(token)
+    )
+  }),
+  HttpRouter.route("DELETE", "/session", Effect.succeed(setToken("")))
+])
+// guide: end
+
+// guide: serve
+const options: MachineWeb.Options = {
+  origins: ["https://tickets.example"],
+  caller: ({ cookies }) => Effect.map(verify(cookies["__Host-token"]), Caller.web)
+}
+const Routes = Layer.merge(MachineWeb.layer("shop", contract, Shop, options), Login)
+const serve = (address: WebServer.Options) =>
+  Layer.provideMerge(HttpRouter.serve(Routes, { disableLogger: true }), WebServer.layer(address))
+// guide: end
+
+vi.stubGlobal("location", new URL("https://tickets.example"))
+// guide: atoms
+const shop = MachineAtoms.make(contract, { urls: ["/shop"] })
+const mySeats = shop.live("MySeats", {})
+const hold = shop.command("Hold", ({ seat }, update) => update("MySeats", {}, (all) => [...all, seat]))
+// guide: end
+vi.unstubAllGlobals()
+afterEach(() => vi.unstubAllGlobals())
+
+const provider = await jose.generateKeyPair("RS256")
+const stranger = await jose.generateKeyPair("RS256")
+const published = { keys: [{ ...(await jose.exportJWK(provider.publicKey)), kid: "1" }] }
+const claims = { iss: expected.issuer, aud: expected.audience, sub: "ann", exp: 2 ** 32 }
+
+const sign = (changes: object, key: jose.CryptoKey | Uint8Array = provider.privateKey, header = {}) =>
+  new jose.SignJWT({ ...claims, ...changes })
+    .setProtectedHeader({ alg: "RS256", kid: "1", ...header })
+    .sign(key)
+
+const tokens = { ann: await sign({}), bob: await sign({ sub: "bob" }) }
+const badTokens = {
+  missing: "",
+  malformed: "ann",
+  expired: await sign({ exp: 1 }),
+  endless: await sign({ exp: undefined }),
+  withoutUser: await sign({ sub: undefined }),
+  otherAudience: await sign({ aud: "another-client" }),
+  otherIssuer: await sign({ iss: "https://evil.example" }),
+  forged: await sign({}, stranger.privateKey),
+  unknownKey: await sign({}, stranger.privateKey, { kid: "2" }),
+  unsigned: new jose.UnsecuredJWT(claims).encode(),
+  publicKeyAsSecret: await sign({}, Buffer.from(await jose.exportSPKI(provider.publicKey)), { alg: "HS256" })
+}
+
+const realFetch = fetch
+const readCookie = (response: Response) => response.headers.get("set-cookie")!.split(";")[0]!
+
+const start = Effect.gen(function* () {
+  vi.stubGlobal("fetch", () => Promise.resolve(Response.json(published)))
+  const context = yield* Layer.build(Layer.provideMerge(serve({ port: 0, drainDelay: 0 }), Shop.layerMemory))
+  const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
+  const request = (path: string, init: RequestInit) => Effect.promise(() => realFetch(url + path, init))
+  return {
+    url,
+    request,
+    machine: Context.get(context, Shop),
+    logIn: (token: string) =>
+      request("/session", { method: "PUT", headers: { authorization: `Bearer ${token}` } }),
+    post: (name: string, headers: Record<string, string>) =>
+      request(`/shop/${name}`, {
+        method: "POST",
+        headers: { "content-type": "application/json", ...headers },
+        body: JSON.stringify({ seat: "a1" })
+      }).pipe(Effect.map(({ status }) => status))
+  }
+})
+
+// First, because jose then keeps the keys.
+it.live("an outage of the provider is an error of the server, not a logout", () =>
+  Effect.gen(function* () {
+    const { post } = yield* start
+    vi.stubGlobal("fetch", () => Promise.resolve(new Response(null, { status: 502 })))
+    assert.equal(yield* post("Hold", { cookie: `__Host-token=${tokens.ann}` }), 500)
+  })
+)
+
+it.live("an invalid token neither logs in nor works as a cookie", () =>
+  Effect.gen(function* () {
+    const { logIn, post } = yield* start
+    for (const [name, token] of Object.entries(badTokens)) {
+      assert.equal((yield* logIn(token)).status, 401, name)
+      assert.equal(yield* post("Hold", { cookie: `__Host-token=${token}` }), 401, name)
+    }
+  })
+)
+
+it.live("customers see and release only their own seats, until they log out", () =>
+  Effect.gen(function* () {
+    const { logIn, post, request } = yield* start
+    const login = yield* logIn(tokens.ann)
+    assert.includeMembers(login.headers.get("set-cookie")!.split("; "), ["HttpOnly", "Secure", "Path=/"])
+    const ann = { cookie: readCookie(login) }
+    const bob = { cookie: readCookie(yield* logIn(tokens.bob)) }
+    const key = { "idempotency-key": "first" }
+    assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
+    assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
+    assert.equal(yield* post("Hold", { ...bob, ...key }), 409)
+    const seats = yield* request("/shop/MySeats", { headers: bob })
+    assert.equal(yield* Effect.promise(() => seats.text()), "[]")
+    assert.equal(yield* post("Ban", bob), 404)
+    assert.equal(yield* post("Release", bob), 403)
+    assert.equal(yield* post("Release", { ...ann, origin: "https://evil.example" }), 403)
+    assert.equal(yield* post("Release", ann), 204)
+    const logout = yield* request("/session", { method: "DELETE" })
+    assert.equal(yield* post("Hold", { cookie: readCookie(logout) }), 401)
+  })
+)
+
+it.live("a page shows its seat before the reply, and a ban ends its live query", () =>
+  Effect.gen(function* () {
+    const { logIn, machine, url } = yield* start
+    const headers = { cookie: readCookie(yield* logIn(tokens.ann)), origin: "https://tickets.example" }
+    class BrowserSocket extends WebSocket {
+      constructor(address: string) {
+        // Only Node's WebSocket takes headers.
+        super(address.replace("wss://tickets.example", url), { headers } as never)
+      }
+    }
+    vi.stubGlobal("WebSocket", BrowserSocket)
+    const registry = Context.get(yield* Layer.build(AtomRegistry.layer), AtomRegistry.AtomRegistry)
+    registry.mount(mySeats)
+    assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats), [])
+    const reply = registry.get(hold)({ seat: "a1" })
+    assert.deepEqual(AsyncResult.getOrThrow(registry.get(mySeats)), ["a1"])
+    assert.deepEqual(yield* Effect.promise(() => reply), Exit.void)
+    assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats, { suspendOnWaiting: true }), ["a1"])
+    yield* machine.Ban({ id: "ann" })
+    const error = yield* Effect.flip(Stream.runDrain(AtomRegistry.toStreamResult(registry, mySeats)))
+    assert.equal(error.status, 403)
+  })
+)
