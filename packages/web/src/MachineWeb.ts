@@ -42,11 +42,11 @@ export interface Limits {
   readonly sockets?: number
   /** Default: 32. */
   readonly socketsPerCaller?: number
-  /** Commands and queries. Default: 2,048. */
+  /** Commands and queries. Each counts once for every 64 KiB of its input. Default: 2,048. */
   readonly calls?: number
   /** Default: 256. */
   readonly callsPerCaller?: number
-  /** Live queries. Default: 50,000. */
+  /** Live queries. Each counts once for every KiB of its input. Default: 50,000. */
   readonly subscriptions?: number
   /** Default: 1,024. */
   readonly subscriptionsPerCaller?: number
@@ -134,6 +134,7 @@ export const layerGroup = <
     if (mistake !== undefined) return yield* new InvalidOptions({ option: "contract", detail: mistake })
     const admission = Admission.make({
       caller: (options as Options).caller,
+      scope: yield* Effect.scope,
       origins: yield* Settings.validateOrigins(options.origins),
       limits: yield* Settings.validateLimits(Admission.defaultLimits, options.limits),
       maxAgeMillis: yield* Settings.validateMillis(

@@ -8,7 +8,6 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { Drains } from "@effect-raft/core/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
-import * as NodeWS from "@effect/platform-node/NodeWS"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -22,7 +21,8 @@ import type { ServeError } from "effect/http/HttpServerError"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { createServer } from "node:http"
 import { Closing, maxBodyBytes } from "./internal/Admission.ts"
-import { validateMillis } from "./internal/Settings.ts"
+import * as Connections from "./internal/Connections.ts"
+import { validateLimits, validateMillis } from "./internal/Settings.ts"
 
 /**
  * Where the server listens, and how it stops.
@@ -43,6 +43,15 @@ export interface Options<R = never> {
    * 620 seconds; nginx has 60, Caddy 120, and Google's load balancer 600.
    */
   readonly idleTimeout?: Duration.Input | undefined
+  readonly limits?:
+    | {
+        /**
+         * Unsent answers and incomplete socket messages of all connections together. Beyond it, those that hold the most are
+         * closed within 250 ms. Default: 256 MiB.
+         */
+        readonly bufferedBytes?: number
+      }
+    | undefined
   /**
    * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: the `catchUp` of the process's node.
    * A separate web process has none, so give it a cheap query.
@@ -50,21 +59,7 @@ export interface Options<R = never> {
   readonly ready?: Effect.Effect<unknown, unknown, R> | undefined
 }
 
-const maxUnsentBytes = 16 * 1024 * 1024
 const dayMillis = 86_400_000
-
-/** Effect writes to a WebSocket without backpressure, so a client that asks and never reads would fill the memory. */
-class BoundedWebSocket extends NodeWS.WebSocket {
-  override send(data: string, ...options: Array<unknown>) {
-    if (this.bufferedAmount > maxUnsentBytes) this.terminate()
-    super.send(data, ...(options as []))
-  }
-
-  override pong(...args: Parameters<NodeWS.WebSocket["pong"]>) {
-    // RFC 6455 allows skipping pongs while earlier ones are unsent.
-    if (this.bufferedAmount === 0) super.pong(...args)
-  }
-}
 
 const closeAfterResponse = HttpEffect.appendPreResponseHandler((_, response) =>
   Effect.succeed(HttpServerResponse.setHeader(response, "connection", "close"))
@@ -84,6 +79,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     1000,
     dayMillis
   )
+  const { bufferedBytes } = yield* validateLimits({ bufferedBytes: 256 * 1024 * 1024 }, options.limits)
   const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
   const ready = Effect.provideContext(
     options.ready ?? node?.catchUp ?? Effect.void,
@@ -91,13 +87,14 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   )
 
   const server = createServer({ keepAliveTimeout: idleMillis, requestTimeout: 60_000 }).setTimeout(idleMillis)
+  const { awaitTurn, onRequest } = yield* Connections.make(server, bufferedBytes)
   const listening = yield* NodeHttpServer.make(() => server, {
     host: options.host ?? "127.0.0.1",
     port: options.port,
     // A larger frame closes its socket. Below that, an oversized command fails alone.
     websocket: {
       maxPayload: 2 * (yield* maxBodyBytes),
-      WebSocket: BoundedWebSocket
+      WebSocket: Connections.BoundedWebSocket
     }
   })
 
@@ -138,10 +135,13 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     address: listening.address,
     serve: Effect.fnUntraced(function* (app, middleware) {
       const handle = Effect.gen(function* () {
+        const request = yield* HttpServerRequest
+        yield* awaitTurn(request.source)
         yield* countRequest
         if (isDraining) yield* closeAfterResponse
-        return yield* (yield* HttpServerRequest).url === "/readyz" ? readyz : app
+        return yield* request.url === "/readyz" ? readyz : app
       })
+      server.on("request", onRequest).on("checkContinue", onRequest)
       yield* Effect.provideService(
         listening.serve(handle, middleware!),
         Closing,
@@ -161,6 +161,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * node stop.
  *
  * A socket is closed at a frame of more than twice `HttpIncomingMessage.MaxBodySize`, by default 2 MiB, or with 16 MiB unsent.
+ * Pipelined requests run one at a time, and more than 16 that wait close their connection.
  *
  * @category layers
  * @since 0.1.0

@@ -3,7 +3,9 @@ import * as Caller from "@effect-raft/core/Caller"
 import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
+import type * as Scope from "effect/Scope"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { ApiError } from "../ApiError.ts"
@@ -35,10 +37,15 @@ interface Settings {
   readonly origins: ReadonlyArray<string> | undefined
   readonly limits: typeof defaultLimits
   readonly maxAgeMillis: number
+  /** That of the layer. */
+  readonly scope: Scope.Scope
 }
 
-/** Counts one use until the scope closes. Anonymous callers cannot be told apart, so together they get half of the total. */
-const makeCounter = (what: string, maxTotal: number, maxPerCaller: number) => {
+/**
+ * Counts a use until the scope closes, once for each `unitBytes` of its input, so that the limits also bound memory. Anonymous
+ * callers cannot be told apart, so together they get half of the total.
+ */
+const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitBytes = Infinity) => {
   const counts = new Map<string | null, number>()
   let total = 0
   const add = (id: string | null, change: number) => {
@@ -47,28 +54,32 @@ const makeCounter = (what: string, maxTotal: number, maxPerCaller: number) => {
     if (count === 0) counts.delete(id)
     else counts.set(id, count)
   }
-  return ({ id }: Caller.Caller) =>
+  return ({ id }: Caller.Caller, inputBytes = 0) =>
     Effect.acquireRelease(
       Effect.suspend(() => {
         const max = id === null ? Math.ceil(maxTotal / 2) : maxPerCaller
         if ((counts.get(id) ?? 0) >= max)
           return Effect.fail(
-            Errors.make(429, `This caller may have at most ${max} ${what} at a time; end one first`)
+            Errors.make(
+              429,
+              `This caller may have at most ${max} ${what} at a time, or fewer large ones; end one first`
+            )
           )
         if (total >= maxTotal)
           return Effect.fail(
             Errors.make(503, `This server has too many ${what}; retry, here or at another server`)
           )
-        add(id, 1)
-        return Effect.void
+        const weight = Math.max(1, Math.ceil(inputBytes / unitBytes))
+        add(id, weight)
+        return Effect.succeed(weight)
       }),
-      () => Effect.sync(() => add(id, -1))
+      (weight) => Effect.sync(() => add(id, -weight))
     )
 }
 
 export type Admission = ReturnType<typeof make>
 
-export const make = ({ caller, limits, maxAgeMillis, origins }: Settings) => {
+export const make = ({ caller, limits, maxAgeMillis, origins, scope }: Settings) => {
   /** CORS does not apply to a WebSocket. A browser names the origin of each socket and POST. */
   const isOriginAllowed = ({ headers: { host, origin } }: HttpServerRequest) =>
     origin === undefined || (origins ?? [`http://${host}`, `https://${host}`]).includes(origin)
@@ -86,6 +97,8 @@ export const make = ({ caller, limits, maxAgeMillis, origins }: Settings) => {
         )
       : Effect.fail(Errors.make(403, "The page's origin is not among the server's `origins`"))
 
+  const countCall = makeCounter("calls", limits.calls, limits.callsPerCaller, 64 * 1024)
+
   return {
     authenticate,
     maxAgeMillis,
@@ -96,7 +109,15 @@ export const make = ({ caller, limits, maxAgeMillis, origins }: Settings) => {
       Effect.flatten(Closing)
     ),
     countSocket: makeCounter("sockets", limits.sockets, limits.socketsPerCaller),
-    countCall: makeCounter("calls", limits.calls, limits.callsPerCaller),
-    countSubscription: makeCounter("live queries", limits.subscriptions, limits.subscriptionsPerCaller)
+    countCall,
+    /** A proposal cannot be taken back, so a command counts until it ends, even if its caller has left. */
+    runCommand: <A, E>(sender: Caller.Caller, inputBytes: number, command: Effect.Effect<A, E>) =>
+      countCall(sender, inputBytes).pipe(
+        Effect.andThen(command),
+        Effect.scoped,
+        Effect.forkIn(scope, { startImmediately: true }),
+        Effect.flatMap(Fiber.join)
+      ),
+    countSubscription: makeCounter("live queries", limits.subscriptions, limits.subscriptionsPerCaller, 1024)
   }
 }

@@ -41,16 +41,20 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
   for (const [name, method] of Object.entries(commands)) {
     const { call } = Calls.make(service, name, method)
     handlers[name] = Effect.fnUntraced(function* (caller: Caller) {
-      yield* admission.countCall(caller)
       const request = yield* HttpServerRequest
-      const body = yield* readBody(request)
+      const maxBytes = yield* maxBodyBytes
+      const declaredBytes = Math.min(maxBytes, Number(request.headers["content-length"] ?? maxBytes))
+      const body = yield* Effect.scoped(
+        Effect.andThen(admission.countCall(caller, declaredBytes), readBody(request, maxBytes))
+      )
       const json = yield* Effect.mapError(parseBody(body), Calls.toBadRequest)
       // The IETF's draft puts the key in quotes, and most clients do not.
       const key = request.headers["idempotency-key"]?.replace(/^"(.*)"$/, "$1")
-      return yield* Effect.mapError(call(caller, json, key), (error) =>
-        isApiError(error) && error.status === 413 ? toTooLarge(body, error.message) : error
+      return yield* Effect.mapError(
+        admission.runCommand(caller, Buffer.byteLength(body), call(caller, json, key)),
+        (error) => (isApiError(error) && error.status === 413 ? toTooLarge(body, error.message) : error)
       )
-    }, Effect.scoped)
+    })
   }
   for (const [name, method] of Object.entries(queries)) {
     const { call, subscribe } = Calls.make(service, name, method)
@@ -60,7 +64,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
       return yield* call(caller, yield* parameters)
     }, Effect.scoped)
     handlers[`${name}.changes`] = Effect.fnUntraced(function* (caller: Caller) {
-      yield* admission.countSubscription(caller)
+      yield* admission.countSubscription(caller, (yield* HttpServerRequest).url.length)
       const expiry = yield* Effect.forkScoped(admission.expired, { startImmediately: true })
       const pull = yield* Stream.toPull(subscribe(caller, yield* parameters))
       const next = Effect.raceFirst(Effect.andThen(Fiber.join(expiry), Effect.fail(expired)), pull)
@@ -76,11 +80,10 @@ const expired = Errors.make(503, "The live query has expired, or its server stop
 const toIncomplete = () => Errors.make(400, "The body is missing or incomplete; expected a JSON object")
 
 /** Effect's own limit for a body ends in a defect, without a response that the caller could understand. */
-const readBody = Effect.fnUntraced(function* (request: HttpServerRequest) {
+const readBody = Effect.fnUntraced(function* (request: HttpServerRequest, maxBytes: number) {
   // Another site can post some other types, or none, with the user's cookies.
   if (!/^application\/json\s*(;|$)/i.test(request.headers["content-type"] ?? ""))
     return yield* Effect.fail(Errors.make(415))
-  const maxBytes = yield* maxBodyBytes
   // The server reads no more than the declared length, and a Stream costs more than most commands.
   if (Number(request.headers["content-length"]) <= maxBytes)
     return yield* Effect.mapError(request.text, toIncomplete)

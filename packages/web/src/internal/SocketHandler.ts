@@ -42,6 +42,13 @@ const decodeMessage = Schema.decodeUnknownSync(
 /** A request that cannot be served becomes a call of this method, so that it fails alone and with an `ApiError`. */
 const refuse = "~refuse"
 
+/** Tells a handler the size of its frame. No header of the upgrade can add to it, because HTTP forbids this name. */
+const sizeHeader = "frame bytes"
+
+interface Metadata {
+  readonly headers: Readonly<Record<string, string>>
+}
+
 const makeSerialization = (
   { commands = {}, queries = {} }: Contract,
   service: object,
@@ -63,8 +70,11 @@ const makeSerialization = (
       JSON.parse(Predicate.isString(frame) ? frame : new TextDecoder().decode(frame))
     )
     if (message._tag !== "Request") return [message]
-    const refusal = findRefusal(message.tag, Buffer.byteLength(frame))
-    return [{ ...message, headers: [], ...(refusal && { tag: refuse, payload: refusal }) }]
+    const bytes = Buffer.byteLength(frame)
+    const refusal = findRefusal(message.tag, bytes)
+    return [
+      { ...message, headers: [[sizeHeader, `${bytes}`]], ...(refusal && { tag: refuse, payload: refusal }) }
+    ]
   }
   return { ...RpcSerialization.json, makeUnsafe: () => ({ ...RpcSerialization.json.makeUnsafe(), decode }) }
 }
@@ -78,7 +88,7 @@ export const make = Effect.fnUntraced(function* (
 ) {
   const { commands = {}, queries = {} } = contract
 
-  const admit = Effect.fnUntraced(function* (count: Admission["countCall"]) {
+  const admit = Effect.gen(function* () {
     const connection = yield* Connection
     // A server that was frozen still has requests in its sockets, whose keys the cluster may have forgotten.
     if ((yield* Clock.currentTimeMillis) > connection.endMillis) {
@@ -96,7 +106,6 @@ export const make = Effect.fnUntraced(function* (
           `A socket may have at most ${admission.callsPerSocket} calls and live queries; end one first`
         )
       )
-    yield* count(connection.caller)
     return connection
   })
 
@@ -104,16 +113,18 @@ export const make = Effect.fnUntraced(function* (
   const handlers = yield* group.toHandlers({
     ...Record.map(commands, (method, name) => {
       const { call } = Calls.make(service, name, method)
-      return ({ input, key }: { readonly input: unknown; readonly key: string }) =>
-        Effect.flatMap(admit(admission.countCall), ({ caller }) => call(caller, input, key))
+      return ({ input, key }: { readonly input: unknown; readonly key: string }, { headers }: Metadata) =>
+        Effect.flatMap(admit, ({ caller }) =>
+          admission.runCommand(caller, Number(headers[sizeHeader]), call(caller, input, key))
+        )
     }),
     ...Record.map(queries, (method, name) => {
       const { subscribe } = Calls.make(service, name, method)
-      return (input: unknown) =>
-        Stream.unwrap(
-          Effect.map(admit(admission.countSubscription), (connection) =>
-            subscribe(connection.caller, input, connection.outdated.open)
-          )
+      return (input: unknown, { headers }: Metadata) =>
+        admit.pipe(
+          Effect.tap(({ caller }) => admission.countSubscription(caller, Number(headers[sizeHeader]))),
+          Effect.map((connection) => subscribe(connection.caller, input, connection.outdated.open)),
+          Stream.unwrap
         )
     }),
     [refuse]: (refusal: unknown) => Stream.fail(refusal)

@@ -1,0 +1,93 @@
+/** Bounds what the TCP connections of a `WebServer` hold before a call is admitted, and after it has ended. */
+import * as NodeWS from "@effect/platform-node/NodeWS"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import type { IncomingMessage, Server, ServerResponse } from "node:http"
+import type { Socket } from "node:net"
+
+const maxUnsentBytes = 16 * 1024 * 1024
+const maxPipelinedRequests = 16
+const checkInterval = "250 millis"
+
+/** For the connection of a WebSocket: its `bytesRead` at the last complete message. */
+const deliveredBytes = new WeakMap<Socket, number>()
+
+/** Effect writes to a WebSocket without backpressure, so a client that asks and never reads would fill the memory. */
+export class BoundedWebSocket extends NodeWS.WebSocket {
+  /** `ws` has no public way to tell how much of an incomplete message it holds. */
+  declare private readonly _socket: Socket
+
+  override emit(event: string | symbol, ...args: Array<unknown>) {
+    if (event === "open" || event === "message") deliveredBytes.set(this._socket, this._socket.bytesRead)
+    return super.emit(event, ...args)
+  }
+
+  override send(data: string, ...options: Array<unknown>) {
+    if (this.bufferedAmount > maxUnsentBytes) this.terminate()
+    super.send(data, ...(options as []))
+  }
+
+  override pong(...args: Parameters<NodeWS.WebSocket["pong"]>) {
+    // RFC 6455 allows skipping pongs while earlier ones are unsent.
+    if (this.bufferedAmount === 0) super.pong(...args)
+  }
+}
+
+const countBuffered = (socket: Socket): number =>
+  socket.writableLength + socket.bytesRead - (deliveredBytes.get(socket) ?? socket.bytesRead)
+
+/** Watches the connections of `server` until the Scope closes. */
+export const make = Effect.fnUntraced(function* (server: Server, maxBufferedBytes: number) {
+  /** Each with the turns of its pipelined requests. */
+  const connections = new Map<Socket, Set<Deferred.Deferred<void>>>()
+  const turns = new WeakMap<object, Effect.Effect<void>>()
+
+  server.on("connection", (socket) => {
+    const waiting = new Set<Deferred.Deferred<void>>()
+    connections.set(socket, waiting)
+    socket.once("close", () => {
+      connections.delete(socket)
+      for (const turn of waiting) Deferred.doneUnsafe(turn, Effect.interrupt)
+    })
+  })
+
+  const onRequest = (request: IncomingMessage, response: ServerResponse) => {
+    // A response gets the socket once those before it are sent.
+    if (response.socket !== null) return
+    const waiting = connections.get(request.socket)
+    if (waiting === undefined || waiting.size >= maxPipelinedRequests) {
+      turns.set(request, Effect.interrupt)
+      request.socket.destroy()
+      return
+    }
+    const turn = Deferred.makeUnsafe<void>()
+    waiting.add(turn)
+    // Node is still assigning the socket during the event.
+    turns.set(request, Effect.andThen(Deferred.await(turn), Effect.yieldNow))
+    response.once("socket", () => {
+      waiting.delete(turn)
+      Deferred.doneUnsafe(turn, Effect.void)
+    })
+  }
+
+  const closeLargest = Effect.sync(() => {
+    let total = 0
+    for (const socket of connections.keys()) total += countBuffered(socket)
+    if (total <= maxBufferedBytes) return
+    for (const socket of Array.from(connections.keys()).toSorted(
+      (a, b) => countBuffered(b) - countBuffered(a)
+    )) {
+      total -= countBuffered(socket)
+      socket.destroy()
+      if (total <= maxBufferedBytes) return
+    }
+  })
+  yield* Effect.forkScoped(Effect.forever(Effect.delay(closeLargest, checkInterval)))
+
+  return {
+    /** Must listen before the handler does. */
+    onRequest,
+    /** Node would run all pipelined requests at once, keep their answers, and not end them when their connection closes. */
+    awaitTurn: (request: object): Effect.Effect<void> => turns.get(request) ?? Effect.void
+  }
+})
