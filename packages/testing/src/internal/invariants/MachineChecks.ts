@@ -227,9 +227,11 @@ const makeForMachine = (
       }
     },
     atEnd: () => {
-      const byPosition = Map.groupBy(
-        latest,
-        ([, { index, backend }]) => `${index}/${backend.applied.version}`
+      // A database also changes without a command: by migrations, and in the rows of its schedule.
+      const byPosition = Map.groupBy(latest, ([, { index, backend }]) =>
+        internals.machine.kind === "Disk"
+          ? backend.applied.appliedIndex
+          : `${index}/${backend.applied.version}`
       )
       for (const [head, ...others] of byPosition.values()) {
         const [firstId, { command, index, backend }] = head!
