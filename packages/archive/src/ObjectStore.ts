@@ -5,9 +5,11 @@
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
 import * as MemoryStore from "./internal/stores/MemoryStore.ts"
 import { ObjectStoreError } from "./internal/stores/ObjectStoreError.ts"
-import type { ObjectInfo, Service } from "./internal/stores/Service.ts"
+import { type ObjectInfo, type Service, withKeyValidation } from "./internal/stores/Service.ts"
+import * as StoreUrl from "./internal/stores/StoreUrl.ts"
 
 export {
   /**
@@ -54,6 +56,17 @@ export class ObjectStore extends Context.Service<ObjectStore, Service>()(
  * @category constructors
  * @since 0.1.0
  */
-export const makeMemory: Effect.Effect<Service> = Effect.sync(MemoryStore.make)
+export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValidation(MemoryStore.make()))
 
-// Next commit: `open(url: string): Effect<Service, ObjectStoreError, Scope>` for `file:` and `s3:`, which makes no request.
+/**
+ * Opens a store without contacting it. Each step of a call, such as one request, times out after a minute.
+ *
+ * - `file:DIRECTORY` needs a file system with hard links. The directory is created if its parent exists.
+ * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`, where all but the bucket is optional, needs the package
+ *   `@aws-sdk/client-s3`, which finds the credentials. An object can have up to 78 GiB.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const open = (url: string): Effect.Effect<Service, ObjectStoreError, Scope.Scope> =>
+  Effect.map(StoreUrl.open(url), withKeyValidation)

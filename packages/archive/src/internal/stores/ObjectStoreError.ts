@@ -1,3 +1,4 @@
+import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 
 export class ObjectStoreError extends Schema.TaggedError<ObjectStoreError>()("ObjectStoreError", {
@@ -7,3 +8,22 @@ export class ObjectStoreError extends Schema.TaggedError<ObjectStoreError>()("Ob
 
 export const notFound = (url: string, key: string): ObjectStoreError =>
   new ObjectStoreError({ reason: "NotFound", message: `The archive ${url} has no object ${key}.` })
+
+export const misconfigured = (message: string): ObjectStoreError =>
+  new ObjectStoreError({ reason: "Misconfigured", message })
+
+/** Bounds one step of a call, such as a request or the read of a chunk. */
+export const withTimeout = <A>(
+  url: string,
+  step: Effect.Effect<A, ObjectStoreError>
+): Effect.Effect<A, ObjectStoreError> =>
+  Effect.timeoutOrElse(step, {
+    duration: "1 minute",
+    orElse: () =>
+      Effect.fail(
+        new ObjectStoreError({
+          reason: "Unavailable",
+          message: `The archive ${url} did not answer within a minute.`
+        })
+      )
+  })

@@ -1,0 +1,155 @@
+/**
+ * Objects as files. A new one is written to `.incomplete`, fsynced, and then hard-linked to its name: unlike a rename,
+ * a link never replaces a file.
+ */
+import { randomUUID } from "node:crypto"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import { messageOf } from "@effect-raft/core/RaftError"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Option from "effect/Option"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import { notFound, ObjectStoreError, withTimeout } from "./ObjectStoreError.ts"
+import { isInRange, type KeyRange, type ObjectInfo, type Service } from "./Service.ts"
+
+const readBytes = 256 * 1024
+/** An incomplete file that nobody has written to for so long was left by a crash. */
+const abandonedMillis = 60 * 60 * 1000
+const misconfiguredCodes = new Set(["EACCES", "EPERM", "EROFS", "ENOTDIR", "ENOENT", "ENOTSUP"])
+
+const codeOf = (cause: unknown): string => (cause as NodeJS.ErrnoException).code ?? ""
+
+const allowCode =
+  (code: string) =>
+  (cause: unknown): undefined => {
+    if (codeOf(cause) !== code) throw cause
+  }
+
+const withFile = async <A>(
+  path: string,
+  flags: string,
+  use: (file: Fs.FileHandle) => Promise<A>
+): Promise<A> => {
+  const file = await Fs.open(path, flags, 0o600)
+  return use(file).finally(() => file.close())
+}
+
+const fsync = (path: string) => withFile(path, "r", (file) => file.sync())
+
+const makeDirectory = (path: string) => Fs.mkdir(path, 0o700).catch(allowCode("EEXIST"))
+
+const removeAbandoned = async (directory: string, nowMillis: number) => {
+  for (const name of await Fs.readdir(directory)) {
+    const path = Path.join(directory, name)
+    const stats = await Fs.stat(path).catch(allowCode("ENOENT"))
+    if (stats !== undefined && stats.mtimeMs < nowMillis - abandonedMillis) await Fs.rm(path, { force: true })
+  }
+}
+
+/** The first `put` creates `root`, but not its parent, which may be a share that is not mounted. */
+export const make = (root: string): Service => {
+  const url = `file:${root}`
+  const incomplete = Path.join(root, ".incomplete")
+  const semaphore = Semaphore.makeUnsafe(1)
+
+  const toError = (cause: unknown) =>
+    new ObjectStoreError({
+      reason: misconfiguredCodes.has(codeOf(cause)) ? "Misconfigured" : "Unavailable",
+      message: `The archive ${url} cannot be used: ${messageOf(cause)}. Check its path, owner and free space.`
+    })
+
+  /**
+   * A call to a hanging network share blocks one of Node's four I/O threads, which the Raft log needs too. So only one step
+   * runs at a time, and it keeps the permit after its caller has given up. No file stays open between steps.
+   */
+  const runStep = <A>(step: () => Promise<A>) =>
+    Effect.acquireUseRelease(
+      Effect.tryPromise({ try: step, catch: toError }).pipe(
+        Effect.uninterruptible,
+        semaphore.withPermits(1),
+        Effect.forkDetach
+      ),
+      (fiber) => withTimeout(url, Fiber.join(fiber)),
+      (fiber) => Effect.sync(() => fiber.interruptUnsafe())
+    )
+
+  const publish = async (temporary: string, key: string) => {
+    await withFile(temporary, "r+", (file) => file.sync())
+    const directories = [root]
+    for (const name of key.split("/").slice(0, -1)) directories.push(Path.join(directories.at(-1)!, name))
+    for (const directory of directories) await makeDirectory(directory)
+    await Fs.link(temporary, Path.join(root, key)).catch(allowCode("EEXIST"))
+    for (const directory of directories) await fsync(directory)
+    await Fs.unlink(temporary)
+  }
+
+  const put = Effect.fnUntraced(function* <E>(key: string, content: Stream.Stream<Uint8Array, E>) {
+    const temporary = Path.join(incomplete, randomUUID())
+    const nowMillis = yield* Clock.currentTimeMillis
+    const create = runStep(async () => {
+      await Fs.mkdir(root, 0o700).then(() => fsync(Path.dirname(root)), allowCode("EEXIST"))
+      await makeDirectory(incomplete)
+      await removeAbandoned(incomplete, nowMillis)
+      await Fs.writeFile(temporary, "", { flag: "wx", mode: 0o600 })
+    })
+    // Without O_CREAT, so that a file which another node has taken for abandoned is not continued in its middle.
+    const flag = Fs.constants.O_WRONLY | Fs.constants.O_APPEND
+    // If this fails too, `removeAbandoned` gets the file.
+    const remove = runStep(() => Fs.rm(temporary, { force: true })).pipe(
+      Effect.timeout("1 second"),
+      Effect.ignore({ log: "Debug" })
+    )
+    yield* create.pipe(
+      Effect.andThen(
+        Stream.runForEachArray(content, (chunks) => runStep(() => Fs.writeFile(temporary, chunks, { flag })))
+      ),
+      Effect.andThen(runStep(() => publish(temporary, key))),
+      Effect.onError(() => remove)
+    )
+  })
+
+  const readChunk = Effect.fnUntraced(function* (key: string, position: number) {
+    const read = yield* runStep(() =>
+      withFile(Path.join(root, key), "r", (file) => file.read(new Uint8Array(readBytes), { position })).catch(
+        allowCode("ENOENT")
+      )
+    )
+    if (read === undefined) return yield* notFound(url, key)
+    const { buffer, bytesRead } = read
+    const chunks = bytesRead === 0 ? [] : [buffer.slice(0, bytesRead)]
+    return [chunks, bytesRead === 0 ? Option.none() : Option.some(position + bytesRead)] as const
+  })
+
+  const list = Effect.fnUntraced(function* (prefix: string, range?: KeyRange) {
+    const objects: Array<ObjectInfo> = []
+    const directories = [""]
+    for (const directory of directories) {
+      const entries = yield* runStep(() =>
+        Fs.readdir(Path.join(root, directory), { withFileTypes: true }).catch(allowCode("ENOENT"))
+      )
+      for (const entry of entries ?? []) {
+        // Only root may read the `lost+found` of a volume.
+        if (entry.name.startsWith(".") || entry.name === "lost+found") continue
+        const key = directory + entry.name
+        if (entry.isDirectory()) {
+          if (key.startsWith(prefix) || prefix.startsWith(`${key}/`)) directories.push(`${key}/`)
+        } else if (key.startsWith(prefix) && isInRange(key, range)) {
+          const stats = yield* runStep(() => Fs.stat(Path.join(root, key)).catch(allowCode("ENOENT")))
+          if (stats !== undefined) objects.push({ key, sizeBytes: stats.size })
+        }
+      }
+    }
+    return objects.toSorted((a, b) => (a.key < b.key ? -1 : 1))
+  })
+
+  return {
+    url,
+    put,
+    get: (key) => Stream.paginate(0, (position) => readChunk(key, position)),
+    list,
+    delete: (key) => runStep(() => Fs.rm(Path.join(root, key), { force: true }))
+  }
+}

@@ -1,0 +1,196 @@
+/** Objects in a bucket of S3, or of a server with its API. `If-None-Match` keeps an upload from replacing an object. */
+import type { Readable } from "node:stream"
+import type { CompletedPart, S3ServiceException } from "@aws-sdk/client-s3"
+import { messageOf } from "@effect-raft/core/RaftError"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Stream from "effect/Stream"
+import { misconfigured, notFound, ObjectStoreError, withTimeout } from "./ObjectStoreError.ts"
+import { isInRange, type KeyRange, type ObjectInfo, type Service } from "./Service.ts"
+
+export interface Location {
+  readonly bucket: string
+  /** Empty, or with a `/` at its end. */
+  readonly prefix: string
+  readonly endpoint: string | undefined
+  readonly region: string | undefined
+}
+
+/** S3 takes 10,000 parts, so an object can have 78 GiB. Some servers require parts of equal size. */
+const partBytes = 8 * 1024 * 1024
+
+const statusOf = (cause: unknown) => (cause as Partial<S3ServiceException>).$metadata?.httpStatusCode
+
+const allowExisting = (cause: unknown): "exists" => {
+  if (statusOf(cause) !== 412) throw cause
+  return "exists"
+}
+
+const toError = (url: string, key: string, cause: unknown): ObjectStoreError => {
+  const status = statusOf(cause)
+  const name = cause instanceof Error ? cause.name : "Error"
+  if (name === "NoSuchKey") return notFound(url, key)
+  if (name === "CredentialsProviderError")
+    return misconfigured(
+      `The archive ${url} needs credentials. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a profile or a role.`
+    )
+  // The text of a server's answer is left out, because it may quote the request with its credentials.
+  const problem = status === undefined ? messageOf(cause) : `${name} (HTTP ${status})`
+  const isRefused =
+    [301, 400, 401, 403, 404, 405, 501].includes(status ?? 0) &&
+    !["RequestTimeout", "NoSuchUpload"].includes(name)
+  return isRefused
+    ? misconfigured(
+        `The archive ${url} refused a request: ${problem}. Check the bucket, its region, the credentials and their rights.`
+      )
+    : new ObjectStoreError({
+        reason: "Unavailable",
+        message: `The archive ${url} is unavailable: ${problem}.`
+      })
+}
+
+const makeClient = Effect.fnUntraced(function* (url: string, { endpoint, region }: Location) {
+  const { S3 } = yield* Effect.tryPromise({
+    try: () => import("@aws-sdk/client-s3"),
+    catch: (cause) =>
+      misconfigured(
+        `The archive ${url} needs a library: run \`npm install @aws-sdk/client-s3\` (${messageOf(cause)}).`
+      )
+  })
+  const { AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_S3, AWS_REGION } = process.env
+  const isOtherServer = (endpoint ?? AWS_ENDPOINT_URL_S3 ?? AWS_ENDPOINT_URL) !== undefined
+  const options = {
+    // Other servers seldom have regions, or a host name for each bucket.
+    ...(isOtherServer && { forcePathStyle: true, region: AWS_REGION || "us-east-1" }),
+    ...(endpoint && { endpoint }),
+    ...(region && { region }),
+    // Not all servers know these checksums. An upload's signature covers its bytes, and our objects have their own.
+    requestChecksumCalculation: "WHEN_REQUIRED",
+    responseChecksumValidation: "WHEN_REQUIRED"
+  } as const
+  const client = yield* Effect.acquireRelease(
+    Effect.sync(() => new S3(options)),
+    (made) => Effect.sync(() => made.destroy())
+  )
+  yield* Effect.tryPromise({
+    try: () => client.config.region(),
+    catch: () =>
+      misconfigured(`The archive ${url} needs a valid region. Set AWS_REGION, or add ?region=NAME.`)
+  })
+  return client
+})
+
+export const make = Effect.fnUntraced(function* (location: Location) {
+  const { bucket: Bucket, prefix: root } = location
+  const url = `s3://${Bucket}/${root}`.slice(0, -1)
+  const client = yield* makeClient(url, location)
+
+  const send = <A>(key: string, request: (options: { readonly abortSignal: AbortSignal }) => Promise<A>) =>
+    withTimeout(
+      url,
+      Effect.tryPromise({
+        try: (abortSignal) => request({ abortSignal }),
+        catch: (cause) => toError(url, key, cause)
+      })
+    )
+
+  /** A multipart upload, which is aborted with the scope unless it has become the object. */
+  const startUpload = Effect.fnUntraced(function* (key: string) {
+    const object = { Bucket, Key: root + key }
+    const { UploadId } = yield* send(key, (options) => client.createMultipartUpload(object, options))
+    const upload = { ...object, UploadId }
+    const Parts: Array<CompletedPart> = []
+    let isStored = false
+    const abort = send(key, (options) => client.abortMultipartUpload(upload, options)).pipe(
+      Effect.timeout("2 seconds"),
+      Effect.catch(() =>
+        Effect.logWarning(
+          `Parts of ${key} may remain in ${url}. A lifecycle rule of the bucket can remove them.`
+        )
+      )
+    )
+    yield* Effect.addFinalizer(() => (isStored ? Effect.void : abort))
+    return {
+      append: (Body: Uint8Array) =>
+        send(key, async (options) => {
+          const PartNumber = Parts.length + 1
+          const { ETag } = await client.uploadPart({ ...upload, PartNumber, Body }, options)
+          Parts.push({ ETag, PartNumber })
+        }),
+      complete: send(key, async (options) => {
+        const request = { ...upload, MultipartUpload: { Parts }, IfNoneMatch: "*" }
+        isStored = (await client.completeMultipartUpload(request, options).catch(allowExisting)) !== "exists"
+      })
+    }
+  })
+
+  /** Content of up to one part takes a single request. */
+  const put = Effect.fnUntraced(function* <E>(key: string, content: Stream.Stream<Uint8Array, E>) {
+    let upload: Effect.Success<ReturnType<typeof startUpload>> | undefined
+    let pending: Array<Uint8Array> = []
+    let pendingBytes = 0
+    const append = Effect.fnUntraced(function* (chunk: Uint8Array) {
+      let rest = chunk
+      while (pendingBytes + rest.byteLength > partBytes) {
+        const part = Buffer.concat([...pending, rest], partBytes)
+        rest = rest.subarray(partBytes - pendingBytes)
+        pending = []
+        pendingBytes = 0
+        upload ??= yield* startUpload(key)
+        yield* upload.append(part)
+      }
+      // A copy, because the source may reuse its buffer.
+      pending.push(new Uint8Array(rest))
+      pendingBytes += rest.byteLength
+    })
+    yield* Stream.runForEach(content, append)
+    const Body = Buffer.concat(pending)
+    if (upload !== undefined) yield* Effect.andThen(upload.append(Body), upload.complete)
+    else
+      yield* send(key, (options) =>
+        client.putObject({ Bucket, Key: root + key, Body, IfNoneMatch: "*" }, options).catch(allowExisting)
+      )
+  })
+
+  const download = Effect.fnUntraced(function* (key: string) {
+    const { Body } = yield* send(key, (options) => client.getObject({ Bucket, Key: root + key }, options))
+    const body = Body as Readable
+    yield* Effect.addFinalizer(() => Effect.sync(() => body.destroy()))
+    const chunks: AsyncIterator<Uint8Array> = body[Symbol.asyncIterator]()
+    return Stream.paginate(chunks, () =>
+      Effect.map(
+        send(key, () => chunks.next()),
+        (next): [Array<Uint8Array>, Option.Option<typeof chunks>] =>
+          next.done ? [[], Option.none()] : [[next.value], Option.some(chunks)]
+      )
+    )
+  })
+
+  const list = Effect.fnUntraced(function* (prefix: string, range?: KeyRange) {
+    const objects: Array<ObjectInfo> = []
+    const query = { Bucket, Prefix: root + prefix, StartAfter: range && root + range.after }
+    let token: string | undefined
+    do {
+      const request = { ...query, ContinuationToken: token }
+      const page = yield* send(prefix, (options) => client.listObjectsV2(request, options))
+      const found = (page.Contents ?? []).map(({ Key, Size }) => ({
+        key: Key!.slice(root.length),
+        sizeBytes: Size!
+      }))
+      objects.push(...found.filter(({ key }) => isInRange(key, range)))
+      const isPastRange = range !== undefined && found.some(({ key }) => key >= range.before)
+      token = page.IsTruncated && !isPastRange ? page.NextContinuationToken : undefined
+    } while (token !== undefined)
+    return objects.toSorted((a, b) => (a.key < b.key ? -1 : 1))
+  })
+
+  const store: Service = {
+    url,
+    put: (key, content) => Effect.scoped(put(key, content)),
+    get: (key) => Stream.unwrap(download(key)),
+    list,
+    delete: (key) =>
+      Effect.asVoid(send(key, (options) => client.deleteObject({ Bucket, Key: root + key }, options)))
+  }
+  return store
+})
