@@ -1,0 +1,85 @@
+/**
+ * What a listing of an archive says: its histories, the ranges that can be restored, and the objects that a restore needs.
+ * Timestamps never decrease along a log, so the order by index is also that by time.
+ */
+import * as Keys from "./Keys.ts"
+
+export interface Listed {
+  readonly key: string
+  readonly sizeBytes: number
+}
+
+export interface BackupObject extends Listed, Keys.BackupName {}
+export interface SegmentObject extends Listed, Keys.SegmentName {}
+
+/** The objects of one cluster, in the order of their keys. Segments may overlap. */
+export interface History {
+  readonly name: string
+  readonly backups: ReadonlyArray<BackupObject>
+  readonly segments: ReadonlyArray<SegmentObject>
+}
+
+/** The state after each of these entries can be restored. Between two ranges is a gap. */
+export type Range = Keys.SegmentName
+
+/** The state after the entry at an index, or after the last entry that is not later than a time. */
+export type Target = { readonly index: number } | { readonly millis: number }
+
+export const toHistories = (objects: ReadonlyArray<Listed>): ReadonlyArray<History> => {
+  const histories = new Map<string, { backups: Array<BackupObject>; segments: Array<SegmentObject> }>()
+  for (const { key, sizeBytes } of objects.toSorted((a, b) => (a.key < b.key ? -1 : 1))) {
+    const parsed = Keys.parse(key)
+    if (parsed === undefined) continue
+    const history = histories.get(parsed.history) ?? { backups: [], segments: [] }
+    histories.set(parsed.history, history)
+    if ("firstIndex" in parsed.name) history.segments.push({ key, sizeBytes, ...parsed.name })
+    else history.backups.push({ key, sizeBytes, ...parsed.name })
+  }
+  return Array.from(histories, ([name, history]) => ({ name, ...history }))
+}
+
+/** The segments that continue the log after `index`, up to the first gap. */
+export const findChain = ({ segments }: History, index: number): ReadonlyArray<SegmentObject> => {
+  const chain: Array<SegmentObject> = []
+  for (const segment of segments) {
+    const reached = chain.at(-1)?.lastIndex ?? index
+    if (segment.firstIndex > reached + 1) break
+    if (segment.lastIndex > reached) chain.push(segment)
+  }
+  return chain
+}
+
+/** Oldest first. */
+export const findRanges = (history: History): ReadonlyArray<Range> => {
+  const ranges: Array<Range> = []
+  for (const backup of history.backups) {
+    if (backup.lastIndex <= (ranges.at(-1)?.lastIndex ?? -1)) continue
+    const { lastIndex, lastMillis } = findChain(history, backup.lastIndex).at(-1) ?? backup
+    ranges.push({ firstIndex: backup.lastIndex, firstMillis: backup.lastMillis, lastIndex, lastMillis })
+  }
+  return ranges
+}
+
+/** The last archived entry, which a gap may keep from being restored. */
+export const findEnd = ({ backups, segments }: History): Keys.BackupName =>
+  [...backups, ...segments].reduce((last, each) => (each.lastIndex > last.lastIndex ? each : last))
+
+/** Negative if an entry is before the target, and positive if it is after it. */
+export const compare = (index: number, millis: number, target: Target): number =>
+  "index" in target ? index - target.index : Math.floor(millis) - target.millis
+
+export interface Plan {
+  readonly backup: BackupObject
+  /** They may begin before the backup, overlap, and end after the target. */
+  readonly segments: ReadonlyArray<SegmentObject>
+}
+
+/** Returns `undefined` if the target is in no range. */
+export const findPlan = (history: History, target: Target): Plan | undefined => {
+  const backup = history.backups.findLast((each) => compare(each.lastIndex, each.lastMillis, target) <= 0)
+  if (backup === undefined) return undefined
+  const chain = findChain(history, backup.lastIndex)
+  const end = chain.at(-1) ?? backup
+  if (compare(end.lastIndex, end.lastMillis, target) < 0) return undefined
+  return { backup, segments: chain.filter((each) => compare(each.firstIndex, each.firstMillis, target) <= 0) }
+}

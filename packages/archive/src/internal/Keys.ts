@@ -1,0 +1,57 @@
+/**
+ * The names of an archive's objects. They carry indexes and times, so that a listing alone tells what can be restored:
+ *
+ * * `HISTORY/backups/INDEX-TIME.backup`
+ * * `HISTORY/segments/FIRST-LAST-FIRST_TIME-LAST_TIME.segment`
+ *
+ * Times are the timestamps of those entries, in whole milliseconds since the epoch. Numbers are padded, so keys sort by index.
+ */
+
+/** An ordinary backup of the state after the entry at `lastIndex`. */
+export interface BackupName {
+  readonly lastIndex: number
+  readonly lastMillis: number
+}
+
+export interface SegmentName extends BackupName {
+  readonly firstIndex: number
+  readonly firstMillis: number
+}
+
+export const toHistory = (cluster: {
+  readonly clusterName: string
+  readonly groupId: string
+  readonly clusterId: string
+}): string => `${cluster.clusterName}_${cluster.groupId}_${cluster.clusterId}`.replace(/^\.|[^\w.-]/g, "-")
+
+const join = (...numbers: ReadonlyArray<number>): string =>
+  numbers.map((number) => String(Math.floor(number)).padStart(16, "0")).join("-")
+
+export const toBackupKey = (history: string, { lastIndex, lastMillis }: BackupName): string =>
+  `${history}/backups/${join(lastIndex, lastMillis)}.backup`
+
+export const toSegmentKey = (history: string, name: SegmentName): string =>
+  `${history}/segments/${join(name.firstIndex, name.lastIndex, name.firstMillis, name.lastMillis)}.segment`
+
+const backupPattern = /^([^/]+)\/backups\/(\d{16})-(0\d{15})\.backup$/
+const segmentPattern = /^([^/]+)\/segments\/(\d{16})-(\d{16})-(0\d{15})-(0\d{15})\.segment$/
+
+/** Returns `undefined` for any other object. */
+export const parse = (
+  key: string
+): { readonly history: string; readonly name: BackupName | SegmentName } | undefined => {
+  const backup = backupPattern.exec(key)
+  if (backup !== null)
+    return { history: backup[1]!, name: { lastIndex: Number(backup[2]), lastMillis: Number(backup[3]) } }
+  const segment = segmentPattern.exec(key)
+  if (segment === null) return undefined
+  return {
+    history: segment[1]!,
+    name: {
+      firstIndex: Number(segment[2]),
+      lastIndex: Number(segment[3]),
+      firstMillis: Number(segment[4]),
+      lastMillis: Number(segment[5])
+    }
+  }
+}

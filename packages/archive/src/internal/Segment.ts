@@ -1,0 +1,90 @@
+/**
+ * The format of a segment. Numbers are little-endian:
+ *
+ * | bytes | contents |
+ * | --- | --- |
+ * | 8 | "raft-seg" |
+ * | 4 | format version |
+ * | 32 | SHA-256 of the rest |
+ * | … | compressed with deflate: the length of the header (4), the header in JSON, and the entries as the log has them |
+ */
+import { decodeBlock, type EntryBlock, lastIndex, LogIndex, MalformedBlock } from "@effect-raft/core/LogEntry"
+import { LogEntry } from "@effect-raft/core/unstable"
+import * as Schema from "effect/Schema"
+import { hash } from "node:crypto"
+import * as Zlib from "node:zlib"
+import type { SegmentName } from "./Keys.ts"
+
+const Header = Schema.Struct({
+  firstIndex: LogIndex,
+  /** The leader's state machines. An entry has only a hash of the name, and a backup lacks a machine that has had no entry. */
+  machines: Schema.Array(Schema.Struct({ name: Schema.String, kind: Schema.Literals(["Memory", "Disk"]) })),
+  /** What a majority has confirmed since the previous segment. The entries of these digests may be in earlier segments. */
+  digests: Schema.Array(
+    Schema.Struct({
+      index: Schema.Natural,
+      digests: Schema.Array(Schema.Struct({ machine: Schema.String, digest: Schema.Natural }))
+    })
+  )
+})
+const HeaderJson = Schema.fromJsonString(Header)
+
+export interface Segment extends Omit<typeof Header.Type, "firstIndex"> {
+  /** Consecutive, and at least one. */
+  readonly blocks: ReadonlyArray<EntryBlock>
+}
+
+const magic = Buffer.from("raft-seg")
+const formatVersion = 1
+const checksumStart = 12
+const bodyStart = 44
+
+/** A reader refuses a segment that is larger, before or after decompression. */
+export const maxBytes = 256 * 1024 * 1024
+
+const toUint32 = (number: number): Uint8Array => {
+  const bytes = Buffer.alloc(4)
+  bytes.writeUInt32LE(number)
+  return bytes
+}
+
+export const toName = ({ blocks }: Pick<Segment, "blocks">): SegmentName => {
+  const first = LogEntry.entryAt(blocks[0]!, blocks[0]!.firstIndex)
+  const last = LogEntry.entryAt(blocks.at(-1)!, lastIndex(blocks.at(-1)!))
+  return {
+    firstIndex: first.index,
+    lastIndex: last.index,
+    firstMillis: Math.floor(first.timestampMillis),
+    lastMillis: Math.floor(last.timestampMillis)
+  }
+}
+
+/** Synchronous, so that a simulated run repeats. Keep a segment to about a megabyte, because this blocks the event loop. */
+export const encode = ({ blocks, digests, machines }: Segment): Uint8Array => {
+  const header = Buffer.from(
+    Schema.encodeSync(HeaderJson)({ firstIndex: blocks[0]!.firstIndex, machines, digests })
+  )
+  const contents = Buffer.concat([toUint32(header.byteLength), header, ...blocks.map(({ bytes }) => bytes)])
+  const body = Zlib.deflateRawSync(contents, { level: Zlib.constants.Z_BEST_SPEED })
+  return Buffer.concat([magic, toUint32(formatVersion), hash("sha256", body, "buffer"), body])
+}
+
+/** Throws if the bytes are damaged. */
+export const decode = (encoded: Uint8Array): Segment => {
+  const bytes = Buffer.from(encoded.buffer, encoded.byteOffset, encoded.byteLength)
+  if (bytes.byteLength < bodyStart || !magic.equals(bytes.subarray(0, magic.byteLength)))
+    throw new Error("it is not a segment")
+  const version = bytes.readUInt32LE(magic.byteLength)
+  if (version !== formatVersion)
+    throw new Error(`it has format version ${version}, but this binary reads version ${formatVersion}`)
+  const body = bytes.subarray(bodyStart)
+  if (!hash("sha256", body, "buffer").equals(bytes.subarray(checksumStart, bodyStart)))
+    throw new Error("its checksum does not match")
+  const contents = Zlib.inflateRawSync(body, { maxOutputLength: maxBytes })
+  const entriesStart = 4 + contents.readUInt32LE(0)
+  const { firstIndex, ...header } = Schema.decodeSync(HeaderJson)(contents.toString("utf8", 4, entriesStart))
+  // Not a Buffer: state machines keep parts of an entry with `slice`, which must copy.
+  const block = decodeBlock(new Uint8Array(contents.subarray(entriesStart)), firstIndex)
+  if (block instanceof MalformedBlock) throw block
+  return { ...header, blocks: [block] }
+}
