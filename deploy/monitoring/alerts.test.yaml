@@ -233,6 +233,20 @@ tests:
           - { labels: '{alertname="LogTimeAhead"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 18m, exp_samples: [] }
 
+  - name: an archive that is gone is reported until it has caught up
+    interval: 30s
+    input_series:
+      - { series: 'raft_archive_lag_seconds{job="effect-raft",group="default",node="n1"}', values: 0+30x20 0x19 }
+      - { series: 'raft_archive_failing{job="effect-raft",group="default",node="n1"}', values: 1x20 0x19 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="ArchiveBehind"}', value: 1 }
+          - { labels: '{alertname="ArchiveFailing"}', value: 1 }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: [] }
+
   - name: an overdue item and a failed job are reported until they are gone
     interval: 30s
     input_series:

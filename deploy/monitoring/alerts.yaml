@@ -154,6 +154,20 @@ groups:
         annotations:
           summary: The log's time in {{ $labels.job }} is {{ $value | humanizeDuration }} ahead of the clocks, so timers and leases take twice as long
 
+      - alert: ArchiveBehind
+        expr: max by (job, group) (raft_archive_lag_seconds) > 60
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The oldest write in {{ $labels.job }} that is not archived is {{ $value | humanizeDuration }} old
+
+      - alert: ArchiveFailing
+        expr: raft_archive_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.job }} cannot use the archive, or does not share it with the leader"
+
       - alert: ScheduleOverdue
         # A node that is cut off sees no item run, so its value grows. A job counts while it runs: raise the limit above the longest one.
         expr: max by (job, group, machine) (raft_schedule_overdue_seconds and on (job, group, node) raft_healthy == 1) > 600

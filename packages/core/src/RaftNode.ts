@@ -40,11 +40,13 @@ import type { StorageError } from "./internal/ports/RaftStorage.ts"
 import type { TransportError } from "./internal/ports/RaftTransport.ts"
 import type { Tagged } from "./internal/model/Handler.ts"
 import type { Scheduler } from "./internal/schedule/Scheduler.ts"
+import type { ArchiveSource } from "./internal/node/ArchiveSource.ts"
 import type { MachineService } from "./internal/node/RunningNode.ts"
 
 export { Heap } from "./internal/ports/Heap.ts"
 export type { LogSummary } from "./internal/trace/LogSummary.ts"
 export {
+  ArchiveStatus,
   describeClock,
   describeHealth,
   Health,
@@ -315,6 +317,9 @@ export class RaftNode extends Context.Service<
 
     /** What a listener of a `RaftClientTransport` calls to serve remote clients. */
     readonly clientService: RaftClientService["Service"]
+
+    /** @internal For `@effect-raft/archive`. */
+    readonly "~archive": ArchiveSource
 
     /** @internal For the admin API and the dashboard, which work with any state machine. */
     readonly "~machines": ReadonlyArray<MachineService>

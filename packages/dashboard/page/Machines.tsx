@@ -1,4 +1,4 @@
-/** The nodes' releases, and the state machines, each with its version or migrations, its size, its commands and its schedule. */
+/** The nodes' releases, the archive, and the state machines, each with its version or migrations, its size, its commands and its schedule. */
 import type { Activity, MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useState } from "preact/hooks"
 import { ScheduleDialog } from "./ScheduleDialog.tsx"
@@ -21,6 +21,7 @@ export const Machines = ({ nodes }: Nodes) => {
   return (
     <>
       {nodes.some(({ release }) => release !== undefined) && <Releases nodes={nodes} />}
+      {nodes.some(({ archive }) => archive !== undefined) && <Archive nodes={nodes} />}
       {problem !== "" && (
         <p class="stale bad">{`The state machines cannot be read: ${asSentence(problem)}`}</p>
       )}
@@ -45,6 +46,32 @@ const Releases = ({ nodes }: Nodes) => (
     </ul>
   </section>
 )
+
+const describeLag = (lagMillis: number | undefined): string => {
+  if (lagMillis === undefined) return "No leader reports on it."
+  return lagMillis === 0
+    ? "All writes are archived."
+    : `The oldest write that is not archived is ${(lagMillis / 1000).toFixed(1)} s old.`
+}
+
+const Archive = ({ nodes }: Nodes) => {
+  const running = nodes.filter(({ state }) => state === "up").toSorted((a, b) => b.term - a.term)
+  const leader = running.find(({ role }) => role === "Leader")
+  return (
+    <section class="archive">
+      <h2>Archive</h2>
+      <ul>
+        <li>{describeLag(leader?.archive?.lagMillis ?? undefined)}</li>
+        {running.map(
+          ({ archive, id }) =>
+            archive?.problem !== null && (
+              <li key={id} class="bad">{`${id}: ${archive?.problem ?? "it runs without an archive"}`}</li>
+            )
+        )}
+      </ul>
+    </section>
+  )
+}
 
 const describeSchema = ({ migrations, version }: MachineActivity["status"]): string => {
   if (migrations === undefined) return `version ${version}`

@@ -1,4 +1,5 @@
 /** What the dashboard shows of an application's state machines. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Caller, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { NodeHttp } from "@effect-raft/node"
 import * as Effect from "effect/Effect"
@@ -45,6 +46,15 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   await row(/^Hold 0 [\d.]+ m?s [\d.]+ m?s 3 1$/)
   await row(/^seats 2$/)
   await page.locator(".releases li", { hasText: /^n1 v42 \w+$/ }).waitFor()
+  const status = () => ({ lagMillis: 61_500, problem: "it cannot write a segment" })
+  const archiver = { status, onApplied: () => {}, onConfirmed: () => {} }
+  node.runFork(
+    RaftNode.use((raft) => raft["~archive"].attach(archiver)).pipe(
+      Effect.andThen(Effect.never),
+      Effect.scoped
+    )
+  )
+  await page.locator(".archive", { hasText: /is 61.5 s old.*n1: it cannot write a segment/ }).waitFor()
   await section(Shop.key).getByText("1 migration applied").waitFor()
   await section(Visits.key).getByText("version 0").waitFor()
   await section(Shop.key)

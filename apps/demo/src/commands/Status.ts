@@ -60,6 +60,10 @@ export const status = Command.make(
       const clockProblem = status === null ? undefined : describeClock(status.health)
       if (clockProblem !== undefined)
         yield* Console.error(`effect-raft: the time is wrong on ${status?.nodeId}: ${clockProblem}`)
+      if (typeof status?.archive?.problem === "string")
+        yield* Console.error(
+          `effect-raft: ${status.nodeId} has a problem with the archive: ${status.archive.problem}`
+        )
     }
     const nodes = answers.flatMap(({ endpoint, status }) =>
       status === null ? [] : [{ url: endpoint ?? "", clusterId: status.clusterId }]
@@ -154,7 +158,15 @@ const formatAll = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): st
     .flatMap(({ status }) => status ?? [])
     .toSorted((a, b) => b.term - a.term || Number(b.role === "Leader") - Number(a.role === "Leader"))
   const nodes = tableOf(answers, colours)
-  return statuses.length === 0 ? nodes : `${nodes}\n\n${MachinesText.formatRunning(statuses)}`
+  if (statuses.length === 0) return nodes
+  return [nodes, ...formatArchive(statuses[0]!), MachinesText.formatRunning(statuses)].join("\n\n")
+}
+
+const formatArchive = ({ archive }: Admin.Status): ReadonlyArray<string> => {
+  if (archive === undefined) return []
+  if (archive.lagMillis === null) return ["Archive: no leader reports on it"]
+  if (archive.lagMillis === 0) return ["Archive: all writes are archived"]
+  return [`Archive: the oldest write that is not archived is ${(archive.lagMillis / 1000).toFixed(1)} s old`]
 }
 
 const heading = [

@@ -8,7 +8,7 @@
  * Keys and workflows are read and changed with their own routes, as in `/docs`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
-import { Health, MachineStatus, Role, type ScheduledItem } from "@effect-raft/core/RaftNode"
+import { ArchiveStatus, Health, MachineStatus, Role, type ScheduledItem } from "@effect-raft/core/RaftNode"
 import * as Schema from "effect/Schema"
 
 const Id = Schema.String.annotate({ description: "The id of a node" })
@@ -75,6 +75,8 @@ export const NodeFrame = Schema.Struct({
   leader: Schema.NullOr(Id),
   /** As in `/status`. */
   health: Schema.optionalKey(Health),
+  /** Absent without an archive. */
+  archive: Schema.optionalKey(ArchiveStatus),
   /** The node's option `release`, and the hash of its SQL machine's methods and jobs. Absent if it has neither. */
   release: Schema.optionalKey(
     Schema.Struct({ label: Schema.NullOr(Schema.String), hash: Schema.NullOr(Schema.String) })

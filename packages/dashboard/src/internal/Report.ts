@@ -65,6 +65,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
         leader: status.leader,
         health: status.health,
         ...(release && { release: { label: release.label, hash: release.hash } }),
+        ...(status.archive && { archive: status.archive }),
         commit: status.commitIndex,
         applied: status.appliedIndex,
         durable: log.durableIndex,

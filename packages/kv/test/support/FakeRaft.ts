@@ -169,6 +169,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     nodeId,
     groupId: defaultGroup,
     machineNames: [machine.name],
+    "~archive": undefined as never,
     "~machines": [],
     config: {
       electionTimeout: Duration.millis(config.electionTimeoutMillis),

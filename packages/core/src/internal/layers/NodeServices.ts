@@ -7,6 +7,8 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Digest from "effect/crypto/Digest"
 import { constVoid } from "effect/Function"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -57,6 +59,10 @@ export const toRaftNode = (
   /** Two removals at once would each count on the other machine to remain. */
   const removals = Semaphore.makeUnsafe(1)
 
+  const archiveStatus = () => {
+    const observer = node.archive.observer()
+    return observer && { archive: observer.status() }
+  }
   const toStatus = (announced: AnnouncedStatus): RaftStatus => ({
     ...announced,
     ...owner,
@@ -64,6 +70,7 @@ export const toRaftNode = (
     missingBootstrapMembers: node.missingBootstrapMembers(),
     refusals: node.refusals(),
     ...node.releases.status(),
+    ...archiveStatus(),
     commitIndex: node.state().commitIndex,
     appliedIndex: node.appliedIndex(),
     machines: all.map((replica) => ReplicaStatus.describe(node, replica)),
@@ -179,11 +186,17 @@ export const toRaftNode = (
         estimatedBytes: node.estimateStateBytes(),
         snapshot: meta
       }
-      return { header, bytes: Stream.provide(Backup.encode(header, chunks), Digest.layerWebCrypto) }
+      // A simulation cannot wait for the promises of WebCrypto, and brings its own Digest.
+      const digest = Option.match(yield* Effect.serviceOption(Digest.Digest), {
+        onNone: () => Digest.layerWebCrypto,
+        onSome: (service) => Layer.succeed(Digest.Digest, service)
+      })
+      return { header, bytes: Stream.provide(Backup.encode(header, chunks), digest) }
     }),
     outdated: node.untilOutdated,
     failure: node.failure,
     clientService,
+    "~archive": node.archive,
     "~machines": services
   }
 }

@@ -192,6 +192,23 @@ export const MachineStatus = Schema.Struct({
 })
 export type MachineStatus = typeof MachineStatus.Type
 
+/**
+ * What a node knows about the archive of its cluster.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const ArchiveStatus = Schema.Struct({
+  /**
+   * The age of the oldest write that cannot be restored from the archive yet; 0 if there is none. `null` unless this node
+   * leads. A new leader counts from its election until it has read where the archive ends.
+   */
+  lagMillis: Schema.NullOr(Schema.Natural),
+  /** Why this node cannot use the archive at the moment. */
+  problem: Schema.NullOr(Schema.String)
+})
+export type ArchiveStatus = typeof ArchiveStatus.Type
+
 /** The status of a node. */
 export const RaftStatus = Schema.Struct({
   clusterName: ClusterName,
@@ -225,6 +242,8 @@ export const RaftStatus = Schema.Struct({
   ),
   lastIndex: LogIndex,
   health: Health,
+  /** Present if the node runs with an archive. */
+  archive: Schema.optionalKey(ArchiveStatus),
   /** The latest membership in the log, which is in effect whether it is committed or not. */
   membership: Membership,
   /** The target of a leadership transfer, while this leader performs one. */

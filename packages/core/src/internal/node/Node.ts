@@ -22,11 +22,12 @@ import * as Transition from "../consensus/Transition.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { Membership, PeerAddress } from "../model/Membership.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
-import type { AnnouncedStatus } from "../model/RaftStatus.ts"
+import type { AnnouncedStatus, ArchiveStatus } from "../model/RaftStatus.ts"
+import type { RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
 import { RaftTrace } from "../trace/RaftTrace.ts"
 import { HealthMonitor } from "../trace/Health.ts"
-import type { ApplyMessage } from "../replica/Applier.ts"
+import type { ApplyMessage, LogObserver } from "../replica/Applier.ts"
 import * as Mailbox from "./Mailbox.ts"
 import * as Recovery from "./Recovery.ts"
 import type { Supervisor } from "./Supervisor.ts"
@@ -57,6 +58,12 @@ export type Rules = typeof Transition.apply
 export const RaftRules = Context.Reference<Rules>("@effect-raft/core/RaftRules", {
   defaultValue: () => Transition.apply
 })
+
+/** The archiver of a node (see ArchiveSource). Its functions run in the node's fibers, and must not throw. */
+export interface ArchiveObserver extends LogObserver {
+  readonly onConfirmed: (digests: RecordedDigests) => void
+  readonly status: () => ArchiveStatus
+}
 
 export type Node = Effect.Success<ReturnType<typeof make>>
 
@@ -136,6 +143,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     applied,
     /** Opens when the state has passed its check (see StartCheck). Until then the node saves no state. */
     checked,
+    /** Empty without an archive. */
+    archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
     health: new HealthMonitor({
       state: () => MutableRef.get(stateRef),
       appliedIndex: () => SubscriptionRef.getUnsafe(applied),

@@ -69,7 +69,10 @@ export const make = Effect.fnUntraced(function* (parts: {
       const message = { _tag: "StateDigest", term: node.state().currentTerm, ...report } as const
       for (const peer of PeerDirectory.peers(node.state()).keys()) peers.send(peer, message)
     },
-    onConfirmed: record,
+    onConfirmed: (digests) => {
+      record(digests)
+      node.archive.current?.onConfirmed(digests)
+    },
     setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
     requestCheck,
     database,

@@ -42,6 +42,11 @@ export interface ApplyMessage {
   readonly snapshotIndex: LogIndex.LogIndex
 }
 
+export interface LogObserver {
+  /** Called after each batch, before a snapshot can remove its entries from the log. */
+  readonly onApplied: (log: RaftLog.RaftLog, appliedIndex: LogIndex.LogIndex) => void
+}
+
 /** What the applier needs of its node. */
 export interface ApplyingNode {
   readonly applyCh: Queue.Dequeue<ApplyMessage>
@@ -54,6 +59,7 @@ export interface ApplyingNode {
   readonly state: () => { readonly log: RaftLog.RaftLog }
   readonly store: { readonly snapshots: SnapshotStore }
   readonly disk?: DiskState | undefined
+  readonly archive?: { readonly current: LogObserver | undefined }
 }
 
 /** The parts of a node that the applier tells about applied entries and restored snapshots. */
@@ -245,6 +251,7 @@ export const run = Effect.fnUntraced(function* (
         try: () => applier.applyBatch(message, observers),
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
       }).pipe(change)
+      node.archive?.current?.onApplied(message.log, applier.appliedIndex())
       observers.snapshots.onApplied()
       if (replicas.upgrades !== upgrades) yield* logChanges()
       yield* publishAppliedIndex()

@@ -138,6 +138,14 @@ export const stateDifferences = Metric.counter("raft_state_differences_total", {
   incremental: true
 })
 
+export const archiveLagSeconds = Metric.gauge("raft_archive_lag_seconds", {
+  description: "With an archive: age of the oldest write that is not archived; 0 on followers"
+})
+
+export const archiveFailing = Metric.gauge("raft_archive_failing", {
+  description: "With an archive: 1 while the node cannot use it, or does not share it with the leader"
+})
+
 // The following have the attribute `machine`.
 
 export const machineVersion = Metric.gauge("raft_machine_version", {

@@ -62,6 +62,8 @@ export const Status = Schema.Struct({
   machines: Schema.Array(RaftNode.MachineStatus),
   /** The releases of this node and of the members that are connected to it. */
   releases: RaftNode.RaftStatus.fields.releases,
+  /** Present if the node runs with an archive. */
+  archive: RaftNode.RaftStatus.fields.archive,
   members: Schema.Array(Member)
 }).annotate({ identifier: "Status" })
 export type Status = typeof Status.Type
