@@ -33,6 +33,10 @@ export const toBackupKey = (history: string, { lastIndex, lastMillis }: BackupNa
 export const toSegmentKey = (history: string, name: SegmentName): string =>
   `${history}/segments/${join(name.firstIndex, name.lastIndex, name.firstMillis, name.lastMillis)}.segment`
 
+/** Sorts just before the keys of the segments that begin at `firstIndex`. */
+export const toSegmentPrefix = (history: string, firstIndex: number): string =>
+  `${history}/segments/${join(firstIndex)}`
+
 const backupPattern = /^([^/]+)\/backups\/(\d{16})-(0\d{15})\.backup$/
 const segmentPattern = /^([^/]+)\/segments\/(\d{16})-(\d{16})-(0\d{15})-(0\d{15})\.segment$/
 

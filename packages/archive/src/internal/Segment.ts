@@ -10,8 +10,10 @@
  */
 import { decodeBlock, type EntryBlock, lastIndex, LogIndex, MalformedBlock } from "@effect-raft/core/LogEntry"
 import { LogEntry } from "@effect-raft/core/unstable"
+import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { hash } from "node:crypto"
+import { promisify } from "node:util"
 import * as Zlib from "node:zlib"
 import type { SegmentName } from "./Keys.ts"
 
@@ -59,15 +61,32 @@ export const toName = ({ blocks }: Pick<Segment, "blocks">): SegmentName => {
   }
 }
 
-/** Synchronous, so that a simulated run repeats. Keep a segment to about a megabyte, because this blocks the event loop. */
-export const encode = ({ blocks, digests, machines }: Segment): Uint8Array => {
+const toContents = ({ blocks, digests, machines }: Segment): Uint8Array => {
   const header = Buffer.from(
     Schema.encodeSync(HeaderJson)({ firstIndex: blocks[0]!.firstIndex, machines, digests })
   )
-  const contents = Buffer.concat([toUint32(header.byteLength), header, ...blocks.map(({ bytes }) => bytes)])
-  const body = Zlib.deflateRawSync(contents, { level: Zlib.constants.Z_BEST_SPEED })
-  return Buffer.concat([magic, toUint32(formatVersion), hash("sha256", body, "buffer"), body])
+  return Buffer.concat([toUint32(header.byteLength), header, ...blocks.map(({ bytes }) => bytes)])
 }
+
+const addPrefix = (body: Uint8Array): Uint8Array =>
+  Buffer.concat([magic, toUint32(formatVersion), hash("sha256", body, "buffer"), body])
+
+const compression = { level: Zlib.constants.Z_BEST_SPEED, chunkSize: 256 * 1024 }
+
+export const encode = (segment: Segment): Uint8Array =>
+  addPrefix(Zlib.deflateRawSync(toContents(segment), compression))
+
+/** So much is compressed in about a millisecond. */
+const maxInlineBytes = 64 * 1024
+
+/** Compresses a large segment in the thread pool, so that no write waits for it. */
+export const encodeInBackground = (segment: Segment): Effect.Effect<Uint8Array> =>
+  segment.blocks.reduce((sum, { bytes }) => sum + bytes.byteLength, 0) <= maxInlineBytes
+    ? Effect.sync(() => encode(segment))
+    : Effect.map(
+        Effect.promise(() => promisify(Zlib.deflateRaw)(toContents(segment), compression)),
+        addPrefix
+      )
 
 /** Throws if the bytes are damaged. */
 export const decode = (encoded: Uint8Array): Segment => {

@@ -1,0 +1,163 @@
+/**
+ * The archiver of one node. It checks the store, keeps the tail of the log, and runs an Uploader while the node leads.
+ */
+import * as Leadership from "@effect-raft/core/Leadership"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { type ArchiveStatus, RaftNode } from "@effect-raft/core/RaftNode"
+import { toBytes, toMillis, decodeOption } from "@effect-raft/core/unstable"
+import type * as ByteSize from "effect/ByteSize"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { ObjectStoreError, type Service } from "../../ObjectStore.ts"
+import * as Keys from "../Keys.ts"
+import * as Problems from "./Problems.ts"
+import * as Requests from "./Requests.ts"
+import { Tail } from "./Tail.ts"
+import * as Uploader from "./Uploader.ts"
+
+/**
+ * How a cluster is archived. Give every node the same settings.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Settings {
+  /** Every time since so long ago can be restored. Older objects stay while such a time needs them. Default: 7 days. */
+  readonly retention?: Duration.Input | undefined
+  /** How long a write waits for others to share its segment. The upload comes on top. Default: 750 milliseconds. */
+  readonly interval?: Duration.Input | undefined
+  /** A new backup is taken after so many segments. Default: 10,000. */
+  readonly backupAfterSegments?: number | undefined
+  /** And after so much log, or as much as the last backup has if that is more. Default: 128 MiB. */
+  readonly backupAfterSize?: ByteSize.Input | undefined
+  /** How much of the latest log each node keeps in memory. An outage with more writes can leave a gap. Default: 32 MiB. */
+  readonly bufferSize?: ByteSize.Input | undefined
+}
+
+const mebibyte = 1024 * 1024
+/** The longest that the store delays the start or the stop of a node. */
+const maxDelayMillis = 5_000
+/** A node that stops transfers its leadership first. For so long afterwards it still flushes, because its successor may stop too. */
+const handoverMillis = 30_000
+/** The time that a new leader has to write its marker. */
+const markerDelayMillis = 5_000
+const maxMarkerBackoffMillis = 30_000
+
+const validateSettings = (settings: Settings) =>
+  Effect.all({
+    retentionMillis: toMillis("retention", settings.retention ?? "7 days"),
+    intervalMillis: toMillis("interval", settings.interval ?? 750),
+    backupAfterSegments: decodeOption(
+      "backupAfterSegments",
+      Schema.Int.check(Schema.isGreaterThan(0)),
+      settings.backupAfterSegments ?? 10_000
+    ),
+    backupAfterBytes: toBytes("backupAfterSize", settings.backupAfterSize, 128 * mebibyte),
+    bufferBytes: toBytes("bufferSize", settings.bufferSize, 32 * mebibyte)
+  })
+
+/** Tries the kinds of requests that a leader needs. A store that is merely gone must not keep a node from starting. */
+const probe = (requests: Requests.Requests, key: string) =>
+  requests
+    .within(
+      maxDelayMillis,
+      Effect.all([requests.put(key, new Uint8Array(1)), requests.list(key), requests.delete(key)])
+    )
+    .pipe(
+      Effect.catch((error) =>
+        error.reason === "Misconfigured"
+          ? Effect.fail(error)
+          : Effect.logError(`This node starts, but cannot reach its archive. Check the URL: ${error.message}`)
+      )
+    )
+
+export const start = Effect.fnUntraced(function* (store: Service, given: Settings) {
+  const settings = yield* validateSettings(given)
+  const node = yield* RaftNode
+  const source = node["~archive"]
+  if (source.observer() !== undefined)
+    return yield* new InvalidOptions({
+      option: "url",
+      detail: "this node already has an archive; expected only one"
+    })
+  const requests = Requests.make(store)
+  const problems = Problems.make()
+  const tail = new Tail(settings.bufferBytes, source.log)
+  /** This node's latest term as the leader. It has an uploader when the end of the archive is known. */
+  let term: { readonly beganMillis: number; endedMillis?: number; uploader?: Uploader.Uploader } | undefined
+
+  const findLagMillis = (): ArchiveStatus["lagMillis"] => {
+    if (term === undefined || term.endedMillis !== undefined) return null
+    const oldestMillis = term.uploader === undefined ? term.beganMillis : term.uploader.findOldestMillis()
+    return oldestMillis === undefined ? 0 : Math.max(1, Math.round(source.logMillis() - oldestMillis))
+  }
+  yield* source.attach({
+    onApplied: tail.onApplied,
+    onConfirmed: tail.onConfirmed,
+    status: () => ({ lagMillis: findLagMillis(), problem: problems.describe() })
+  })
+  yield* probe(requests, `probe-${node.nodeId}`)
+
+  /** A node that knows a leader belongs to a cluster. */
+  const readHistory = Effect.map(node.status, (status) =>
+    Keys.toHistory({ ...status, clusterId: status.clusterId! })
+  )
+  const resume = Effect.flatMap(readHistory, (history) =>
+    Uploader.resume({ node, history, tail, requests, problems, settings })
+  )
+
+  const lead = Effect.gen(function* () {
+    const current: typeof term = { beganMillis: source.logMillis() }
+    term = current
+    yield* Effect.addFinalizer(() => Effect.sync(() => (current.endedMillis = source.logMillis())))
+    current.uploader = yield* problems.retry("read where the archive ends", resume, Uploader.maxBackoffMillis)
+    return yield* current.uploader.run
+  }).pipe(Effect.scoped)
+
+  /** Each node writes a marker, and looks for that of its leader, which is missing if they have different stores. */
+  const checkShared = Effect.fnUntraced(function* (leader: string) {
+    const history = yield* readHistory
+    const toKey = (nodeId: string) => `${history}/nodes/node-${nodeId}.marker`
+    yield* problems.retry(
+      "write to the archive",
+      requests.put(toKey(node.nodeId), new Uint8Array(1)),
+      Uploader.maxBackoffMillis
+    )
+    if (leader === node.nodeId) return
+    yield* Effect.sleep(markerDelayMillis)
+    const message = `The archive ${store.url} lacks ${toKey(leader)}. Give all nodes the same archive; a directory must be one that they share`
+    const findMarker = Effect.filterOrFail(
+      requests.list(toKey(leader)),
+      (found) => found.length > 0,
+      () => new ObjectStoreError({ reason: "Misconfigured", message })
+    )
+    yield* problems.retry(`see the archive of the leader ${leader}`, findMarker, maxMarkerBackoffMillis)
+  })
+  const checkLeaders = node.statusChanges.pipe(
+    Stream.map(({ leader }) => leader),
+    Stream.filter((leader) => leader !== null),
+    Stream.changes,
+    Stream.switchMap((leader) => Stream.fromEffect(checkShared(leader))),
+    Stream.runDrain
+  )
+
+  const finish = Effect.gen(function* () {
+    const { role } = yield* node.status
+    const hasJustLed = source.logMillis() - (term?.endedMillis ?? -Infinity) < handoverMillis
+    if (role === "Shutdown" || (role !== "Leader" && !hasJustLed)) return
+    yield* ((hasJustLed ? term?.uploader : undefined) ?? (yield* resume)).finish
+  })
+  // Finalizers run in reverse order, so this one runs when the fibers have ended.
+  yield* Effect.addFinalizer(() =>
+    Effect.catch(requests.within(maxDelayMillis, finish), ({ message }) =>
+      Effect.logWarning(
+        `This node stops before its last writes are archived, which is left to the next leader: ${message}`
+      )
+    )
+  )
+  // Both fail only when the node has failed, which `RaftNode.failure` reports.
+  yield* Effect.forkScoped(Effect.ignore(Leadership.run(() => lead)))
+  yield* Effect.forkScoped(Effect.ignore(checkLeaders))
+})

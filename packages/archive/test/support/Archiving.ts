@@ -1,0 +1,52 @@
+/** A state machine, a store with faults, and an archiver that needs nothing but fibers and the clock. */
+import { StateMachine } from "@effect-raft/core"
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import { hash } from "node:crypto"
+import * as Archiver from "../../src/internal/archiver/Archiver.ts"
+import * as Catalog from "../../src/internal/Catalog.ts"
+import * as ObjectStore from "../../src/ObjectStore.ts"
+
+/** Its state depends on every command and on their order. */
+export class Chain extends StateMachine.Service<Chain>()("Chain", {
+  state: Schema.Struct({ index: Schema.Int, hash: Schema.Int }),
+  initial: { index: 0, hash: 0 },
+  commands: {
+    Add: {
+      payload: { value: Schema.Int },
+      apply: (state, { value }, { index }) => ({
+        state: { index, hash: (state.hash * 31 + value) % 1_000_003 }
+      })
+    }
+  }
+}) {}
+
+export const layerDigest = Layer.succeed(Digest.Digest, {
+  digest: (_, data) => Effect.sync(() => hash("sha256", data, "buffer")),
+  digestHex: (_, data) => Effect.sync(() => hash("sha256", data))
+})
+
+export const layer = (store: ObjectStore.Service, settings: Archiver.Settings = {}) =>
+  Layer.provide(Layer.effectDiscard(Archiver.start(store, settings)), layerDigest)
+
+export const unavailable = Effect.fail(
+  new ObjectStore.ObjectStoreError({ reason: "Unavailable", message: "injected" })
+)
+
+export type Around = <A, E>(
+  request: Effect.Effect<A, E>,
+  name: string
+) => Effect.Effect<A, E | ObjectStore.ObjectStoreError>
+
+/** Passes the archiver's requests through `around`, with a name such as "put KEY". */
+export const intercept = (store: ObjectStore.Service, around: Around): ObjectStore.Service => ({
+  ...store,
+  put: (key, content) => Effect.suspend(() => around(store.put(key, content), `put ${key}`)),
+  list: (prefix, range) => Effect.suspend(() => around(store.list(prefix, range), `list ${prefix}`)),
+  delete: (key) => Effect.suspend(() => around(store.delete(key), `delete ${key}`))
+})
+
+export const listHistories = (store: ObjectStore.Service) =>
+  Effect.map(Effect.orDie(store.list("")), Catalog.toHistories)
