@@ -179,6 +179,9 @@ scenario(
 /** Opens the port at this offset. Tabs of one `context` share their cookies and connections. */
 type Open = (offset: number, context?: BrowserContext) => Promise<Page>
 
+/** Nine tabs are drawn in software, so they are small and without animation. */
+const phone = { viewport: { width: 360, height: 720 }, reducedMotion: "reduce" } as const
+
 const edit = (file: string, from: string, to: string) => {
   const text = NodeFs.readFileSync(file, "utf8")
   expect(text).toContain(from)
@@ -220,11 +223,13 @@ const sellThroughFaults = async (open: Open, cluster: Running, directory: string
     await Effect.runPromise(Effect.andThen(Http.awaitListening(url(300 + n)), Http.awaitReady(url(300 + n))))
   }
 
-  for (const [at, tab] of tabs.entries()) await buy(tab, `A${at + 1}`)
+  await Promise.all(tabs.map((tab, at) => hold(tab, `A${at + 1}`)))
+  await ann.getByText("Buy 8 seats").click()
+  await ann.getByText(tabs.map((_, at) => `You have ordered A${at + 1}.`).join(" ")).waitFor()
   await buy(bob, "B1")
   expect(lost.size).toBe(2)
 
-  // The checkout is on its way when the leader dies.
+  // The leader dies right after the click, before or after it has replied.
   await hold(ann, "B2")
   const killed = pidOf(leader)
   await ann.locator("#buy").click()
@@ -287,7 +292,7 @@ scenario(
       const open: Open = async (offset, context) => {
         const url = `http://127.0.0.1:${base + offset}`
         await Effect.runPromise(Http.awaitListening(url))
-        const page = await (context ?? (await browser.newContext())).newPage()
+        const page = await (context ?? (await browser.newContext(phone))).newPage()
         page.setDefaultTimeout(120_000)
         page.on("pageerror", ({ message }) => errors.push(message))
         await page.goto(url)
