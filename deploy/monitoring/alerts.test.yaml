@@ -236,7 +236,10 @@ tests:
   - name: an archive that is gone is reported until it has caught up
     interval: 30s
     input_series:
-      - { series: 'raft_archive_lag_seconds{job="effect-raft",group="default",node="n1"}', values: 0+30x20 0x19 }
+      - {
+          series: 'raft_archive_lag_seconds{job="effect-raft",group="default",node="n1"}',
+          values: 0+30x20 0x19
+        }
       - { series: 'raft_archive_failing{job="effect-raft",group="default",node="n1"}', values: 1x20 0x19 }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: [] }
