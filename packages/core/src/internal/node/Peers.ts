@@ -17,7 +17,7 @@ import {
   type TransportHandler
 } from "../ports/RaftTransport.ts"
 import * as Signature from "../model/Signature.ts"
-import * as SupportedVersion from "../machine/SupportedVersion.ts"
+import * as SupportedVersion from "../replica/SupportedVersion.ts"
 import * as V8Version from "../model/V8Version.ts"
 import * as CatchUpLog from "../peers/CatchUpLog.ts"
 import * as DroppedMessages from "../peers/DroppedMessages.ts"

@@ -7,7 +7,7 @@
 import * as NodeState from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
-import * as SupportedVersion from "../machine/SupportedVersion.ts"
+import * as SupportedVersion from "./SupportedVersion.ts"
 import type { Replica } from "./Replica.ts"
 import type { Machine } from "../machine/Machine.ts"
 

@@ -1,5 +1,5 @@
 /** How a node tells its peers which state machines it has, and the highest version of each that it supports. */
-import type { Machine } from "./Machine.ts"
+import type { Machine } from "../machine/Machine.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 
 type Versioned = Pick<Machine, "id" | "firstVersion" | "version">
