@@ -52,3 +52,12 @@ it("status names the members for which a version waits, until the leader has swi
   expect(withLeaderAt(2)).toContain("app/Bank: version 3 waits for n1, n3")
   expect(withLeaderAt(3)).not.toContain("waits")
 })
+
+it("the preview of a removal shows the migrations of a SQL machine, and the version of any other", () => {
+  const machine = { name: "app/Bank", state: "Active", version: 0, oldestVersion: 0, schedule } as const
+  const migrations = { applied: 2, listed: 2, lastName: null, failed: [] }
+  const text = MachinesText.formatContents({ ...machine, migrations })
+  expect(text).toContain("migrations applied: 2")
+  expect(text).not.toContain("version")
+  expect(MachinesText.formatContents({ ...machine, version: 3 })).toContain("version 3")
+})

@@ -58,6 +58,15 @@ export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
   ].join("\n")
 }
 
+/** What the removal of a machine deletes. A SQL machine has migrations instead of a version. */
+export const formatContents = ({ migrations, name, schedule, version }: MachineStatus): string => {
+  const state =
+    migrations === undefined
+      ? `version ${version}, with its state`
+      : `with its database; migrations applied: ${migrations.applied}`
+  return `${name}, ${state}; scheduled items: ${schedule.count}`
+}
+
 const formatOverdue = ({ oldestOverdue: item, overdueMillis }: MachineStatus["schedule"]): string => {
   if (item === null) return "-"
   const rounded = overdueMillis < 1000 ? overdueMillis : overdueMillis - (overdueMillis % 1000)

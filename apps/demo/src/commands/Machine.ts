@@ -8,6 +8,7 @@ import * as Flag from "effect/cli/Flag"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { misuse } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import * as MachinesText from "../client/MachinesText.ts"
 import * as Operator from "../client/Operator.ts"
 
 const remove = Command.make(
@@ -68,7 +69,7 @@ const preview = Effect.fnUntraced(function* (nodes: Operator.Nodes, name: string
       ? JSON.stringify(found)
       : [
           "dry run: nothing was changed",
-          `would delete: ${name}, version ${found.version}, with its state; scheduled items: ${found.schedule.count}`,
+          `would delete: ${MachinesText.formatContents(found)}`,
           `would keep: ${kept.join(", ")}`
         ].join("\n")
   )
