@@ -1,4 +1,5 @@
-/** The limits that no option changes, from their constants. */
+/** The limits that have no setting of their own, from their constants. */
+import { maxMillis, maxPartBytes } from "../../../packages/core/src/internal/evaluation/Limits.ts"
 import { ResolvedConfig } from "../../../packages/core/src/internal/model/ResolvedConfig.ts"
 import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
 import { constantOf } from "./Source.ts"
@@ -66,6 +67,16 @@ export const limits = (): string =>
       ["etcd watches per node", limit("etcd/services/Watchers", "maxWatches"), "refused"],
       ["SQL result rows", limit("sqlite/sql/Values", "maxRows"), "statement fails"],
       ["SQL result size", limit("sqlite/sql/Values", "maxResultBytes"), "statement fails"],
+      ["SQL recursion rows", limit("sqlite/sql/Recursion", "maxRows"), "statement fails"],
+      [
+        "rows visited by a SQL handler, by default",
+        limit("sqlite/sql/RowBudget", "defaultMaxRows"),
+        "call fails"
+      ],
+      ["statements per SQL command", limit("sqlite/sql/Recording", "maxStatements"), "command fails"],
+      ["database growth per SQL command", limit("sqlite/sql/Recording", "maxGrowthBytes"), "command fails"],
+      ["writes or reply per SQL command, by default", formatBytes(maxPartBytes(settings)), "command fails"],
+      ["milliseconds per SQL command, by default", format(maxMillis(settings)), "command fails"],
       ["persisted queues", limit("cluster/queues/Queues", "maxBytes"), "`QueuesFull`"]
     ]
   )
