@@ -133,7 +133,7 @@ const nativeRequests = ({
     ...commands.map((bytes) => ({ _tag: "Propose", command: bytes }) as const),
     ...queries.map((bytes) => ({ _tag: "Query", consistency: "stale", query: bytes }) as const),
     ...queries.map((bytes) => {
-      const request = streamRequest.encode({ _tag: "Answers", after: -1, query: bytes })
+      const request = streamRequest.encode({ _tag: "Answers", query: bytes })
       return { _tag: "Subscribe", creditBytes: 65_536, request } as const
     })
   ].map((request, id) => ({ ...request, id }))

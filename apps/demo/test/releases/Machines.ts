@@ -157,7 +157,6 @@ const accountCalls = {
     RemoteStreams.request.encode({ _tag: "State", index: 1 }),
     RemoteStreams.request.encode({
       _tag: "Answers",
-      after: -1,
       query: Account.internals.machine.query.encode(isAbove)
     })
   ]

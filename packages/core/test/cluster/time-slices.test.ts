@@ -107,7 +107,7 @@ const loads: Record<string, Effect.Effect<unknown, unknown, Slow | RaftNode>> = 
     _tag: "Subscribe",
     id,
     creditBytes: 1000,
-    request: RemoteStreams.request.encode({ _tag: "Answers", after: -1, query: queryOf(id) })
+    request: RemoteStreams.request.encode({ _tag: "Answers", query: queryOf(id) })
   }))
 }
 
@@ -125,7 +125,6 @@ it.live(
       const command = withNegative(Slow.internals.machine.command.encode({ _tag: "Set", id: 0 } as never))
       const request = RemoteStreams.request.encode({
         _tag: "Answers",
-        after: -1,
         query: withNegative(queryOf(0))
       })
       const answers: Array<ClientAnswer> = []

@@ -102,7 +102,7 @@ it.effect("a query, live query or allow that throws for a client is logged, once
     yield* cluster.client(Till).state()
     const { clientService } = cluster.node(cluster.nodeIds[0]!)
     const query = Till.internals.machine.query.encode({ _tag: "Price", ...hostile })
-    const request = RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })
+    const request = RemoteStreams.request.encode({ _tag: "Answers", query })
     const command = Guarded.internals.machine.command.encode({ _tag: "Touch" })
     const calls = [
       [Till.key, { _tag: "Query", consistency: "stale", query }],

@@ -14,7 +14,6 @@ import { NoLeader } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as FirstAnswers from "../../src/internal/live/FirstAnswers.ts"
 import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
-import { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import { standalone } from "./Standalone.ts"
 
 let runs = 0
@@ -100,20 +99,14 @@ it.effect("a slow subscriber gets the latest answer, and the others get each one
   })
 )
 
-it("a client that resumes gets an answer when the node has reached its index, also with entries of other machines", () => {
+it("an answer is encoded once for all remote subscribers", () => {
   const { machine } = Counter.internals
   const instance = standalone(machine)
   const query = machine.query.encode({ _tag: "Count", unit: 1 } as never)
-  const request = RemoteStreams.request.encode({ _tag: "Answers", after: 2, query })
-  let isReady = false
-  const { next } = instance.subscribe(request, () => (isReady = true))
-  instance.view().reach(LogIndex.make(1))
-  assert.isUndefined(next())
-  instance.view().reach(LogIndex.make(2))
-  assert.isTrue(isReady)
-  const item = next()
+  const request = RemoteStreams.request.encode({ _tag: "Answers", query })
+  const item = instance.subscribe(request, constVoid).next()
   assert.isDefined(item)
-  assert.strictEqual(instance.subscribe(request, constVoid).next(), item, "it is encoded once")
+  assert.strictEqual(instance.subscribe(request, constVoid).next(), item)
 })
 
 it.effect("the first answers at a follower that is behind include an acknowledged write", () =>

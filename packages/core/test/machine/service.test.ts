@@ -165,7 +165,7 @@ describe("the service of a state machine", () => {
     const { machine } = Stock.internals
     const instance = standalone(machine)
     const query = machine.query.encode({ _tag: "Count" })
-    const request = RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })
+    const request = RemoteStreams.request.encode({ _tag: "Answers", query })
     const { next } = instance.subscribe(request, () => undefined)
     const first = next()
     assert.isDefined(first)

@@ -39,7 +39,7 @@ const requests: ReadonlyArray<ClientRequest> = [
     _tag: "Subscribe",
     id: 3,
     creditBytes: 1000,
-    request: RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })
+    request: RemoteStreams.request.encode({ _tag: "Answers", query })
   }
 ]
 

@@ -10,23 +10,16 @@ import * as RemoteStreams from "./RemoteStreams.ts"
 export const follow = (channel: Channel, query: Uint8Array): Stream.Stream<Uint8Array, RaftError> =>
   channel.local === undefined ? followRemote(channel, query) : channel.local().follow(query)
 
-/** A client continues at another node when this one stops. */
-const followRemote = (channel: Channel, query: Uint8Array) => {
-  let after = -1
-  return channel
+/** A client continues at another node when this one stops. That node's first answer is linearizable, so never an older one. */
+const followRemote = (channel: Channel, query: Uint8Array) =>
+  channel
     .subscribe({
-      request: () => RemoteStreams.request.encode({ _tag: "Answers", after, query }),
+      request: () => RemoteStreams.request.encode({ _tag: "Answers", query }),
       isQuery: true
     })
     .pipe(
       // A slow consumer skips to the latest answer that has arrived.
       Stream.mapArray((items) => Array.of(Array.lastNonEmpty(items))),
-      Stream.map((bytes) => {
-        const { answer, index } = RemoteStreams.decodeAnswer(bytes)
-        after = index
-        return answer
-      }),
       // After a lost connection, the next node sends its current answer even if the client has it already.
       Stream.changesWith(Bytes.Equivalence)
     )
-}

@@ -26,21 +26,11 @@ export interface LiveQueries {
    * Follows an encoded query; throws if it is invalid. `next` returns the current answer unless that equals the one
    * before, and throws if the query does or the caller may not ask it. `onReady` is as in `Subscribe`.
    */
-  readonly follow: (
-    query: Uint8Array,
-    caller: Sender | undefined,
-    onReady: () => void
-  ) => Subscription<LiveAnswer>
+  readonly follow: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Subscription
   /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
   readonly run: (read: <A>(f: () => A) => Effect.Effect<A, RaftErrorReason>) => Effect.Effect<void>
   /** The machine was removed, so `read` fails from now on. */
   readonly onRemoved: () => void
-}
-
-/** An encoded answer, which has held since the entry at `index` or longer. */
-export interface LiveAnswer {
-  readonly index: number
-  readonly bytes: Uint8Array
 }
 
 /** A query with its payload, or the check whether one caller may ask it. */
@@ -50,7 +40,7 @@ interface Computation {
   subscribers: number
   /** The subscribers that have taken `result`, and are to be woken when it differs. */
   readonly waiting: Set<() => void>
-  result?: Result.Result<LiveAnswer, unknown>
+  result?: Result.Result<Uint8Array, unknown>
   /** The state for which `result` holds, and whether a command has since written something that it depends on. */
   basis?: { at: StateAt<unknown>; readonly isWritten: () => boolean } | undefined
 }
@@ -117,10 +107,10 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
   }
 
   /** Runs the computation again if its result is outdated, and wakes its subscribers if the new result differs. */
-  const refresh = (computation: Computation): Result.Result<LiveAnswer, unknown> => {
+  const refresh = (computation: Computation): Result.Result<Uint8Array, unknown> => {
     if (checkCurrent(computation)) return computation.result!
-    const { appliedIndex: index, current: at } = applied
-    const before = computation.result && Result.getOrUndefined(computation.result)?.bytes
+    const at = applied.current
+    const before = computation.result && Result.getOrUndefined(computation.result)
     let isWritten: () => boolean = constTrue
     const result = Result.try(() => {
       let bytes!: Uint8Array
@@ -129,11 +119,11 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       if (trackReads !== undefined && at.version === machine.version) isWritten = trackReads(at.state, run)
       else run()
       const areAnswers = before !== undefined && before !== dependsOnCaller && bytes !== dependsOnCaller
-      return { index, bytes: areAnswers && Bytes.Equivalence(before, bytes) ? before : bytes }
+      return areAnswers && Bytes.Equivalence(before, bytes) ? before : bytes
     })
     computation.result = result
     computation.basis = { at, isWritten }
-    if (Result.isFailure(result) || result.success.bytes !== before) wake(computation)
+    if (Result.isFailure(result) || result.success !== before) wake(computation)
     return result
   }
 
@@ -154,7 +144,7 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
     let personal: Computation | undefined
     // `waiting` tells subscribers apart by their listeners, and two of them may pass the same `onReady`.
     const listener = () => onReady()
-    const take = (computation: Computation): LiveAnswer => {
+    const take = (computation: Computation): Uint8Array => {
       computation.waiting.delete(listener)
       const value = Result.getOrThrow(refresh(computation))
       computation.waiting.add(listener)
@@ -165,12 +155,12 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       next: () => {
         if (permission !== undefined) take(permission)
         let latest = take(shared)
-        if (latest.bytes === dependsOnCaller) {
+        if (latest === dependsOnCaller) {
           personal ??= acquire(callerKey, (at) => Versions.answer(machine, at, asked, { caller: admit(at) }))
           latest = take(personal)
         } else personal?.waiting.delete(listener)
-        const isSame = last !== undefined && Bytes.Equivalence(last, latest.bytes)
-        last = latest.bytes
+        const isSame = last !== undefined && Bytes.Equivalence(last, latest)
+        last = latest
         return isSame ? undefined : latest
       },
       close: () => {

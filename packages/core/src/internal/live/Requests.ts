@@ -50,7 +50,7 @@ export const withLiveQueryChecks =
 /**
  * Opens a subscription. Throws if its request is invalid.
  *
- * After a lost connection a client subscribes again at any node, with a request that says which items it has seen. If this
+ * After a lost connection a client subscribes again at any node. The request for a stream says which items it has seen. If this
  * node has not applied those yet, the subscription has no item until it has.
  */
 export const subscribe = (
@@ -62,13 +62,7 @@ export const subscribe = (
 ): Subscription => {
   const parts = CallerHeader.split(bytes)
   const request = RemoteStreams.request.decode(parts?.rest ?? bytes)
-  if (request._tag === "Answers")
-    return RemoteStreams.openAnswers(
-      applied,
-      liveQueries.follow(request.query, parts?.caller, onReady),
-      request.after,
-      onReady
-    )
+  if (request._tag === "Answers") return liveQueries.follow(request.query, parts?.caller, onReady)
   const open = (caller: Caller) =>
     request._tag === "Stream"
       ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller })

@@ -179,8 +179,7 @@ const follow = (
       return Queue.take(wakeUps).pipe(
         Effect.andThen(next),
         Stream.fromEffectRepeat,
-        Stream.filter(Predicate.isNotUndefined),
-        Stream.map(({ bytes }) => bytes)
+        Stream.filter(Predicate.isNotUndefined)
       )
     })
   )
