@@ -7,6 +7,7 @@
 import type * as Schema from "effect/Schema"
 import type { Simplify, UnionToIntersection } from "effect/Types"
 import type * as Definition from "./internal/machine/Definition.ts"
+import { cronsKey } from "./internal/model/CronsKey.ts"
 
 /**
  * The Schemas of a command, query or job. By default it has no fields, no result and no error.
@@ -97,10 +98,12 @@ export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
 export const merge = <const Parts extends ReadonlyArray<Contract<object>>>(
   ...parts: Parts
 ): { readonly [Kind in keyof Contract]-?: Simplify<UnionToIntersection<Methods<Parts[number], Kind>>> } => {
-  const entriesOf = (kind: keyof Contract | "crons") =>
-    parts.flatMap((part: Contract<object> & { readonly crons?: {} }) => Object.entries(part[kind] ?? {}))
+  const entriesOf = (kind: keyof Contract | "crons" | typeof cronsKey) =>
+    parts.flatMap((part: Contract<object> & { readonly crons?: {}; readonly [cronsKey]?: {} }) =>
+      Object.entries(part[kind] ?? {})
+    )
   const [commands, queries, jobs] = [entriesOf("commands"), entriesOf("queries"), entriesOf("jobs")]
-  const crons = entriesOf("crons")
+  const crons = [...entriesOf("crons"), ...entriesOf(cronsKey)]
   const names = [...commands, ...queries, ...jobs].map(([name]) => name)
   names.push(...crons.map(([name]) => `the cron ${name}`))
   const repeated = names.find((name, at) => names.indexOf(name) !== at)
@@ -110,7 +113,7 @@ export const merge = <const Parts extends ReadonlyArray<Contract<object>>>(
     commands: Object.fromEntries(commands),
     queries: Object.fromEntries(queries),
     jobs: Object.fromEntries(jobs),
-    // An empty field would replace the crons of the class, or of its previous version.
-    ...(crons.length > 0 && { crons: Object.fromEntries(crons) })
+    // An empty field would replace the crons of the previous version.
+    ...(crons.length > 0 && { [cronsKey]: Object.fromEntries(crons) })
   } as never
 }

@@ -153,7 +153,8 @@ export const Service =
       readonly crons?: NoInfer<StateMachine.Crons<StateMachine.Items<CN, CP> | StateMachine.Items<JN, JP>>>
       /**
        * How many rows of tables and recursions one query may visit before it fails with `QueryTooExpensive`. Default:
-       * 250,000. It also limits the reading statements of a command. The guide lists what is not counted.
+       * 250,000. It also limits the reading statements of a command, and an `allow`, which denies the call beyond it. The
+       * guide lists what is not counted.
        */
       readonly maxQueryRows?: number
       /**

@@ -101,6 +101,22 @@ it("a missing or unknown handler, a missing allow and a repeated cron are refuse
   assert.throws(() => Contract.merge(Mail, Again), "the cron often is defined twice")
 })
 
+it("the crons of features and of the class are joined in either order, unless a name repeats", () => {
+  const features = { migrations: ["CREATE TABLE cards (title TEXT) STRICT"], ...Contract.merge(Cards, Mail) }
+  const ping = { cron, run: "Ping" } as const
+  class First extends SqlMachine.Service<First>()("First", { crons: { ping }, ...features }) {}
+  class Last extends SqlMachine.Service<Last>()("Last", { ...features, crons: { ping } }) {}
+  for (const { internals } of [First, Last])
+    assert.deepEqual(
+      internals.machine.crons.map(({ label }) => label),
+      ["often", "ping"]
+    )
+  assert.throws(
+    () => SqlMachine.Service()("Twice", { ...features, crons: { often: ping } }),
+    "the cron often is defined in a feature and in the class"
+  )
+})
+
 // Mistakes that the compiler finds.
 expectTypeOf(() => {
   const Titles = { allow, read: () => [] }

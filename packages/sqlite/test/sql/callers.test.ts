@@ -310,6 +310,32 @@ it.effect("a client cannot name another client, as the caller or as the one that
   })
 )
 
+const countsTo = (sql: SqlMachine.ReadSql, { rows }: { readonly rows: number }) =>
+  sql.all`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ${rows}) SELECT i FROM n`
+    .length > 0
+const costly = { payload: { rows: Schema.Int }, success, allow: countsTo }
+
+class Costly extends SqlMachine.Service<Costly>()("test/Costly", {
+  migrations: ["CREATE TABLE banned (id TEXT) STRICT"],
+  maxQueryRows: 100,
+  commands: { Write: { ...costly, apply: () => ({ success: "done" }) } },
+  queries: { Read: { ...costly, read: () => "done" } }
+}) {}
+
+it.effect("an allow that visits more than maxQueryRows denies the call", () =>
+  Effect.gen(function* () {
+    const { club, follow, run } = yield* start(Costly)
+    const { Read, Write } = club as unknown as Costly["Service"]
+    for (const [rows, result] of [
+      [200, "PermissionDenied"],
+      [60, "done"]
+    ] as const) {
+      expect(yield* as("ann")(run(Read({ rows }), Write({ rows })))).toEqual([result, result])
+      expect(yield* follow("ann", Read.changes({ rows }))).toEqual([result])
+    }
+  })
+)
+
 class Feed extends StateMachine.Service<Feed>()("test/Feed", {
   state: {
     snapshot: () => [],

@@ -3,6 +3,7 @@ import * as Record from "effect/Record"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { Contract, Failure, Methods, Payload, Success } from "../../Contract.ts"
 import type { QueryMeta } from "../model/ApplyMeta.ts"
+import { cronsKey } from "../model/CronsKey.ts"
 import type { Allow, Crons, ReadResult } from "./Definition.ts"
 import type { JobOptions } from "./JobPolicy.ts"
 
@@ -50,7 +51,7 @@ export type Handlers<C, Others, State, ReadState, Meta, Results> = {
 export interface Options<C, Others extends ReadonlyArray<Contract>> {
   /** The contracts of other features of the machine, whose commands and jobs `meta.schedule`, `onFailure` and `crons` may name. */
   readonly schedules?: Others
-  /** As in `Service`. A machine has its crons either in its features or in its class, because one field replaces the other. */
+  /** As in `Service`. The machine has the crons of its features and those of its class; their names must differ. */
   readonly crons?: NoInfer<Crons<Item<C | Others[number]>>>
 }
 
@@ -75,6 +76,8 @@ export interface Feature<C, State, ReadState = State> {
   readonly jobs: Methods<C, "jobs">
 }
 
+export { cronsKey }
+
 /** Node runs TypeScript without checking its types, so this repeats what they require. */
 export const make = (contract: Contract, handlers: object, crons: object | undefined): object => {
   const names = Object.keys({ ...contract.commands, ...contract.queries, ...contract.jobs })
@@ -92,6 +95,6 @@ export const make = (contract: Contract, handlers: object, crons: object | undef
     commands: join("commands", ["apply", "allow"]),
     queries: join("queries", ["read", "allow"]),
     jobs: join("jobs", []),
-    ...(crons !== undefined && { crons })
+    ...(crons !== undefined && { [cronsKey]: crons })
   }
 }

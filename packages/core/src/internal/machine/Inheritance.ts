@@ -1,15 +1,30 @@
 /** A version of a state machine inherits from the previous one what it does not replace. */
 import { identity } from "effect/Function"
 import * as Record from "effect/Record"
+import { cronsKey } from "../model/CronsKey.ts"
 import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
 
 /** The names of all functions that take the state as an argument. */
 const listHandlers = ({ allow, commands, queries, streams }: WrittenDefinition): ReadonlyArray<string> =>
   Object.keys({ ...commands, ...queries, ...streams, ...(allow && { allow }) })
 
+/** Adds the crons of the features that were spread into a definition to its own. */
+const joinCrons = (
+  name: string,
+  { [cronsKey]: ofFeatures, ...own }: WrittenDefinition & { readonly [cronsKey]?: AnyDefinition["crons"] }
+): WrittenDefinition => {
+  if (ofFeatures === undefined) return own
+  const repeated = Object.keys(own.crons ?? {}).find((label) => Object.hasOwn(ofFeatures, label))
+  if (repeated !== undefined)
+    throw new Error(
+      `${name}: the cron ${repeated} is defined in a feature and in the class; rename one of them`
+    )
+  return { ...own, crons: { ...ofFeatures, ...own.crons } }
+}
+
 /** The complete definition. Throws if it would lose a handler that `without` does not name. */
 export const resolve = (name: string, written: WrittenDefinition): AnyDefinition => {
-  const { without = [], ...own } = written
+  const { without = [], ...own } = joinCrons(name, written)
   if (own.previous === undefined) {
     if (written.without !== undefined) throw new Error(`${name}: without needs a previous version`)
     return { ...own, commands: own.commands ?? {} } as AnyDefinition

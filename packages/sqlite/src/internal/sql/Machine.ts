@@ -2,6 +2,7 @@
 import type { Migration } from "@effect-raft/core/OnDisk"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
+import { Feature } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
@@ -36,6 +37,7 @@ export interface Definition {
   readonly commands?: Readonly<Record<string, Command>>
   readonly jobs?: Readonly<Record<string, object>>
   readonly crons?: Readonly<Record<string, object>>
+  readonly [Feature.cronsKey]?: object
   readonly queries?: Readonly<Record<string, Query>>
   readonly functions?: Readonly<Record<string, (...values: Array<never>) => Value>>
   readonly maxQueryRows?: number
@@ -87,7 +89,7 @@ export const make = (name: string, definition: Definition): object => {
 
   /** What is not a function is left for the core to report. */
   const toRule = (tag: string, rule: Rule | undefined) =>
-    typeof rule === "function" ? failingClosed(rule, makeHandler(tag)) : rule
+    typeof rule === "function" ? failingClosed(rule, maxQueryRows, makeHandler(tag)) : rule
 
   const machine = StateMachine.Service()(name, {
     state: Structure.make(migrations, functions),
@@ -110,6 +112,7 @@ export const make = (name: string, definition: Definition): object => {
     }),
     jobs,
     crons,
+    [Feature.cronsKey]: definition[Feature.cronsKey],
     queries: Record.map(queries, (query, tag) => {
       const handler = makeHandler(tag)
       return {
@@ -162,10 +165,10 @@ const withOwnErrors = (error: Schema.Top | undefined) =>
 
 /** The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies access. */
 const failingClosed =
-  (rule: Rule, handler: Handler) =>
+  (rule: Rule, maxRows: number, handler: Handler) =>
   (database: Database, ...args: Array<unknown>): boolean | AccessDenied => {
     try {
-      return database.read((sql) => rule(sql, ...args), handler)
+      return database.allow((sql) => rule(sql, ...args), maxRows, handler)
     } catch (cause) {
       database.checkFault()
       if (cause instanceof AccessDenied) return cause
