@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as TurnRuns from "./TurnRuns.ts"
 
-const seeds = 6
+const seeds = 8
 
 describe("a task of the leader and the subscribers to a live query", () => {
   it(`keep their promises under faults, with seeds 1 to ${seeds}`, () => {
@@ -10,6 +10,7 @@ describe("a task of the leader and the subscribers to a live query", () => {
     // Otherwise the runs would show nothing.
     assert.isAbove(seen.turns, 10 * seeds)
     assert.isAbove(seen.leaders, seeds)
+    assert.isAbove(seen.refusedTokens, 0)
     assert.isAbove(seen.answers, 10 * seeds)
   })
 })
