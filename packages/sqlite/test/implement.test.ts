@@ -140,5 +140,5 @@ expectTypeOf(() => {
   // @ts-expect-error a wrong state
   StateMachine.implement(mail, { Notify: { allow, apply: () => ({ state: 1 }) } }, { state })
   // @ts-expect-error a feature for another state
-  StateMachine.Service()("Other", { state: Schema.Int, initial: 0, ...InMemory })
+  return StateMachine.Service()("Other", { state: Schema.Int, initial: 0, ...InMemory })
 }).toBeFunction()

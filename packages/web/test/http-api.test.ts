@@ -265,6 +265,6 @@ it.effect.each([
       ...options,
       caller: () => Effect.die("unused")
     })
-    expect((yield* Effect.flip(HttpRouter.toHttpEffect(routes))).message).toContain(message)
+    expect((yield* Effect.flip(Effect.asVoid(HttpRouter.toHttpEffect(routes)))).message).toContain(message)
   }).pipe(Effect.provide([Names.layerMemory, HttpServer.layerServices]))
 )

@@ -16,7 +16,7 @@ it("a job keeps its id when an edited handler first cancels an item or schedules
   const table = new ScheduleTable()
   const planner = new Planner(Orders.internals.machine, table)
   const payTwiceAfter = (edit: () => void) => {
-    planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta)
+    planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta, false)
     edit()
     const keys = ["first", "second"]
     for (const key of keys) planner.schedule("Pay", {}, { key })

@@ -83,7 +83,7 @@ it("the schedule of a machine with its own quota is full at 8 MiB, but accepts a
   const table = new ScheduleTable()
   const planner = new Planner({ ...Orders.internals.machine, hasMemoryQuota: false }, table)
   const plan = (key: string) => planner.schedule("Fire", { name: "a".repeat(65_000) }, { key })
-  planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta)
+  planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta, false)
   for (let at = 0; at < 128; at++) plan(`${at}`)
   expect(() => plan("more")).toThrow(QuotaExceeded)
   plan("0")

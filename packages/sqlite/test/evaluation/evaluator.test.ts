@@ -20,7 +20,14 @@ it.effect("a handler runs once, may use random numbers, and has no position in t
     const found = yield* texts
     expect(found[0]!.length).toBeGreaterThan(36)
     expect([found, runs]).toEqual([onAll(found[0]!), ["a"]])
-    expect(keys).toEqual(["timestampMillis", "termStartMillis", "uptimeMillis", "caller", "schedule", "cancel"])
+    expect(keys).toEqual([
+      "timestampMillis",
+      "termStartMillis",
+      "uptimeMillis",
+      "caller",
+      "schedule",
+      "cancel"
+    ])
   })
 )
 

@@ -66,7 +66,7 @@ const define = SqlMachine.Service<"Numbers">()
 const Numbers = define("Numbers", {
   migrations: [schema],
   maxQueryRows: 100,
-  allow: { operate: (sql) => sql.all`SELECT * FROM t`.length > 0 },
+  allow: { operate: (sql) => sql.all`SELECT * FROM t LIMIT 60`.length > 0 },
   queries: {
     Ask: {
       payload: { text: Schema.String },
@@ -77,7 +77,7 @@ const Numbers = define("Numbers", {
 })
 const count = { text: "SELECT count(*) FROM t" }
 
-it.effect("local and remote callers and subscribers get the error, and allow has no budget", () =>
+it.effect("local and remote callers and subscribers get the error, and allow has its own budget", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Numbers, { size: 1 })
     const reason = new QueryTooExpensive({ bound: "maxQueryRows", limit: 100 })
@@ -85,7 +85,7 @@ it.effect("local and remote callers and subscribers get the error, and allow has
       for (const call of [Ask(count), Stream.runDrain(Ask.changes(count))])
         expect((yield* cluster.drive(Effect.flip(call))).reason).toEqual(reason)
     const asAnn = Effect.provideService(Caller.Current, { kind: "client", id: "ann" })
-    expect(yield* asAnn(cluster.at(Numbers, "n1").Ask({ text: "SELECT 1" }))).toBe(1)
+    expect(yield* asAnn(cluster.at(Numbers, "n1").Ask({ text: `${count.text} WHERE id <= 60` }))).toBe(60)
   })
 )
 

@@ -59,7 +59,7 @@ class Files extends SqlMachine.Service<Files>()("test/Files", {
         sql.run`INSERT INTO files VALUES (zeroblob(100000))`
       }
     },
-    AddLater: { apply: (_sql, _, meta) => meta.schedule("Add", {}, { after: "1 second" }) },
+    AddLater: { apply: (_sql, _, meta) => meta.schedule("Add", {}, { after: "20 seconds" }) },
     Clear: {
       apply: (sql) => {
         sql.run`DELETE FROM files`
@@ -75,6 +75,7 @@ it.effect("the alarm is replicated, lets timers pass, and ends after a delete", 
       config: { diskQuotaBytes: "250 KiB", snapshotEveryEntries: 2 }
     })
     const files = cluster.client(Files)
+    yield* files.AddLater()
     for (let added = 0; added < 3; added++) yield* files.Add()
     yield* cluster.advance("1 second")
     assert.nestedPropertyVal(yield* Effect.flip(files.Add()), "reason._tag", "QuotaExceeded")
@@ -82,8 +83,10 @@ it.effect("the alarm is replicated, lets timers pass, and ends after a delete", 
     // Each node finds the alarm in its snapshot. The test cluster compares their replies.
     for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
     assert.nestedPropertyVal(yield* Effect.flip(files.Add()), "reason._tag", "QuotaExceeded")
-    yield* files.AddLater()
-    yield* cluster.advance("2 seconds")
+    // The schedule counts against the quota too.
+    assert.nestedPropertyVal(yield* Effect.flip(files.AddLater()), "reason._tag", "QuotaExceeded")
+    assert.strictEqual(yield* files.Count(), 3)
+    yield* cluster.advance("20 seconds")
     assert.strictEqual(yield* files.Count(), 4)
 
     yield* files.Clear()

@@ -20,7 +20,7 @@ const explanations: Readonly<Record<string | number, string>> = {
 const damageCodes: ReadonlyArray<unknown> = [11, 26]
 
 /** SQLite's primary result code, or the system's name of an error, such as `ENOENT`. */
-export const codeOf = (cause: unknown): number | string | undefined => {
+const codeOf = (cause: unknown): number | string | undefined => {
   if (Predicate.hasProperty(cause, "errcode") && Predicate.isNumber(cause.errcode))
     return cause.errcode & 0xff
   return Predicate.hasProperty(cause, "code") && Predicate.isString(cause.code) ? cause.code : undefined

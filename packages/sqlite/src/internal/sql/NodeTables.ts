@@ -9,7 +9,7 @@ import type { DatabaseSync, SQLInputValue } from "node:sqlite"
 import { reservedPrefix } from "./Rules.ts"
 import type { Transaction } from "./Transaction.ts"
 
-export const prefix = `${reservedPrefix}rows_`
+const prefix = `${reservedPrefix}rows_`
 
 export const list = (db: DatabaseSync): ReadonlyArray<string> =>
   db
