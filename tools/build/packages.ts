@@ -102,6 +102,6 @@ const files = ["", ...needed.map((name) => `${name}-`)].map(
 )
 console.log(
   `Packed ${archives.length} packages of version ${version}. For a state machine, run this in your project, and add the ` +
-    "archives of sqlite, dashboard, cluster, kv or etcd when you need them:\n"
+    "other archives, such as sqlite or web, when you need them:\n"
 )
 console.log(`npm install ${libraries.join(" ")} vitest ${files.join(" ")}`)
