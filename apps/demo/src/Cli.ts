@@ -96,6 +96,7 @@ const loaders = {
   machine: async () => (await import("./commands/Machine.ts")).machine,
   schedule: async () => (await import("./commands/Schedule.ts")).schedule,
   backup: async () => (await import("./commands/Backup.ts")).backup,
+  archive: async () => (await import("./commands/Archive.ts")).archive,
   import: async () => (await import("./commands/Import.ts")).importCommand,
   restore: async () => (await import("./commands/Restore.ts")).restore,
   recover: async () => (await import("./commands/Recover.ts")).recover,

@@ -9,6 +9,7 @@ import * as Cli from "../src/Cli.ts"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { run, scenario, start, temporaryDirectory } from "./Command.ts"
+import * as ArchivedApp from "./ArchivedApp.ts"
 import * as Http from "./Http.ts"
 import * as Serving from "./Serving.ts"
 
@@ -109,6 +110,10 @@ scenario("every command of the bundle works without the sources", () =>
     tried.add("workflows")
     const restored = ["--directory", NodePath.join(root, "restored"), "--node-id", "n1"]
     yield* expectDone(["restore", backup, ...restored, "--member", `n1=${address}`], /node n1 of cluster/)
+
+    // The module has other copies of the core and of Effect than the bundle.
+    const exported = [yield* ArchivedApp.fill(root), `${backup}.export`, "--module", ArchivedApp.modulePath]
+    yield* expectDone(["archive", "export", ...exported, "--at", "latest"], /^replayed: [1-9]/m)
 
     const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 1)))
     const upFlags = ["--directory", NodePath.join(root, "up"), "--base-port", String(base), "--nodes", "1"]

@@ -5,3 +5,7 @@
  */
 export type { Settings } from "./internal/archiver/Archiver.ts"
 export { layer, type Options } from "./internal/archiver/Layer.ts"
+export { ArchiveError } from "./internal/reading/ArchiveError.ts"
+export { exportBackup as export, type Exported, type ExportOptions } from "./internal/reading/Export.ts"
+export { log, type LogLine } from "./internal/reading/Log.ts"
+export { type HistoryInfo, list, type ReadOptions } from "./internal/reading/Reader.ts"

@@ -10,7 +10,7 @@ import { messageOf } from "../../RaftError.ts"
 import { type Backup, BackupError, Unloadable } from "../backup/BackupFormat.ts"
 import { CommandDefect } from "../model/Handler.ts"
 import * as Signature from "../model/Signature.ts"
-import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { Section, SnapshotMeta } from "../model/Snapshot.ts"
 import type { Replica } from "../replica/Replica.ts"
 import { Replicas } from "../replica/Replicas.ts"
 import { compile } from "../machine/Compiler.ts"
@@ -47,13 +47,20 @@ interface MachineClass {
   readonly internals: { readonly machine: Machine }
 }
 
+export const checkSignature = (
+  machine: Machine | undefined,
+  { name, signatureHash, version }: Section
+): void => {
+  const signature = machine?.signatures()[version]
+  if (signature && signatureHash !== undefined && signatureHash !== Signature.hash(signature))
+    throw new Error(`it was written with other Schemas for version ${version} of ${name}`)
+}
+
 const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
-  const machines = (meta.machines ?? []).map(({ name, signatureHash, version }) => {
-    const machine = known.find((each) => each.name === name)
-    const signature = machine?.signatures()[version]
-    if (signature && signatureHash !== undefined && signatureHash !== Signature.hash(signature))
-      throw new Error(`it was written with other Schemas for version ${version} of ${name}`)
-    return machine ?? makePlaceholder(name, version)
+  const machines = (meta.machines ?? []).map((section) => {
+    const machine = known.find(({ name }) => name === section.name)
+    checkSignature(machine, section)
+    return machine ?? makePlaceholder(section.name, section.version)
   })
   const replicas = new Replicas(machines)
   const restoration = replicas.restore(meta)

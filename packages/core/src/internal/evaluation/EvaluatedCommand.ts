@@ -61,7 +61,7 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const toUtf8 = (text: string) => (text === "" ? noBytes : encoder.encode(text))
 
-const measureHeaders = (command: Uint8Array): number => {
+export const measureHeaders = (command: Uint8Array): number => {
   const callerBytes = command[0] === CallerHeader.firstByte ? (CallerHeader.lengthAt(command, 0) ?? 0) : 0
   return (
     callerBytes +

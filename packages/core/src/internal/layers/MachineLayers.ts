@@ -14,6 +14,7 @@ import type { Channel } from "../calls/Channel.ts"
 import * as RemoteChannel from "../client/RemoteChannel.ts"
 import type { Tagged } from "../model/Handler.ts"
 import { toNumbers } from "../model/Settings.ts"
+import * as Replica from "../replica/Replica.ts"
 import type { JobHandler } from "../schedule/JobRunner.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import * as Session from "../sessions/Session.ts"
@@ -32,6 +33,11 @@ import type { MachineService } from "../node/RunningNode.ts"
 export interface Internals<Methods> {
   readonly machine: Machine
   readonly makeMethods: (channel: Channel) => Methods
+  /**
+   * For a tool that has another copy of the core and of Effect than the class. A replica recognizes the errors of its machine
+   * by their classes, so it must come from the same copy.
+   */
+  readonly makeReplica: typeof Replica.make
 }
 
 /** The channel that the methods of a node's own process use: with a session, and on behalf of the current caller. */
@@ -189,7 +195,11 @@ export const make = (name: string, written: WrittenDefinition) => {
   const machine = compile(name, written)
   const self: AnyClass = Object.assign(Context.Service<object, object>(name), {
     Node: Context.Service<RaftNode.Of<unknown>, RaftNode.MachineNode<unknown, Tagged>>(`${name}/Node`),
-    internals: { machine, makeMethods: (channel: Channel) => Methods.make(machine, channel) }
+    internals: {
+      machine,
+      makeMethods: (channel: Channel) => Methods.make(machine, channel),
+      makeReplica: Replica.make
+    }
   })
   return Object.assign(self, {
     layer: (options: RaftNode.Options) => layer(self, options),

@@ -24,7 +24,7 @@ export const empty: MigrationHistory = { hashes: [], failures: [] }
 
 /** The payload of a `Migration` entry, as JSON. "Retry" is an operator's request to forget the failures. */
 const Change = Schema.Union([ProposedMigration, Schema.Literal("Retry")])
-const decodeChange = Schema.decodeSync(Schema.fromJsonString(Change))
+export const decodeChange = Schema.decodeSync(Schema.fromJsonString(Change))
 
 export const toEntry = (machine: Pick<Machine, "id">, change: typeof Change.Type): NewEntry => ({
   kind: "Migration",

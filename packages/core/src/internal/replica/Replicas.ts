@@ -55,10 +55,10 @@ export class Replicas {
     uptimeMillis: 0
   }
 
-  constructor(machines: ReadonlyArray<Machine>, disk?: OpenFiles) {
+  constructor(machines: ReadonlyArray<Machine>, disk?: OpenFiles, makeReplica = Replica.make) {
     this.all = machines
       .toSorted((a, b) => Number(a.onDisk !== undefined) - Number(b.onDisk !== undefined) || a.id - b.id)
-      .map((machine) => Replica.make(machine, machine.onDisk && disk?.files))
+      .map((machine) => makeReplica(machine, machine.onDisk && disk?.files))
     this.byId = new Map(this.all.map((replica) => [replica.machine.id, replica]))
     this.listed = machines.map(({ id }) => this.byId.get(id)!)
     this.onDisk = disk && this.all.at(-1)

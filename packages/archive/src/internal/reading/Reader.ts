@@ -1,0 +1,151 @@
+/** What `list`, `log` and `export` share: the choice of a history and a target, the segments, and the machines' code. */
+import { messageOf } from "@effect-raft/core/RaftError"
+import type { AnyClass } from "@effect-raft/core/unstable"
+import * as Bytes from "effect/Bytes"
+import * as Effect from "effect/Effect"
+import * as Equal from "effect/Equal"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import type * as ObjectStore from "../../ObjectStore.ts"
+import * as Catalog from "../Catalog.ts"
+import * as Keys from "../Keys.ts"
+import * as Segment from "../Segment.ts"
+import { ArchiveError, BadObject } from "./ArchiveError.ts"
+
+/**
+ * The place in an archive to read, and the code of its state machines.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ReadOptions {
+  /** An index, a time of the log in whole milliseconds since the epoch, or the last archived entry. */
+  readonly at: { readonly index: number } | { readonly millis: number } | "latest"
+  /** A name from `list`. Required if there are several. */
+  readonly history?: string | undefined
+  /** Classes of state machines. Of several with one name, the first with the highest version counts. */
+  readonly machines?: ReadonlyArray<{ readonly key: string }> | undefined
+  /**
+   * Replaces the class of the SQL machine, whose entries need no application:
+   * `(name) => SqlMachine.Service()(name, { migrations: [] })`.
+   */
+  readonly makeDatabase?: ((name: string) => { readonly key: string }) | undefined
+}
+
+/**
+ * The objects of one cluster. A restored or recovered cluster has a history of its own.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface HistoryInfo {
+  readonly name: string
+  /** What can be exported, oldest first and with both ends. Between two ranges is a gap. */
+  readonly ranges: ReadonlyArray<Catalog.Range>
+  /** The last archived entry. If the last range ends earlier, a gap follows it. */
+  readonly lastIndex: number
+  readonly backups: number
+  readonly segments: number
+  readonly sizeBytes: number
+}
+
+const readHistories = (store: ObjectStore.Service) =>
+  Effect.map(store.list(""), (objects) =>
+    Catalog.toHistories(objects).toSorted(
+      (a, b) => Catalog.findEnd(a).lastMillis - Catalog.findEnd(b).lastMillis
+    )
+  )
+
+/**
+ * The histories of an archive; the one with the newest entry comes last. Reads only names, so it finds no damage.
+ *
+ * @category reading
+ * @since 0.1.0
+ */
+export const list = (
+  store: ObjectStore.Service
+): Effect.Effect<ReadonlyArray<HistoryInfo>, ObjectStore.ObjectStoreError> =>
+  Effect.map(readHistories(store), (histories) =>
+    histories.map((history) => ({
+      name: history.name,
+      ranges: Catalog.findRanges(history),
+      lastIndex: Catalog.findEnd(history).lastIndex,
+      backups: history.backups.length,
+      segments: history.segments.length,
+      sizeBytes: [...history.backups, ...history.segments].reduce((sum, each) => sum + each.sizeBytes, 0)
+    }))
+  )
+
+const isValidAt = Schema.is(
+  Schema.Union([
+    Schema.Literal("latest"),
+    Schema.Struct({ index: Schema.Natural }),
+    Schema.Struct({ millis: Schema.Int.check(Schema.isBetween({ minimum: -8e15, maximum: 8e15 })) })
+  ])
+)
+
+export const invalid = (detail: string) => new ArchiveError({ reason: "InvalidRequest", detail })
+
+/** Never guesses among histories: a copy for staging covers the same times as its original. */
+export const select = Effect.fnUntraced(function* (
+  store: ObjectStore.Service,
+  { at, history: name }: ReadOptions
+) {
+  if (!isValidAt(at))
+    return yield* invalid('at: expected "latest", or { index } or { millis } with an integer')
+  const histories = yield* readHistories(store)
+  if (histories.length === 0)
+    return yield* new ArchiveError({
+      reason: "Empty",
+      detail: `There is no archive at ${store.url}. Check the URL`
+    })
+  const [history, another] = histories.filter((each) => name === undefined || each.name === name)
+  if (history === undefined || another !== undefined)
+    return yield* invalid(
+      `The archive has ${name === undefined ? "several histories" : `no history ${name}`}. ` +
+        `Set history (--history) to one of these, of which the last has the newest entry: ${histories.map((each) => each.name).join(", ")}`
+    )
+  const target: Catalog.Target = at === "latest" ? { index: Catalog.findEnd(history).lastIndex } : at
+  return { history, target }
+})
+
+export const readObject = (store: ObjectStore.Service, key: string) =>
+  Stream.mapError(store.get(key), (error) =>
+    error.reason === "NotFound" ? new BadObject({ key, detail: "it is missing" }) : error
+  )
+
+/** How many segments are fetched at a time. Most are small, so the store's latency dominates. */
+export const concurrency = 8
+
+export const readSegment = Effect.fnUntraced(function* (
+  store: ObjectStore.Service,
+  { key, sizeBytes }: Catalog.SegmentObject
+) {
+  if (sizeBytes > Segment.maxBytes)
+    return yield* new BadObject({ key, detail: "it is too large for a segment" })
+  const bytes = Bytes.concat(yield* Stream.runCollect(readObject(store, key)))
+  const segment = yield* Effect.try({
+    try: () => Segment.decode(bytes),
+    catch: (cause) => new BadObject({ key, detail: messageOf(cause) })
+  })
+  if (Equal.equals(Segment.toName(segment), Keys.parse(key)?.name)) return segment
+  return yield* new BadObject({ key, detail: "it has other entries than its name says" })
+})
+
+export type MachineName = Segment.Segment["machines"][number]
+
+const internalsOf = (machine: { readonly key: string }) => (machine as AnyClass).internals
+
+export const findCode = (
+  { machines = [], makeDatabase }: ReadOptions,
+  { kind, name }: MachineName
+): AnyClass["internals"] | undefined =>
+  kind === "Disk" && makeDatabase !== undefined
+    ? internalsOf(makeDatabase(name))
+    : machines
+        .map(internalsOf)
+        .filter(({ machine }) => machine.name === name && machine.kind === kind)
+        .toSorted((a, b) => b.machine.version - a.machine.version)
+        .at(0)
+
+export const toMachineName = (machine: { readonly key: string }): MachineName => internalsOf(machine).machine

@@ -1,0 +1,59 @@
+/** What an entry says by itself, for an operator who reads the log. Only applying it tells whether it was stale or a duplicate. */
+import type { Caller } from "../../Caller.ts"
+import * as EvaluatedCommand from "../evaluation/EvaluatedCommand.ts"
+import type { Machine } from "../machine/Machine.ts"
+import { describeMigration } from "../machine/MigrationList.ts"
+import * as CallerHeader from "../model/CallerHeader.ts"
+import type { LogEntry } from "../model/LogEntry.ts"
+import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
+import { decodeChange } from "./MigrationHistory.ts"
+
+export interface EntrySummary {
+  /** The name of a command, or in parentheses what else the entry does. */
+  readonly command: string
+  readonly caller?: Pick<Caller, "id" | "kind">
+  /** Only for a state on disk. Without the rows that triggers and foreign keys have changed. */
+  readonly changedRows?: number
+  /** Only for a state on disk: the tag of the command's error, or "Defect". */
+  readonly error?: string
+}
+
+/** Returns `undefined` for the node's own housekeeping. A command has no name without its `machine`. */
+export const summarize = (entry: LogEntry, machine: Machine | undefined): EntrySummary | undefined => {
+  const bytes = EvaluatedCommand.findCommand(entry)
+  if (bytes === undefined) {
+    const text = describeOther(entry)
+    return text === undefined ? undefined : { command: `(${text})` }
+  }
+  const { id, kind } =
+    entry.kind === "Schedule"
+      ? CallerHeader.timer
+      : (CallerHeader.split(bytes)?.caller ?? CallerHeader.anonymousOperator)
+  const caller = { kind, id }
+  if (machine?.evaluation === undefined) {
+    const method = bytes.subarray(EvaluatedCommand.measureHeaders(bytes))
+    return { command: machine?.nameItem(false, method) ?? "(command)", caller }
+  }
+  const evaluated = EvaluatedCommand.decode(bytes)
+  if (evaluated === undefined) return undefined
+  const { _tag, errorTag, outcome, writes } = evaluated
+  return {
+    command: _tag,
+    caller,
+    changedRows: writes.byteLength === 0 ? 0 : machine.evaluation.countChanges(writes),
+    ...(outcome !== "Success" && { error: errorTag || outcome })
+  }
+}
+
+const describeOther = ({ kind, payload }: LogEntry): string | undefined => {
+  if (kind === "Configuration") return "change of members"
+  if (kind === "Schedule") return `schedule: ${ScheduleEntry.decode(payload)._tag}`
+  if (kind === "Upgrade") {
+    const version = UpgradeEntry.fromPayload(payload)
+    return version === UpgradeEntry.removed ? "removal of the machine" : `version ${version}`
+  }
+  if (kind !== "Migration") return undefined
+  const change = decodeChange(new TextDecoder().decode(payload))
+  return change === "Retry" ? "retry of migrations" : describeMigration(change)
+}
