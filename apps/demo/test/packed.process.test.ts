@@ -255,8 +255,10 @@ const sellThroughFaults = async (open: Open, cluster: Running, directory: string
   }
   const get = async (page: Page, query: string): Promise<unknown> =>
     (await page.request.get(`${url(301)}/shop/${query}`)).json()
-  const patience = { timeout: 60_000 }
-  await expect.poll(() => get(ann, "Seats"), patience).toContainEqual(expect.objectContaining({ price: 25 }))
+  const pollOptions = { timeout: 60_000 }
+  await expect
+    .poll(() => get(ann, "Seats"), pollOptions)
+    .toContainEqual(expect.objectContaining({ price: 25 }))
   await buy(ann, "C4")
 
   for (const [page, seats] of [
@@ -264,7 +266,7 @@ const sellThroughFaults = async (open: Open, cluster: Running, directory: string
     [bob, "B1"]
   ] as const)
     await expect
-      .poll(() => get(page, "Orders"), patience)
+      .poll(() => get(page, "Orders"), pollOptions)
       .toMatchObject(seats.split(" ").map((name) => ({ seat: name, status: "paid" })))
   for (const tab of tabs) await seat(tab, "C4, your ticket").waitFor()
   await seat(bob, "C4, sold").waitFor()

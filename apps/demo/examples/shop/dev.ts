@@ -1,11 +1,16 @@
 /** `npm run dev`: Vite serves the page with hot reload, and forwards the rest to a node that restarts on edits. */
 import { spawn } from "node:child_process"
-import { createServer } from "vite"
+import { createLogger, createServer } from "vite"
 
 const port = Number(process.env["PORT"] ?? 3000)
 const proxy = { "^/(shop|session|servers)": { target: `http://127.0.0.1:${port + 1}`, ws: true } }
+// The page reconnects while the node restarts, and Vite would print a stack trace for each attempt.
+const logger = createLogger("info", { allowClearScreen: false })
+const error: typeof logger.error = (message, options) => {
+  if (!/ws proxy.*ECONN(REFUSED|RESET)/s.test(message)) logger.error(message, options)
+}
 const vite = await createServer({
-  clearScreen: false,
+  customLogger: { ...logger, error },
   server: { host: "127.0.0.1", port, strictPort: true, proxy }
 })
 await vite.listen()

@@ -59,7 +59,9 @@ export class KeyTable {
   recordReply(call: KeyedCall, { index, uptimeMillis }: LogClock, answer: Uint8Array | CommandFailed): void {
     if (answer instanceof Uint8Array && isRefusal(answer)) return
     const reply =
-      answer instanceof Uint8Array && this.hasRoom(call, answer) ? answer : encodeMissingReply(index, answer)
+      answer instanceof Uint8Array && this.fitsQuota(call, answer)
+        ? answer
+        : encodeMissingReply(index, answer)
     const kept = { ...call, expiresMillis: Math.ceil(uptimeMillis) + retentionMillis, reply }
     this.store.insert(kept)
     this.bytes += sizeOf(kept)
@@ -91,7 +93,7 @@ export class KeyTable {
     this.nextExpiryMillis = this.bytes === 0 ? Infinity : 0
   }
 
-  private hasRoom({ owner }: KeyedCall, { byteLength }: Uint8Array): boolean {
+  private fitsQuota({ owner }: KeyedCall, { byteLength }: Uint8Array): boolean {
     return (
       byteLength <= smallReplyBytes ||
       (this.store.usedBytes(owner) + byteLength <= maxCallerBytes &&

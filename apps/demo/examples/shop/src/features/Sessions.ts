@@ -12,7 +12,7 @@ const hasSession = (sql: SqlMachine.ReadSql, guest: string | null) =>
 export const isGuest = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller) =>
   kind === "web" && hasSession(sql, id)
 
-/** Timers, operators and the server's own calls do not need `allow`. */
+/** Denies every web user. Timers, operators and the server's own calls skip the rule. */
 export const serverOnly = () => false
 
 const payload = { guest: Schema.String }
