@@ -92,6 +92,19 @@ const flags = {
     ),
     Flag.optional
   ),
+  archive: Flag.String("archive").pipe(
+    Flag.withMetavar("URL"),
+    Flag.withDescription(
+      "Archive every write, to restore any second (docs/guides/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
+        "nodes share. Give all nodes the same; none by default"
+    ),
+    Flag.optional
+  ),
+  archiveRetentionDays: Flags.intBetween("archive-retention", 1, 3650).pipe(
+    Flag.withMetavar("DAYS"),
+    Flag.withDescription("How far back --archive can restore; 7 by default"),
+    Flag.optional
+  ),
   members: Flags.membersIfAny.pipe(
     Flag.withDescription(
       "A bootstrap member of the cluster and its address for the other nodes; once for each, including this node. " +
@@ -172,6 +185,7 @@ export const serve = Command.make(
       Flags.validateTiming(input) ??
       validateJoin(input) ??
       (input.join ? undefined : Flags.validateMembers(input)) ??
+      validateArchive(input) ??
       validatePorts(input) ??
       validateWildcardAddress(input) ??
       TlsFlags.mistake(input.tls) ??
@@ -230,6 +244,11 @@ const validateJoin = (input: {
     ? undefined
     : "Give --member for each bootstrap member of a new cluster, including this node, or --join to add this node to an existing cluster"
 }
+
+const validateArchive = (input: Pick<Node.NodeOptions, "archive" | "archiveRetentionDays">) =>
+  Option.isNone(input.archive) && Option.isSome(input.archiveRetentionDays)
+    ? "--archive-retention needs --archive, the URL of the archive"
+    : undefined
 
 const validatePorts = (input: {
   readonly http: Host.HostPort

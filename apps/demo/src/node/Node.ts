@@ -11,6 +11,7 @@ import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Console from "effect/Console"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -50,6 +51,9 @@ export interface NodeOptions {
   readonly historyMebibytes: number
   /** The quota of the store, which this node sets while it is the leader. */
   readonly quotaMebibytes: Option.Option<number>
+  /** The URL of the archive. */
+  readonly archive: Option.Option<string>
+  readonly archiveRetentionDays: Option.Option<number>
   /** The node waits to be added to a cluster, and `members` is empty. */
   readonly join: boolean
   /** The first members of the cluster, with their addresses for each other. */
@@ -106,7 +110,7 @@ const mebibyte = 1024 * 1024
 const makeLayer = (options: NodeOptions) => {
   const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
   const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: resetRootPassword })
-  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), reset).pipe(
+  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), layerArchive(options), reset).pipe(
     Layer.provide([Kv.layerWith({ quotaBytes }), options.gate?.counts ?? Layer.empty]),
     Layer.provideMerge(nodeOf(options))
   )
@@ -168,6 +172,13 @@ const layerEtcd = (options: NodeOptions) =>
     onSome: (etcd) =>
       Layer.unwrap(Effect.promise(async () => (await import("@effect-raft/etcd/EtcdServer")).layer(etcd)))
   })
+
+/** A node without an archive does not load its code. */
+const layerArchive = ({ archive, archiveRetentionDays }: NodeOptions) => {
+  if (Option.isNone(archive)) return Layer.empty
+  const options = { url: archive.value, retention: Option.getOrUndefined(Option.map(archiveRetentionDays, Duration.days)) }
+  return Layer.unwrap(Effect.promise(async () => (await import("@effect-raft/archive/Archive")).layer(options)))
+}
 
 /** Without `members`, a node advertises the address at which it listens, if that is a single one. */
 const joining = ({ listen }: NodeOptions) =>
