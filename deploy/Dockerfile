@@ -5,11 +5,11 @@ FROM $BASE
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends libatomic1 libstdc++6 \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/*
-COPY build/node_modules/node-linux-*/bin/node effect-raft-backup /usr/local/bin/
+COPY build/node_modules/node-linux-*/bin/node /usr/local/bin/
 COPY build/effect-raft /opt/effect-raft
 # Any user can run the image. An engine that does not know the user gives it the group 0, which may write here.
 RUN ln -s /opt/effect-raft/effect-raft /usr/local/bin/ \
- && install --directory --owner 12345 --group 0 --mode 0770 /var/lib/effect-raft
+ && install --directory --owner 12345 --group 0 --mode 0770 /var/lib/effect-raft /var/lib/effect-raft-archive
 ENV MALLOC_ARENA_MAX=1 NODE_OPTIONS=--max-semi-space-size=8
 USER 12345
 ENTRYPOINT ["effect-raft"]

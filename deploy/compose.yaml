@@ -4,7 +4,7 @@ name: effect-raft
 
 x-node: &node
   image: effect-raft
-  # Any user and a read-only root: a node writes only to its volume.
+  # Any user and a read-only root: a node writes only to its volumes.
   user: "12345"
   read_only: true
   cap_drop: [ALL]
@@ -20,6 +20,7 @@ x-node: &node
     - --listen=0.0.0.0:7001
     - --http=0.0.0.0:7101
     - --clients=0.0.0.0:7201
+    - --archive=file:/var/lib/effect-raft-archive
     - --insecure
     - --member=n1=n1:7001
     - --member=n2=n2:7001
@@ -30,28 +31,20 @@ services:
     <<: *node
     command: [--node-id=n1, "--http-url=http://n1:7101", "--clients-at=n1:7201"]
     ports: ["127.0.0.1:7101:7101"]
-    volumes: ["n1:/var/lib/effect-raft"]
+    volumes: ["n1:/var/lib/effect-raft", "archive:/var/lib/effect-raft-archive"]
   n2:
     <<: *node
     command: [--node-id=n2, "--http-url=http://n2:7101", "--clients-at=n2:7201"]
     ports: ["127.0.0.1:7102:7101"]
-    volumes: ["n2:/var/lib/effect-raft"]
+    volumes: ["n2:/var/lib/effect-raft", "archive:/var/lib/effect-raft-archive"]
   n3:
     <<: *node
     command: [--node-id=n3, "--http-url=http://n3:7101", "--clients-at=n3:7201"]
     ports: ["127.0.0.1:7103:7101"]
-    volumes: ["n3:/var/lib/effect-raft"]
-
-  # docker compose run --rm backup
-  backup:
-    <<: *node
-    profiles: [backup]
-    restart: "no"
-    entrypoint: [effect-raft-backup, /var/lib/effect-raft, "14"]
-    volumes: ["backups:/var/lib/effect-raft"]
+    volumes: ["n3:/var/lib/effect-raft", "archive:/var/lib/effect-raft-archive"]
 
 volumes:
   n1:
   n2:
   n3:
-  backups:
+  archive:

@@ -13,7 +13,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Command from "./Command.ts"
 import * as Examples from "./Examples.ts"
-import { blocksOf, linesOf, root } from "./ShellBlocks.ts"
+import { blocksOf, linesOf } from "./ShellBlocks.ts"
 
 /** The blocks of a page that are not marked, in order. The test fails if it does not take all of them. */
 export const page = Effect.fnUntraced(function* (file: string) {
@@ -69,7 +69,7 @@ export const open = Effect.fnUntraced(function* (
   NodeFs.writeFileSync(NodePath.join(installed.directory, ".curlrc"), curlrc)
   const path = [
     ...[process.execPath, Command.bundle].map((program) => NodePath.dirname(program)),
-    ...[NodePath.join(root, "deploy"), ...programs, process.env["PATH"]]
+    ...[...programs, process.env["PATH"]]
   ]
   const env = {
     CURL_HOME: installed.directory,

@@ -1,6 +1,5 @@
 /** The files in `deploy`. They use only flags and metrics that exist, so that a renamed one is noticed. */
-import { spawnSync } from "node:child_process"
-import { globSync, mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs"
+import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
 import { fromReason, ShuttingDown, StateDiverged } from "@effect-raft/core/RaftError"
@@ -74,10 +73,7 @@ describe("the files in deploy", () => {
         /(?<=[\s"[=])(?<!NODE_OPTIONS=)--[a-z-]+/g
       )
       expect(given.size).toBeGreaterThan(10)
-      const helps = yield* Effect.forEach(["serve", "backup"], (command) =>
-        InProcess.run([command, "--help"])
-      )
-      const help = helps.flatMap(({ outputLines }) => outputLines).join("\n")
+      const help = (yield* InProcess.run(["serve", "--help"])).outputLines.join("\n")
       expect([...given].filter((flag) => !new RegExp(`${flag}(?![a-z-])`).test(help))).toEqual([])
     })
   )
@@ -91,11 +87,6 @@ describe("the files in deploy", () => {
     expect(found("kubernetes/*/*", /(?<=newTag: )[^ ]+/)).toEqual(new Set([manifest.version]))
   })
 
-  it("do not delete the backups together with the cluster", () => {
-    expect(found("kubernetes/*.yaml", /name: effect-raft-backups/).size).toBe(1)
-    expect(found("kubernetes/*/*", /kind: PersistentVolumeClaim/).size).toBe(0)
-  })
-
   it("do not let systemd start a node again whose state differs from that of a majority", () => {
     const diverged = fromReason(new StateDiverged({ machine: "Kv", index: LogIndex.zero, others: [] }))
     const unit = readFileSync(resolve(deploy, "systemd/effect-raft.service"), "utf8")
@@ -104,42 +95,4 @@ describe("the files in deploy", () => {
     )
     expect(Node.failureOf(fromReason(new ShuttingDown())).exitCode).toBe(1)
   })
-})
-
-describe("effect-raft-backup", () => {
-  /** The files that are left of those with these ages in days, after a backup that fails as on a full disk. */
-  const leftOf = Effect.fnUntraced(function* (ages: Readonly<Record<string, number>>) {
-    const directory = yield* temporaryDirectory
-    const backups = resolve(directory, "backups")
-    mkdirSync(backups)
-    for (const [name, days] of Object.entries(ages)) {
-      const seconds = Date.now() / 1000 - days * 24 * 3600
-      writeFileSync(resolve(backups, name), "")
-      utimesSync(resolve(backups, name), seconds, seconds)
-    }
-    writeFileSync(resolve(directory, "effect-raft"), "#!/bin/sh\nexit 1\n", { mode: 0o755 })
-    const { status } = spawnSync("sh", [resolve(deploy, "effect-raft-backup"), backups, "14"], {
-      env: { ...process.env, PATH: `${directory}:${process.env["PATH"]}` }
-    })
-    expect(status).toBe(1)
-    return readdirSync(backups).toSorted()
-  })
-
-  scenario("removes old files first, so that the new one finds room", () =>
-    Effect.gen(function* () {
-      const left = yield* leftOf({
-        "2026-01-01.backup": 20,
-        "2026-01-02.backup.x.part": 19,
-        "2026-01-15.backup": 6
-      })
-      expect(left).toEqual(["2026-01-15.backup"])
-    })
-  )
-
-  scenario("keeps old backups if there is no newer one", () =>
-    Effect.gen(function* () {
-      const ages = { "2026-01-01.backup": 20, "2026-01-02.backup": 19, "2026-01-15.backup.x.part": 6 }
-      expect(yield* leftOf(ages)).toEqual(Object.keys(ages))
-    })
-  )
 })

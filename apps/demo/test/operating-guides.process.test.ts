@@ -2,6 +2,7 @@
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scenario } from "./Command.ts"
+import * as ArchivedShop from "./archive/ArchivedShop.ts"
 import * as Shell from "./Shell.ts"
 import { linesOf } from "./ShellBlocks.ts"
 
@@ -28,6 +29,45 @@ const replaceDeadNode = Effect.fnUntraced(function* (guide: { readonly next: () 
   expect((yield* paste(guide.next())).output).toContain("n2, n3, n4 are the voters")
 }, Effect.scoped)
 
+const loseAllMachines = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
+  const { paste, untilReady, url } = yield* Shell.open()
+  const serve = `effect-raft serve ${Shell.singleNode} --archive file:archive --archive-retention 30`
+  const { started } = yield* paste(serve)
+  yield* untilReady(1)
+  yield* paste("curl -X PUT -d kept 127.0.0.1:7101/kv/key")
+  yield* ArchivedShop.awaitArchived([url(1)])
+  yield* Shell.kill(started)
+
+  yield* paste(`rm -r data; ARCHIVE=file:archive\n${guide.next()}`)
+  yield* paste("effect-raft restore restored.backup --directory data/n1 --node-id n1 --member n1=127.0.0.1:7001 --continue-after $(date +%s)")
+  yield* paste(serve)
+  yield* untilReady(1)
+  expect((yield* paste("curl 127.0.0.1:7101/kv/key")).output).toBe("kept")
+  yield* ArchivedShop.awaitArchived([url(1)])
+  expect((yield* paste("effect-raft archive list file:archive")).output.match(/^history/gm)).toHaveLength(2)
+}, Effect.scoped)
+
+const bringRowsBack = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
+  const { address, directory, paste, untilReady, url } = yield* Shell.open()
+  const options = { nodeId: "n1", members: { n1: address(1) }, directory: `${directory}/n1`, http: address(101) }
+  yield* ArchivedShop.start(`file:${directory}/archive`, options)
+  yield* untilReady(1)
+  yield* ArchivedShop.awaitArchived([url(1)])
+  const write = (statement: string) => paste(`effect-raft sql --write "${statement}"`)
+  yield* write("INSERT INTO orders VALUES ('A1', 1, ''), ('A2', 2, 'two' || char(10) || 'lines'), ('B1', 4, '')")
+  yield* write("DELETE FROM orders WHERE seat LIKE 'A%'")
+  const variables = `ARCHIVE=file:archive TIME=${new Date().toISOString()}`
+  yield* write("INSERT INTO orders VALUES ('C1', 8, '')")
+  yield* ArchivedShop.awaitArchived([url(1)])
+
+  const { output } = yield* paste(`${variables}\n${guide.next()}`)
+  const mistake = /^(\d+) .*rows: 2$/m
+  expect(output).toMatch(mistake)
+  yield* paste(`${variables} INDEX=${mistake.exec(output)![1]}\n${guide.next()}`)
+  const total = yield* paste('effect-raft sql --json "SELECT sum(price) AS total FROM orders"')
+  expect(JSON.parse(total.output)).toEqual([{ total: 15 }])
+}, Effect.scoped)
+
 scenario("a reader starts a cluster, changes its members, recovers it and restores a backup", () =>
   Effect.gen(function* () {
     const { paste, untilReady } = yield* Shell.open()
@@ -42,10 +82,6 @@ scenario("a reader starts a cluster, changes its members, recovers it and restor
     expect(added.output).toContain("n4 is a voter")
 
     expect((yield* paste(backups.next())).output).toContain("monday.backup")
-    const scheduled = backups.next().replace("/var/lib/", "")
-    expect((yield* paste(`mkdir effect-raft-backups\n${scheduled}ls effect-raft-backups`)).output).toMatch(
-      /^20\S+Z\.backup\n$/m
-    )
 
     yield* replaceDeadNode(guide)
 
@@ -62,5 +98,8 @@ scenario("a reader starts a cluster, changes its members, recovers it and restor
 
     yield* Shell.kill(recovered.started)
     expect((yield* paste(`rm -r data\n${backups.next()}`)).output).toMatch(/^restored: .*data\/n1,/m)
+
+    yield* loseAllMachines(backups)
+    yield* bringRowsBack(backups)
   })
 )

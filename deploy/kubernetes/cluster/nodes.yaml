@@ -53,9 +53,12 @@ spec:
             - --quota=512
             # More than the default, so that a busy watch survives the move of its pod.
             - --history=64
+            - --archive=$(ARCHIVE)
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
             - --tls-ca=/tls/ca.crt
+          # ARCHIVE, and the credentials for it.
+          envFrom: [{ secretRef: { name: effect-raft-archive } }]
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }

@@ -1,8 +1,5 @@
 # The pods with their volumes, but without the nodes, to restore a backup or for `effect-raft recover`.
-resources: [../cluster, backups.yaml]
-images:
-  # As in the folder `cluster`.
-  - { name: effect-raft, newName: effect-raft, newTag: 0.1.0 }
+resources: [../cluster]
 patches:
   - target: { kind: StatefulSet, name: effect-raft }
     patch: |
