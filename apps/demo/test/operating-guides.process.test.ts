@@ -39,7 +39,9 @@ const loseAllMachines = Effect.fnUntraced(function* (guide: { readonly next: () 
   yield* Shell.kill(started)
 
   yield* paste(`rm -r data; ARCHIVE=file:archive\n${guide.next()}`)
-  yield* paste("effect-raft restore restored.backup --directory data/n1 --node-id n1 --member n1=127.0.0.1:7001 --continue-after $(date +%s)")
+  yield* paste(
+    "effect-raft restore restored.backup --directory data/n1 --node-id n1 --member n1=127.0.0.1:7001 --continue-after $(date +%s)"
+  )
   yield* paste(serve)
   yield* untilReady(1)
   expect((yield* paste("curl 127.0.0.1:7101/kv/key")).output).toBe("kept")
@@ -49,12 +51,19 @@ const loseAllMachines = Effect.fnUntraced(function* (guide: { readonly next: () 
 
 const bringRowsBack = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
   const { address, directory, paste, untilReady, url } = yield* Shell.open()
-  const options = { nodeId: "n1", members: { n1: address(1) }, directory: `${directory}/n1`, http: address(101) }
+  const options = {
+    nodeId: "n1",
+    members: { n1: address(1) },
+    directory: `${directory}/n1`,
+    http: address(101)
+  }
   yield* ArchivedShop.start(`file:${directory}/archive`, options)
   yield* untilReady(1)
   yield* ArchivedShop.awaitArchived([url(1)])
   const write = (statement: string) => paste(`effect-raft sql --write "${statement}"`)
-  yield* write("INSERT INTO orders VALUES ('A1', 1, ''), ('A2', 2, 'two' || char(10) || 'lines'), ('B1', 4, '')")
+  yield* write(
+    "INSERT INTO orders VALUES ('A1', 1, ''), ('A2', 2, 'two' || char(10) || 'lines'), ('B1', 4, '')"
+  )
   yield* write("DELETE FROM orders WHERE seat LIKE 'A%'")
   const variables = `ARCHIVE=file:archive TIME=${new Date().toISOString()}`
   yield* write("INSERT INTO orders VALUES ('C1', 8, '')")

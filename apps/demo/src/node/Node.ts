@@ -176,8 +176,13 @@ const layerEtcd = (options: NodeOptions) =>
 /** A node without an archive does not load its code. */
 const layerArchive = ({ archive, archiveRetentionDays }: NodeOptions) => {
   if (Option.isNone(archive)) return Layer.empty
-  const options = { url: archive.value, retention: Option.getOrUndefined(Option.map(archiveRetentionDays, Duration.days)) }
-  return Layer.unwrap(Effect.promise(async () => (await import("@effect-raft/archive/Archive")).layer(options)))
+  const options = {
+    url: archive.value,
+    retention: Option.getOrUndefined(Option.map(archiveRetentionDays, Duration.days))
+  }
+  return Layer.unwrap(
+    Effect.promise(async () => (await import("@effect-raft/archive/Archive")).layer(options))
+  )
 }
 
 /** Without `members`, a node advertises the address at which it listens, if that is a single one. */

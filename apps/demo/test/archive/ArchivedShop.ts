@@ -24,4 +24,5 @@ export const awaitLeader = (urls: ReadonlyArray<string>, accept: (lagMillis: num
     Effect.repeat({ until: (position) => position >= 0 })
   )
 
-export const awaitArchived = (urls: ReadonlyArray<string>) => awaitLeader(urls, (lagMillis) => lagMillis === 0)
+export const awaitArchived = (urls: ReadonlyArray<string>) =>
+  awaitLeader(urls, (lagMillis) => lagMillis === 0)
