@@ -83,7 +83,10 @@ describe("the archiver", () => {
       yield* cluster.advance("1 hour")
       process.stdout.write(`Requests of three nodes in an idle hour: ${requests.length}\n`)
       expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
-      expect(requests).toEqual([expect.stringMatching(/^list .*backups/)])
+      expect(requests).toEqual([
+        expect.stringMatching(/^list .*backups/),
+        expect.stringMatching(/^list .*segments/)
+      ])
     })
   )
 
@@ -177,6 +180,65 @@ describe("the archiver", () => {
       for (const { key } of yield* store.list("")) yield* store.delete(key)
       yield* cluster.advance("3 seconds")
       expect((yield* history).backups).toHaveLength(1)
+    })
+  )
+
+  it.effect.each([0, 1])("takes a new backup when segment %i of two has disappeared", (lost) =>
+    Effect.gen(function* () {
+      const { cluster, ends, history, store, write } = yield* start({ retention: "1 minute" })
+      yield* Effect.andThen(write(), cluster.advance("1 second"))
+      const index = yield* write()
+      yield* cluster.advance("1 second")
+      yield* store.delete((yield* history).segments[lost]!.key)
+      yield* cluster.advance("16 seconds")
+      expect((yield* ends).at(-1)).toBeGreaterThanOrEqual(index)
+    })
+  )
+
+  it.effect("does not continue a log that the cluster has lost, as after a rollback of its disks", () =>
+    Effect.gen(function* () {
+      const { cluster, history, leader, store, write } = yield* start({}, {}, 1)
+      yield* write()
+      yield* cluster.stop(leader)
+      const { name, segments } = yield* history
+      const { lastIndex, lastMillis } = segments.at(-1)!
+      const lost = {
+        firstIndex: lastIndex + 1,
+        lastIndex: lastIndex + 9,
+        firstMillis: lastMillis,
+        lastMillis
+      }
+      yield* store.put(Keys.toSegmentKey(name, lost), Stream.empty)
+      const before = yield* history
+      yield* cluster.advance("1 second")
+      yield* cluster.start(leader)
+      // First the new log is shorter than the archive's, and then longer.
+      for (const count of [1, 20]) {
+        yield* Effect.andThen(write(count), cluster.advance("5 seconds"))
+        const { archive } = yield* cluster.node(leader).status
+        expect(archive!.lagMillis).toBeGreaterThanOrEqual(5_000)
+        expect(archive!.problem).toMatch(/^it cannot/)
+        expect(yield* history).toEqual(before)
+      }
+    })
+  )
+
+  it.effect("deletes nothing just after a start, when the clock may not be set yet", () =>
+    Effect.gen(function* () {
+      const { cluster, history, leader, write } = yield* start(
+        { retention: "2 minutes", backupAfterSegments: 1 },
+        {},
+        1
+      )
+      yield* Effect.andThen(write(), cluster.advance("2 seconds"))
+      const [oldest] = (yield* history).backups
+      yield* cluster.stop(leader)
+      yield* cluster.advance("3 minutes")
+      yield* cluster.start(leader)
+      yield* Effect.andThen(cluster.awaitLeader(), cluster.advance("2 seconds"))
+      expect((yield* history).backups).toContainEqual(oldest)
+      yield* cluster.advance("5 seconds")
+      expect((yield* history).backups).not.toContainEqual(oldest)
     })
   )
 

@@ -7,6 +7,7 @@
 import type { EntryBlock, LogEntry as Entry } from "@effect-raft/core/LogEntry"
 import { LogEntry, LogIndex, RaftLog, SessionRecord } from "@effect-raft/core/unstable"
 import * as Latch from "effect/Latch"
+import type { BackupName } from "../Keys.ts"
 import type { Segment } from "../Segment.ts"
 
 /** About what a block takes on the heap beside its entries. */
@@ -75,6 +76,14 @@ export class Tail {
       if (isWrite(entry)) return entry.timestampMillis
     }
     return undefined
+  }
+
+  /** Whether an archived entry is certainly of another log. A later leader's entry is not: timestamps never decrease. */
+  contradicts({ lastIndex, lastMillis }: BackupName): boolean {
+    const before = Math.min(lastIndex, this.lastIndex) - 1
+    if (!this.reaches(before)) return false
+    const ownMillis = Math.floor(RaftLog.entryAt(this.logAfter(before), after(before)).timestampMillis)
+    return lastIndex > this.lastIndex ? ownMillis > lastMillis : ownMillis !== lastMillis
   }
 
   private sizeBytes(): number {

@@ -9,6 +9,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
+import { ObjectStoreError } from "../../ObjectStore.ts"
 import * as Catalog from "../Catalog.ts"
 import * as Keys from "../Keys.ts"
 import * as Segment from "../Segment.ts"
@@ -53,24 +54,37 @@ const listSegments = ({ history, requests }: Parts, from: number, to: number) =>
     (objects) => toHistory(history, objects)
   )
 
+/** The backups, the segments that continue the newest one, and the last of these objects. */
+const listLatest = Effect.fnUntraced(function* (parts: Parts) {
+  const backups = yield* listBackups(parts)
+  const newest = backups.at(-1)
+  // The segment that continues the newest backup may begin before it.
+  const chain =
+    newest === undefined
+      ? []
+      : Catalog.findChain(
+          yield* listSegments(parts, backups.at(-2)?.lastIndex ?? 0, parts.tail.lastIndex),
+          newest.lastIndex
+        )
+  return { backups, chain, last: chain.at(-1) ?? newest }
+})
+
 /** Reads where the archive ends. The tail must have all entries of earlier terms. */
 export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const { history, node, problems, requests, settings, tail } = parts
   const { logMillis } = node["~archive"]
   const machines = node["~machines"].map(({ machine: { kind, name } }) => ({ name, kind }))
 
-  const backups = yield* listBackups(parts)
+  const { backups, chain, last } = yield* listLatest(parts)
+  // Copied disks keep the cluster's id. An export would join the two logs to a state that never existed.
+  if (last !== undefined && tail.contradicts(last))
+    return yield* new ObjectStoreError({
+      reason: "Misconfigured",
+      message: `${last.key} is not from this cluster's log, so the data directories were copied or rolled back. Give this cluster another archive URL`
+    })
   let newest = backups.at(-1)
-  // The segment that continues the newest backup may begin before it.
-  const chain =
-    newest === undefined
-      ? []
-      : Catalog.findChain(
-          yield* listSegments(parts, backups.at(-2)?.lastIndex ?? 0, tail.lastIndex),
-          newest.lastIndex
-        )
   /** The last entry that was uploaded or skipped. */
-  let end: Keys.BackupName = chain.at(-1) ?? newest ?? { lastIndex: tail.lastIndex, lastMillis: logMillis() }
+  let end: Keys.BackupName = last ?? { lastIndex: tail.lastIndex, lastMillis: logMillis() }
   /** The segments after the newest backup. */
   let replay = chain.map(({ lastIndex, sizeBytes }) => ({ lastIndex, bytes: sizeBytes * assumedCompression }))
   /** Set while entries up to `index` are missing, so that later segments are of no use without a new backup. */
@@ -114,6 +128,8 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
       lastIndex: name.lastIndex,
       bytes: blocks.reduce((sum, { bytes }) => sum + bytes.byteLength, 0)
     })
+    // Bounds the list while backups fail. One is due at this length anyway.
+    if (replay.length > settings.backupAfterSegments) replay.shift()
     advanceTo(name)
   })
 
@@ -144,12 +160,12 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const retentionIntervalMillis = Retention.toIntervalMillis(settings.retentionMillis)
   let expiredIndex = 0
   const deleteExpired = Effect.gen(function* () {
-    const expected = newest
-    const listed = yield* listBackups(parts)
-    if (expected !== undefined && (listed.at(-1)?.lastIndex ?? 0) < expected.lastIndex) {
-      gap ??= { index: expected.lastIndex, sinceMillis: expected.lastMillis }
+    const expectedIndex = gap === undefined ? end.lastIndex : 0
+    const { backups: listed, last: found } = yield* listLatest(parts)
+    if ((found?.lastIndex ?? 0) < expectedIndex) {
+      gap ??= { index: expectedIndex, sinceMillis: (found ?? newest ?? end).lastMillis }
       return yield* Effect.logWarning(
-        `${expected.key} has disappeared from the archive, which gets a new backup`
+        `An object that index ${expectedIndex} needs has disappeared from the archive, which gets a new backup`
       )
     }
     // One clock that is ahead must not delete anything, so this takes the voters' median, unless the log's time is earlier.
@@ -188,10 +204,13 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     yield* problems.retry("write a backup", Effect.andThen(awaitStore, uploadBackup), maxBackupBackoffMillis)
   })
 
+  // A machine that has just booted may have a wrong clock, and a single node has no other to compare it with.
+  const clockDelayMillis = retentionIntervalMillis / 6
   const nextRetention = Effect.gen(function* () {
+    yield* Effect.sleep(clockDelayMillis)
     yield* problems.retry("apply the retention", deleteExpired, Math.min(60_000, retentionIntervalMillis))
     yield* mayNeedBackup.open
-    yield* Effect.sleep(retentionIntervalMillis)
+    yield* Effect.sleep(retentionIntervalMillis - clockDelayMillis)
   })
 
   return {
