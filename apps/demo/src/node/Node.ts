@@ -180,9 +180,7 @@ const layerArchive = ({ archive, archiveRetentionDays }: NodeOptions) => {
     url: archive.value,
     retention: Option.getOrUndefined(Option.map(archiveRetentionDays, Duration.days))
   }
-  return Layer.unwrap(
-    Effect.promise(async () => (await import("@effect-raft/archive/Archive")).layer(options))
-  )
+  return Layer.unwrap(Effect.promise(async () => (await import("./NodeArchive.ts")).layer(options)))
 }
 
 /** Without `members`, a node advertises the address at which it listens, if that is a single one. */
