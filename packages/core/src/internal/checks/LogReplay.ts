@@ -26,7 +26,7 @@ import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import { findDifference } from "./DigestComparison.ts"
 
 /** A state machine has thrown at `index`, or has another state there than the cluster had. */
-export class ReplayFailed extends Schema.TaggedError<ReplayFailed>()("ReplayFailed", {
+class ReplayFailed extends Schema.TaggedError<ReplayFailed>()("ReplayFailed", {
   index: Schema.Natural,
   detail: Schema.String
 }) {}
