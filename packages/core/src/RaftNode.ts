@@ -353,7 +353,7 @@ export interface MachineNode<State, Command> {
   /**
    * The committed commands from a log index on, in order, and then each new one: `applyCh` in the labs. Fails with
    * `Compacted` if the log no longer has the next one, and like `RaftNode.outdated`. A command whose Schemas have changed
-   * since its version has that version in its tag, such as "Hold@0". Of a SQL machine's command the log has only name and caller.
+   * since its version has that version in its tag, such as "Hold@0". A SQL machine's commands have only name and caller.
    */
   readonly committed: (options: {
     readonly from: number

@@ -214,7 +214,7 @@ export const layer = <const M extends Machines>(
 
 /**
  * A node without peers, files or ports, for tests of code that uses the machines. Timers, jobs and `Leadership.run` work, on
- * any clock. A call dies if its handler reads a clock, takes a random number, mutates the state or returns one that the Schema
+ * any clock. A call dies if a handler in memory reads a clock, takes a random number, mutates the state or returns one that the Schema
  * rejects.
  *
  * @category layers
@@ -363,7 +363,7 @@ export const Service =
         D.Openers<D.StateOf<D.Form<S, Previous>>, SP, SA, SO>
       /**
        * Commands and jobs that run periodically. Each due time runs once, also if the last run has failed or the machine is over
-       * its quota. The times that were missed in an outage or a pause run once in all. Those of the leader are in force, so they may
+       * its quota. The times that were missed in an outage or a pause run once in all. The leader's crons are in force, so they may
        * change without a new version. Default: those of the previous version.
        */
       readonly crons?: NoInfer<

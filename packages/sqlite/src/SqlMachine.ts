@@ -9,7 +9,7 @@
  * once, and takes effect once. It is synchronous and does no I/O, but it may read the clock, random numbers and settings.
  *
  * Every node replays those statements, so SQL must be deterministic. In a command or migration, `'now'`, `CURRENT_TIMESTAMP`
- * and `random()` come from the log entry, and are predictable. A query has the time of its node, unless it is followed, and
+ * and `random()` come from the log entry, and are predictable. A query has the time of its node, unless it is a live query, and
  * no random values. SQL whose result could differ between nodes is refused, with a message that names the alternative. A
  * recursive CTE fails beyond 1,000,000 rows.
  *

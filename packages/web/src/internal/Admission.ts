@@ -37,7 +37,7 @@ interface Settings {
   readonly origins: ReadonlyArray<string> | undefined
   readonly limits: typeof defaultLimits
   readonly maxAgeMillis: number
-  /** That of the layer. */
+  /** The Scope of the layer that serves the contract. */
   readonly scope: Scope.Scope
 }
 

@@ -30,7 +30,7 @@ export interface Settings {
   readonly interval?: Duration.Input | undefined
   /** A new backup is taken after so many segments. Default: 10,000. */
   readonly backupAfterSegments?: number | undefined
-  /** And after so much log, or as much as the last backup has if that is more. Default: 128 MiB. */
+  /** A new backup is also taken after this much log, or the size of the last backup if that is more. Default: 128 MiB. */
   readonly backupAfterSize?: ByteSize.Input | undefined
   /** How much of the latest log each node keeps in memory. An outage with more writes can leave a gap. Default: 32 MiB. */
   readonly bufferSize?: ByteSize.Input | undefined

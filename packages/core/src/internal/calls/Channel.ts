@@ -50,7 +50,7 @@ export interface Channel {
     /** The node runs a query for the first item. If it stops responding before that, the stream fails with `QueryStalled`. */
     readonly isQuery?: boolean | undefined
   }) => Stream.Stream<Uint8Array, RaftError>
-  /** The same calls for a fiber without `Caller.Current`. They save the step that looks for it. */
+  /** `propose` and `query` for a fiber without `Caller.Current`, which save the lookup of the caller. */
   readonly withoutCaller?: Pick<Channel, "propose" | "query"> | undefined
   /** Present if the state is in this process, so that `state()` and live queries read it directly. */
   readonly local?: (() => LocalState) | undefined

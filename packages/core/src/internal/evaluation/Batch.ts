@@ -110,7 +110,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     return true
   }
 
-  /** The same prediction for an idempotency key. */
+  /** Predicts whether the command's idempotency key will let it run. */
   const admitKey = (command: Uint8Array, { seen }: Batch): boolean => {
     const call = KeyHeader.find(command)
     if (call === undefined) return true

@@ -6,7 +6,7 @@ import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 export class PlannedSchedule implements PlannedTable {
   private readonly table: ScheduleTable
   private readonly addedByKey = new Map<string, Item>()
-  /** The ids of the table's items. Those of added items are not final, and may repeat. */
+  /** The ids of the items removed from the table. Added items are not listed, because their ids are not final. */
   private readonly removed = new Set<string>()
   bytes: number
 

@@ -38,6 +38,6 @@ export const make = (
   }
 }
 
-/** Only the leader has the stack of the handler. That of the replay would mislead. */
+/** Only the leader has the stack of the handler. The replay's stack would mislead. */
 const toDefect = ({ cause, detail }: EvaluatedCommand.EvaluatedCommand): CommandDefect =>
   Object.assign(new CommandDefect(cause), { message: detail, stack: "" })

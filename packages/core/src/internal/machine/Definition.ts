@@ -43,7 +43,7 @@ export interface Structure<State> {
    */
   readonly digest?: (state: State) => () => number | undefined
   /**
-   * Lets a query that is followed through `changes` skip commands. Calls `read`, which runs the query or `allow`, and
+   * Lets a live query skip commands. Calls `read`, which runs the query or `allow`, and
    * returns a function that tells whether anything that it has read may have changed since, also by a restore in place.
    * That function must be fast, and must not throw. Default: every command without an error may change every answer.
    */
@@ -289,7 +289,7 @@ interface MetaByKind<Item extends { readonly _tag: string }> {
 }
 
 /**
- * The same for its `jobs`.
+ * Like {@link Commands}, for the `jobs` of a definition.
  *
  * @category models
  * @since 0.1.0
@@ -327,7 +327,7 @@ type CronOf<Item extends { readonly _tag: string }> = Item extends unknown
   : never
 
 /**
- * The same for its `queries`.
+ * Like {@link Commands}, for the `queries` of a definition.
  *
  * @category models
  * @since 0.1.0
@@ -346,7 +346,7 @@ export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memor
 export type SuccessAt<A, K> = Success<At<A, K>>
 
 /**
- * Its error, by the parameter `E`.
+ * The error of the method `K`, by the parameter `E`.
  *
  * @category models
  * @since 0.1.0
@@ -364,7 +364,7 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState> = {
     /** The role that a client's certificate needs for this command. Default: that of the previous version, or `writer`. */
     readonly role?: CertificateRole
     /**
-     * The command also runs while the machine is over its quota, when others fail with `QuotaExceeded`. Like the handler, it may
+     * The command also runs while the machine is over its quota, when others fail with `QuotaExceeded`. In memory, it may
      * change only in a new version. Default: `false`.
      */
     readonly freesSpace?: boolean
@@ -411,7 +411,7 @@ export type Allow<State, Payload> = (state: State, payload: Payload, caller: Cal
  */
 export interface MachineAllow<State> {
   /**
-   * Whether a client is an operator. That one skips the methods' `allow`, and may forward web users and use `state()`, backups,
+   * Whether a client is an operator. An operator skips the methods' `allow`, and may forward web users and use `state()`, backups,
    * membership, leadership and the dashboard, within the role of its certificate.
    */
   readonly operate: (state: State, caller: Caller) => boolean | AccessDenied
@@ -552,7 +552,7 @@ export type CommandMethods<Out, P, A, E> = {
 }
 
 /**
- * The same for its queries.
+ * The methods for the queries of a definition.
  *
  * @category models
  * @since 0.1.0
@@ -563,7 +563,7 @@ export type QueryMethods<Out, P, A, E> = {
 }
 
 /**
- * The same for its streams.
+ * The methods for the streams of a definition.
  *
  * @category models
  * @since 0.1.0

@@ -78,14 +78,14 @@ export interface CommandMeta<
   readonly caller: Caller
   /**
    * Schedules a command of this machine, which runs exactly once with a caller of the kind `timer`, or a job, which runs at least once (see
-   * `layerJobs`). A scheduled command that fails is logged, and not repeated.
+   * `layerJobs`). A scheduled command that fails is logged, and not repeated. If it throws, it is kept as failed.
    */
   readonly schedule: <const Name extends Item["_tag"]>(
     name: Name,
     payload: NoInfer<Omit<Extract<Item, { readonly _tag: Name }>, "_tag">>,
     options?: ScheduleOptions
   ) => void
-  /** Removes the item with this key, if there is one. A job that has begun is not stopped. */
+  /** Removes the item with this key, if there is one. A running job is interrupted. */
   readonly cancel: (key: string) => void
 }
 

@@ -128,7 +128,7 @@ export class ScheduleTable {
     return () => void this.putListeners.delete(listener)
   }
 
-  /** The same for each item that is removed, or replaced through its key. An update or a restore does not count. */
+  /** Calls `listener` for each item that is removed, or replaced through its key. An update or a restore does not count. */
   onRemove(listener: Listener): () => void {
     this.removeListeners.add(listener)
     return () => void this.removeListeners.delete(listener)

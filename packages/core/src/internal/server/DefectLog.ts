@@ -1,5 +1,5 @@
 /**
- * Logs the exceptions of queries, streams and `allow` that ran for remote clients. Those get no stack trace, so the
+ * Logs the exceptions of queries, streams and `allow` that ran for remote clients. Clients get no stack trace, so the
  * node's log is the only place that can show file and line. The applier logs the exceptions of commands.
  */
 import * as Effect from "effect/Effect"
