@@ -130,32 +130,27 @@ clientTest("a query goes to another node if its node closes the connection", { s
   })
 )
 
-clientTest(
-  "a followed query leaves a silent node only if that has answered it",
-  { size: 1 },
-  (cluster, remote) =>
-    Effect.gen(function* () {
-      const { clientService } = cluster.node(yield* cluster.awaitLeader())
-      let isFrozen = false
-      yield* remote.clientNetwork.listen("node", {
-        ...clientService,
-        accept: (visitor) =>
-          clientService.accept({ ...visitor, answer: (answer) => isFrozen || visitor.answer(answer) })
-      })
-      const client = yield* remote.client({ endpoints: ["node"] })
-      const answered = yield* Effect.forkScoped(Stream.runCollect(Stream.take(client.Count.changes(), 2)))
-      yield* cluster.advance("50 millis")
-      isFrozen = true
-      const stalled = yield* Effect.forkScoped(
-        Effect.flip(Stream.runHead(client.Times.changes({ text: "x" })))
-      )
-      yield* cluster.advance("50 millis")
-      isFrozen = false
-      remote.clientNetwork.cut("node", { isSilent: true })
-      yield* cluster.drive(client.Append({ text: "x" }))
-      assert.deepStrictEqual(yield* cluster.drive(Fiber.join(answered)), [0, 1])
-      assert.strictEqual((yield* cluster.drive(Fiber.join(stalled))).reason._tag, "QueryStalled")
+clientTest("a live query leaves a silent node only if that has answered it", { size: 1 }, (cluster, remote) =>
+  Effect.gen(function* () {
+    const { clientService } = cluster.node(yield* cluster.awaitLeader())
+    let isFrozen = false
+    yield* remote.clientNetwork.listen("node", {
+      ...clientService,
+      accept: (visitor) =>
+        clientService.accept({ ...visitor, answer: (answer) => isFrozen || visitor.answer(answer) })
     })
+    const client = yield* remote.client({ endpoints: ["node"] })
+    const answered = yield* Effect.forkScoped(Stream.runCollect(Stream.take(client.Count.changes(), 2)))
+    yield* cluster.advance("50 millis")
+    isFrozen = true
+    const stalled = yield* Effect.forkScoped(Effect.flip(Stream.runHead(client.Times.changes({ text: "x" }))))
+    yield* cluster.advance("50 millis")
+    isFrozen = false
+    remote.clientNetwork.cut("node", { isSilent: true })
+    yield* cluster.drive(client.Append({ text: "x" }))
+    assert.deepStrictEqual(yield* cluster.drive(Fiber.join(answered)), [0, 1])
+    assert.strictEqual((yield* cluster.drive(Fiber.join(stalled))).reason._tag, "QueryStalled")
+  })
 )
 
 clientTest(

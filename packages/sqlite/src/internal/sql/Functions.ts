@@ -62,7 +62,7 @@ export const replace = (db: DatabaseSync, environment: Environment): void => {
     if (query === undefined) throw new Error("only a command or a query can use the current time")
     if (query.isLive)
       throw new Error(
-        "a followed query cannot use the current time, because its answer would go stale; put the time into its payload"
+        "a live query cannot use the current time, because its answer would go stale; put the time into its payload"
       )
     const clock = Fiber.getCurrent()?.getRef(Clock.Clock) ?? Clock.Clock.defaultValue()
     return (query.nowMillis ??= clock.currentTimeMillisUnsafe())
