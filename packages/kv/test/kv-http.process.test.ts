@@ -149,7 +149,10 @@ it.live("no GET adds an entry to the log", () =>
       yield* ask("PUT", "/kv/a", { body: "x" })
       const { paths } = (yield* ask("GET", "/openapi.json")).json as { paths: Record<string, object> }
       for (const path of Object.keys(paths).filter((each) => "get" in paths[each]!)) {
-        const asked = path.replace("{key}", "a").replace("/history", "/history?key=a")
+        const asked = path
+          .replace("{key}", "a")
+          .replace("/history", "/history?key=a")
+          .replace("/item", "/item?id=a")
         assert.strictEqual((yield* ask("GET", asked)).status, 200, path)
         assert.lengthOf(raft.commands, 1, path)
       }

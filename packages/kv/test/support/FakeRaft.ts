@@ -186,7 +186,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     transferLeadership: () => unsupported,
     changeMembership: () => unsupported,
     scheduled: () => attempt(() => []),
-    scheduledItem: () => unsupported,
+    scheduledItem: () => attempt(() => null),
     retryScheduled: () => unsupported,
     pauseSchedule: () => unsupported,
     resumeSchedule: () => unsupported,
