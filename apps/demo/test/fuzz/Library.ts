@@ -32,8 +32,8 @@ const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, 
   Object.entries(service).flatMap(([name, member]) => {
     // `clientService` is the end of the native protocol, and takes what a listener has decoded.
     if (Effect.isEffect(member) || Stream.isStream(member) || name === "clientService") return []
-    // Only `layerJobs`, the admin API and the dashboard use these, after they have validated the input.
-    if (name === "~runJobs" || name === "~machines") return []
+    // Only `layerJobs`, the admin API, the dashboard and the archive use these, after they have validated the input.
+    if (name === "~runJobs" || name === "~machines" || name === "~archive") return []
     if (!Predicate.isObjectKeyword(member)) return []
     const inner = methodsIn(member, `${prefix}${name}.`)
     return Predicate.isFunction(member) ? [[prefix + name, member as Method], ...inner] : inner
