@@ -252,6 +252,13 @@ export const busy: Aim = (plan) => ({
 /** Writes take so long that others overtake them. */
 export const slowDisks: Aim = (plan) => ({ ...plan, diskMillis: [10, 150, 50, 150, 10, 50, 150] })
 
+/** Backups all the time. Unlike a copy for a peer they hold up no snapshot, so commits compete with them. */
+export const backingUp: Aim = (plan) => {
+  const draw = (): Fault => ({ _tag: "Backup", node: "leader" })
+  const faults = faultsOf(plan, diceOf(plan, "backingUp"), { everyMillis: 200, longestMillis: 1_000 }, draw)
+  return { ...plan, size: 3, faults }
+}
+
 /** Snapshots after a few entries, and nothing kept in front of them. */
 export const compacting: Aim = (plan) => ({
   ...plan,

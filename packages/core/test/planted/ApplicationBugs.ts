@@ -30,12 +30,12 @@ export const applicationBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a copy has the files of a later commit than its other machines",
-    seed: 15,
+    seed: 1,
     claim: oneCut,
     file: "snapshots/DiskState.ts",
     find: "this.files.export(onPinned),\n          ({ position }) => Position.codec.decode(position).meta.lastIndex === index,",
     replace: "Effect.andThen(onPinned, this.files.export(Effect.void)),\n          () => true,",
-    aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
+    aim: Aims.all(Aims.backingUp, Aims.compacting, Aims.slowDisks, Aims.busy)
   },
   {
     ...common,

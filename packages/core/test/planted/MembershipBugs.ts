@@ -52,7 +52,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a removed node stands for election",
-    seed: 16,
+    seed: 54,
     claim: "a server that is not part of its latest configuration starts no election (thesis, 4.2.2)",
     file: "consensus/Election.ts",
     find: "if (!mayCampaign(state)) return waitWithoutLeader",
@@ -105,7 +105,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a node that lost its data votes before it has the log again",
-    seed: 109,
+    seed: 146,
     claim:
       "it is a voter by the beginning of the log, and has forgotten what it acknowledged (docs/decisions/cluster-identity.md)",
     file: "consensus/Election.ts",

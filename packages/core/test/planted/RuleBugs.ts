@@ -104,7 +104,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a stale reply is believed after a term change",
-    seed: 11,
+    seed: 39,
     claim: "a reply is compared with the term in which it was asked for (paper, 5.1)",
     file: "consensus/Transition.ts",
     find: "    rejectStale(state, from, message, context.emit)\n    return undefined",
