@@ -29,6 +29,7 @@ export const frame = (type: number, body: Uint8Array = new Uint8Array(0)): Uint8
 /** Call {@link begin}, and write exactly the announced number of bytes. Taken bytes stay valid until {@link reuse}. */
 export class FrameWriter {
   private buffer = Buffer.alloc(0)
+  private view = new DataView(this.buffer.buffer)
   /** Start of the bytes that were not taken yet. */
   private start = 0
   /** Position of the next byte. */
@@ -48,15 +49,18 @@ export class FrameWriter {
   }
 
   byte(value: number): void {
-    this.at = this.buffer.writeUInt8(value, this.at)
+    this.view.setUint8(this.at, value)
+    this.at += 1
   }
 
   uint16(value: number): void {
-    this.at = this.buffer.writeUInt16LE(value, this.at)
+    this.view.setUint16(this.at, value, true)
+    this.at += 2
   }
 
   uint32(value: number): void {
-    this.at = this.buffer.writeUInt32LE(value, this.at)
+    this.view.setUint32(this.at, value, true)
+    this.at += 4
   }
 
   /** Lets `encode` write the next `bytes` bytes of the current frame in place. */
@@ -91,10 +95,7 @@ export class FrameWriter {
   take(): Buffer {
     const taken = this.buffer.subarray(this.start, this.at)
     this.start = this.at
-    if (this.buffer.byteLength > this.maxKeptBytes) {
-      this.buffer = Buffer.alloc(0)
-      this.reuse()
-    }
+    if (this.buffer.byteLength > this.maxKeptBytes) this.allocate(0)
     return taken
   }
 
@@ -109,10 +110,13 @@ export class FrameWriter {
     const written = this.buffer.subarray(this.start, this.at)
     const needed = written.byteLength + bytes
     // Twice the size, so that it rarely grows again.
-    this.buffer = Buffer.allocUnsafeSlow(
-      Math.max(needed, Math.min(this.maxKeptBytes, minBufferBytes + 2 * needed))
-    )
-    this.start = 0
+    this.allocate(Math.max(needed, Math.min(this.maxKeptBytes, minBufferBytes + 2 * needed)))
     this.at = written.copy(this.buffer)
+  }
+
+  private allocate(bytes: number): void {
+    this.buffer = Buffer.allocUnsafeSlow(bytes)
+    this.view = new DataView(this.buffer.buffer, this.buffer.byteOffset, bytes)
+    this.reuse()
   }
 }

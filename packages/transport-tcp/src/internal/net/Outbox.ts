@@ -60,9 +60,10 @@ export class Outbox<A> {
     let length = 0
     let bytes = 0
     for (const item of items) {
-      if (length > 0 && (length >= maxBatchItems || bytes + sizeOf(item) > maxBatchBytes)) break
+      const itemBytes = sizeOf(item)
+      if (length > 0 && (length >= maxBatchItems || bytes + itemBytes > maxBatchBytes)) break
       length += 1
-      bytes += sizeOf(item)
+      bytes += itemBytes
     }
     encode(writer, items.splice(0, length))
     return { length, bytes }
