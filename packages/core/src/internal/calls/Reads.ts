@@ -34,19 +34,26 @@ export const read = <A>(
 ): Effect.Effect<A, RaftErrorReason> =>
   Effect.suspend(() => {
     const beganMillis = node.nowMillis()
-    const { requestTimeoutMillis } = node.state().config
-    /** A later attempt ends with the first one's request timeout. */
-    const again = Effect.suspend(() =>
-      Effect.timeoutOrElse(node.confirmRead(options), {
-        duration: Math.max(0, beganMillis + requestTimeoutMillis - node.nowMillis()),
-        orElse: () => Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
-      })
-    )
-    return node.confirmRead(options).pipe(
-      Effect.catchTag("NotLeader", () => atLeader(node, () => again, beganMillis)),
-      Effect.flatMap(() => node.readApplied(f, check))
-    )
+    const readApplied = () => node.readApplied(f, check)
+    return Effect.matchEffect(node.confirmRead(options), {
+      onSuccess: readApplied,
+      onFailure: (reason) =>
+        reason._tag === "NotLeader"
+          ? Effect.flatMap(confirmAtNextLeader(node, options, beganMillis), readApplied)
+          : Effect.fail(reason)
+    })
   })
+
+/** Retries a read until the request timeout of its first attempt. */
+const confirmAtNextLeader = (node: ReadingNode, options: Options, beganMillis: number) => {
+  const { requestTimeoutMillis } = node.state().config
+  const attempt = () =>
+    Effect.timeoutOrElse(node.confirmRead(options), {
+      duration: Math.max(0, beganMillis + requestTimeoutMillis - node.nowMillis()),
+      orElse: () => Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
+    })
+  return atLeader(node, attempt, beganMillis)
+}
 
 interface PendingRead {
   readonly beganMillis: number

@@ -10,7 +10,6 @@
  */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import { identity } from "effect/Function"
 import * as MutableRef from "effect/MutableRef"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
@@ -61,17 +60,24 @@ export const make = Effect.fnUntraced(function* (
   const leader = yield* Router.make(settings, "leader", anyNode)
   const reader = options.queryAt === "any" ? anyNode : leader
   return {
-    propose: (command) => leader.call((id) => ({ _tag: "Propose", id, command }), false, identity),
+    propose: (command) => leader.call((id) => ({ _tag: "Propose", id, command }), false),
     // A record whose answer is lost is retried by `Session`, which knows whether an earlier attempt may have been applied.
     proposeRecord: (proposed, deadline) => {
       const { decode } = SessionRecord.answerCodec
-      if (proposed._tag === "Open") return leader.call((id) => ({ _tag: "OpenSession", id }), false, decode)
+      if (proposed._tag === "Open")
+        return Effect.map(
+          leader.call((id) => ({ _tag: "OpenSession", id }), false),
+          decode
+        )
       const record = SessionRecord.encode(proposed)
-      return leader.call((id) => ({ _tag: "Session", id, record }), false, decode, deadline)
+      return Effect.map(
+        leader.call((id) => ({ _tag: "Session", id, record }), false, deadline),
+        decode
+      )
     },
     query: (query, options) => {
       const consistency = options?.consistency === "stale" ? "stale" : "linearizable"
-      return reader.call((id) => ({ _tag: "Query", id, consistency, query }), true, identity)
+      return reader.call((id) => ({ _tag: "Query", id, consistency, query }), true)
     },
     subscribe: yield* Subscriptions.make(settings),
     attributes: () => ({ "raft.group": settings.groupId }),

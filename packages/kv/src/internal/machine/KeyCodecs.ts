@@ -122,11 +122,12 @@ const values = new ByteSlab(8 * 1024)
 export const entry: BinaryCodec<Entry | null> = {
   encode: (answer) => {
     if (answer === null) return absent
-    const { key, value } = answer
+    const { createRevision, key, lease, revision, value, version } = answer
     const keyLength = KvKey.encode(key)
     const valueStart = RecordFormat.headerBytes + keyLength
     const bytes = slab.take(valueStart + value.byteLength)
-    RecordFormat.writeHeader(viewOf(bytes), 0, { ...answer, keyLength, valueLength: value.byteLength })
+    const header = { keyLength, valueLength: value.byteLength, revision, createRevision, version, lease }
+    RecordFormat.writeHeader(viewOf(bytes), 0, header)
     KvKey.place(bytes, RecordFormat.headerBytes, keyLength)
     bytes.set(value, valueStart)
     return bytes
