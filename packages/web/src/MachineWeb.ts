@@ -92,14 +92,14 @@ type Implementation<C> = StateMachine.Any & {
 type EndpointsIn<Groups, Id extends string> = HttpApiGroup.Endpoints<HttpApiGroup.WithIdentifier<Groups, Id>>
 
 /** An answer depends on its caller. Without the second header, nginx holds back server-sent events. */
-const forbidCaching = HttpEffect.appendPreResponseHandler((_, response) =>
-  Effect.succeed(
-    HttpServerResponse.setHeaders(response, {
-      "cache-control": "no-store",
-      ...(response.body._tag === "Stream" && { "x-accel-buffering": "no" })
-    })
+const forbidCaching = HttpEffect.appendPreResponseHandler((_, response) => {
+  const uncached = HttpServerResponse.setHeader(response, "cache-control", "no-store")
+  return Effect.succeed(
+    response.body._tag === "Stream"
+      ? HttpServerResponse.setHeader(uncached, "x-accel-buffering", "no")
+      : uncached
   )
-)
+})
 
 /**
  * Like {@link layer}, for a `MachineHttp.group(id, contract)` that you have added to your own `api`. The group's prefix and

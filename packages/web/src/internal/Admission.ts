@@ -42,7 +42,7 @@ interface Settings {
 }
 
 /**
- * Counts a use until the scope closes, once for each `unitBytes` of its input, so that the limits also bound memory. Anonymous
+ * Counts a use once for each `unitBytes` of its input, so that the limits also bound memory. Anonymous
  * callers cannot be told apart, so together they get half of the total.
  */
 const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitBytes = Infinity) => {
@@ -54,27 +54,36 @@ const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitB
     if (count === 0) counts.delete(id)
     else counts.set(id, count)
   }
-  return ({ id }: Caller.Caller, inputBytes = 0) =>
-    Effect.acquireRelease(
-      Effect.suspend(() => {
-        const max = id === null ? Math.ceil(maxTotal / 2) : maxPerCaller
-        if ((counts.get(id) ?? 0) >= max)
-          return Effect.fail(
-            Errors.make(
-              429,
-              `This caller may have at most ${max} ${what} at a time, or fewer large ones; end one first`
-            )
+  const acquire = ({ id }: Caller.Caller, inputBytes: number) =>
+    Effect.suspend(() => {
+      const max = id === null ? Math.ceil(maxTotal / 2) : maxPerCaller
+      if ((counts.get(id) ?? 0) >= max)
+        return Effect.fail(
+          Errors.make(
+            429,
+            `This caller may have at most ${max} ${what} at a time, or fewer large ones; end one first`
           )
-        if (total >= maxTotal)
-          return Effect.fail(
-            Errors.make(503, `This server has too many ${what}; retry, here or at another server`)
-          )
-        const weight = Math.max(1, Math.ceil(inputBytes / unitBytes))
-        add(id, weight)
-        return Effect.succeed(weight)
-      }),
-      (weight) => Effect.sync(() => add(id, -weight))
-    )
+        )
+      if (total >= maxTotal)
+        return Effect.fail(
+          Errors.make(503, `This server has too many ${what}; retry, here or at another server`)
+        )
+      const weight = Math.max(1, Math.ceil(inputBytes / unitBytes))
+      add(id, weight)
+      return Effect.succeed(weight)
+    })
+  const release =
+    ({ id }: Caller.Caller) =>
+    (weight: number) =>
+      Effect.sync(() => add(id, -weight))
+  return {
+    /** Counts until the Scope closes. */
+    scoped: (caller: Caller.Caller, inputBytes = 0) =>
+      Effect.acquireRelease(acquire(caller, inputBytes), release(caller)),
+    /** Counts while `use` runs. */
+    during: <A, E, R>(caller: Caller.Caller, inputBytes: number, use: Effect.Effect<A, E, R>) =>
+      Effect.acquireUseRelease(acquire(caller, inputBytes), () => use, release(caller))
+  }
 }
 
 export type Admission = ReturnType<typeof make>
@@ -97,7 +106,7 @@ export const make = ({ caller, limits, maxAgeMillis, origins, scope }: Settings)
         )
       : Effect.fail(Errors.make(403, "The page's origin is not among the server's `origins`"))
 
-  const countCall = makeCounter("calls", limits.calls, limits.callsPerCaller, 64 * 1024)
+  const countCall = makeCounter("calls", limits.calls, limits.callsPerCaller, 64 * 1024).during
 
   return {
     authenticate,
@@ -108,16 +117,15 @@ export const make = ({ caller, limits, maxAgeMillis, origins, scope }: Settings)
       Effect.flatMap(Random.nextBetween(0.9, 1), (share) => Effect.sleep(share * maxAgeMillis)),
       Effect.flatten(Closing)
     ),
-    countSocket: makeCounter("sockets", limits.sockets, limits.socketsPerCaller),
+    countSocket: makeCounter("sockets", limits.sockets, limits.socketsPerCaller).scoped,
     countCall,
     /** A proposal cannot be taken back, so a command counts until it ends, even if its caller has left. */
     runCommand: <A, E>(sender: Caller.Caller, inputBytes: number, command: Effect.Effect<A, E>) =>
-      countCall(sender, inputBytes).pipe(
-        Effect.andThen(command),
-        Effect.scoped,
+      countCall(sender, inputBytes, command).pipe(
         Effect.forkIn(scope, { startImmediately: true }),
         Effect.flatMap(Fiber.join)
       ),
     countSubscription: makeCounter("live queries", limits.subscriptions, limits.subscriptionsPerCaller, 1024)
+      .scoped
   }
 }

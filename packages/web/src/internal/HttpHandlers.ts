@@ -31,7 +31,7 @@ const readParameters = (method: Method) => {
   )
   const parse = Payloads.makeParser(Schema.Struct(fields))
   return Effect.flatMap(ParsedSearchParams, (parameters) =>
-    Effect.mapError(parse(parameters), Calls.toBadRequest)
+    Effect.mapErrorEager(parse(parameters), Calls.toBadRequest)
   )
 }
 
@@ -44,9 +44,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
       const request = yield* HttpServerRequest
       const maxBytes = yield* maxBodyBytes
       const declaredBytes = Math.min(maxBytes, Number(request.headers["content-length"] ?? maxBytes))
-      const body = yield* Effect.scoped(
-        Effect.andThen(admission.countCall(caller, declaredBytes), readBody(request, maxBytes))
-      )
+      const body = yield* admission.countCall(caller, declaredBytes, readBody(request, maxBytes))
       const json = yield* Effect.mapError(parseBody(body), Calls.toBadRequest)
       // The IETF's draft puts the key in quotes, and most clients do not.
       const key = request.headers["idempotency-key"]?.replace(/^"(.*)"$/, "$1")
@@ -59,10 +57,12 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
   for (const [name, method] of Object.entries(queries)) {
     const { call, subscribe } = Calls.make(service, name, method)
     const parameters = readParameters(method)
-    handlers[name] = Effect.fnUntraced(function* (caller: Caller) {
-      yield* admission.countCall(caller)
-      return yield* call(caller, yield* parameters)
-    }, Effect.scoped)
+    handlers[name] = (caller) =>
+      admission.countCall(
+        caller,
+        0,
+        Effect.flatMap(parameters, (json) => call(caller, json))
+      )
     handlers[`${name}.changes`] = Effect.fnUntraced(function* (caller: Caller) {
       yield* admission.countSubscription(caller, (yield* HttpServerRequest).url.length)
       const expiry = yield* Effect.forkScoped(admission.expired, { startImmediately: true })

@@ -26,7 +26,7 @@ const toInvalid = (issue: SchemaIssue.Issue): Invalid => {
 export const makeParser = (schema: Schema.Codec<unknown, unknown>) => {
   const decode = Schema.decodeUnknownEffect(schema)
   return (input: unknown, options?: SchemaAST.ParseOptions) =>
-    Effect.mapError(decode(input, options), ({ issue }) => toInvalid(issue))
+    Effect.mapErrorEager(decode(input, options), ({ issue }) => toInvalid(issue))
 }
 
 /** From JSON to a valid input of the method. It lacks the constructor's defaults, which may differ in a retry. */
@@ -56,7 +56,7 @@ export const makeDecoder = (
     const fields = yield* decode(json, options)
     yield* checkLimits(fields)
     // The method's own Schema has the checks that concern several fields.
-    yield* Effect.mapError(payload.makeEffect(fields as Record<string, unknown>), toInvalid)
+    yield* Effect.mapErrorEager(payload.makeEffect(fields as Record<string, unknown>), toInvalid)
     // A Struct without fields keeps every key.
     return Record.isEmptyRecord(input) ? {} : (fields as object)
   })

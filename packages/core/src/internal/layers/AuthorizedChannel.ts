@@ -117,7 +117,8 @@ const isValidId = (id: unknown): boolean =>
   (typeof id === "string" &&
     id !== "" &&
     id.isWellFormed() &&
-    utf8.encode(id).byteLength <= Caller.maxIdBytes)
+    // A character takes at most three bytes, so most ids need not be encoded.
+    (3 * id.length <= Caller.maxIdBytes || utf8.encode(id).byteLength <= Caller.maxIdBytes))
 
 /** A caller without a kind is refused: as a client, it would be an operator by default. */
 const withValid = <A>(caller: Caller.Caller, f: OnCaller<A>): Effect.Effect<A, RaftError> => {
