@@ -53,6 +53,16 @@ it("an optional field that is undefined does not become null", () => {
   })
 })
 
+it("a payload of any size stays intact while others are encoded", () => {
+  const { command } = define({ payload: { a: Schema.String } })
+  const payloads = [1, 5453, 5454, 5460, 20_000, 0].map((length) => ({ _tag: "Do", a: "€".repeat(length) }))
+  const encoded = payloads.map((payload) => command.encode(payload))
+  assert.deepEqual(
+    encoded.map((bytes) => command.decode(bytes)),
+    payloads
+  )
+})
+
 it("a new field gets its constructor default", () => {
   const a = Schema.Int.pipe(Schema.withConstructorDefault(Effect.succeed(7)))
   assert.deepEqual(send({}, { a }, {}), { _tag: "Do", a: 7 })

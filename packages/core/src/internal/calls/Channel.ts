@@ -1,6 +1,6 @@
 /**
- * The one path from a method to a state machine. Everything on it is bytes: `Methods` encodes and decodes for callers, and
- * the replica for handlers.
+ * The one path from a method to a state machine. It carries bytes: `Methods` encodes and decodes for callers, and the
+ * replica for handlers. Only the answer to a query that stays in its process is a value.
  *
  * A channel ends at the node of this process (`LocalChannel`) or at a cluster (`RemoteChannel`).
  * `Session` and `Authorization` wrap one.
@@ -24,6 +24,8 @@ import {
   VersionNotActive
 } from "../../RaftError.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
+import type { AnyDefinition } from "../machine/Machine.ts"
+import type { Exit as MethodExit } from "../model/Handler.ts"
 import * as LocalCause from "../model/LocalCause.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 
@@ -34,7 +36,7 @@ export interface Channel {
    */
   readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Uint8Array, RaftError>
   /** Answers a query. Fails with `InvalidQuery` if the bytes are not a query. */
-  readonly query: (query: Uint8Array, options?: ReadOptions) => Effect.Effect<Uint8Array, RaftError>
+  readonly query: (query: Uint8Array, options?: AskOptions) => Effect.Effect<Answer, RaftError>
   /**
    * Opens a stream. The node sends only a limited number of bytes before the consumer takes them. Fails with
    * `InvalidQuery` if the state machine rejects the request.
@@ -68,6 +70,14 @@ export interface ReadOptions {
   /** Default: "linearizable". */
   readonly consistency?: "linearizable" | "lease" | "stale" | undefined
 }
+
+export interface AskOptions extends ReadOptions {
+  /** The caller's definition. If a node in this process runs the same one, it does not encode the answer. */
+  readonly definition?: AnyDefinition | undefined
+}
+
+/** Always bytes, unless the query was asked with a `definition`. */
+export type Answer = Uint8Array | MethodExit
 
 /** The state of a replica in this process. */
 export interface LocalState {

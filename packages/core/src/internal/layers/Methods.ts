@@ -11,7 +11,14 @@ import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../Caller.ts"
 import { fromReason, InvalidReply, messageOf, RaftError, ReleaseMismatch } from "../../RaftError.ts"
-import { type Channel, invalidCommand, invalidQuery, releasesDifferKey, tryEager } from "../calls/Channel.ts"
+import {
+  type Answer,
+  type Channel,
+  invalidCommand,
+  invalidQuery,
+  releasesDifferKey,
+  tryEager
+} from "../calls/Channel.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "../live/Answers.ts"
@@ -107,11 +114,20 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
   const { decodeAnswer } = machine
   const makePayload = machine.payloadMaker(tag)
   const span = Spans.nameOf(machine.name, tag)
-  const encode = (payload: object | undefined) =>
-    tryEager(() => machine.query.encode({ _tag: tag, ...makePayload(payload) }), invalidQuery)
-  const toResult = (answer: Uint8Array): Effect.Effect<unknown, unknown> => {
+  const definition = channel.local && machine.definition
+  const encode = (payload: object | undefined) => machine.query.encode({ _tag: tag, ...makePayload(payload) })
+  const send = (target: Pick<Channel, "query">, payload?: object, options?: QueryOptions) => {
+    let query: Uint8Array
     try {
-      return toEffect(decodeAnswer(tag, answer))
+      query = encode(payload)
+    } catch (cause) {
+      return Effect.fail(invalidQuery(cause))
+    }
+    return target.query(query, { consistency: options?.consistency, definition })
+  }
+  const toResult = (answer: Answer): Effect.Effect<unknown, unknown> => {
+    try {
+      return toEffect(answer instanceof Uint8Array ? decodeAnswer(tag, answer) : answer)
     } catch (cause) {
       return Effect.fail(invalidQuery(cause))
     }
@@ -120,17 +136,17 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
   const ask = (payload?: object, options?: QueryOptions) =>
     Effect.withFiber((fiber) => {
       const target = fiber.getRef(Caller.Current) === undefined ? (channel.withoutCaller ?? channel) : channel
-      const answered = Effect.flatMapEager(encode(payload), (query) =>
+      const answered =
         options === undefined
-          ? target.query(query)
+          ? send(target, payload)
           : Effect.flatMapEager(validate("query", { options }, tag), (valid) =>
-              target.query(query, valid.options)
+              send(target, payload, valid.options)
             )
-      )
       return querySpan(fiber, span, channel.attributes, Effect.matchCauseEffect(answered, handlers))
     })
   const changes = (payload?: object) =>
-    Effect.suspend(() => Effect.map(encode(payload), (query) => Answers.follow(channel, query))).pipe(
+    Effect.try({ try: () => encode(payload), catch: invalidQuery }).pipe(
+      Effect.map((query) => Answers.follow(channel, query)),
       Stream.unwrap,
       Stream.mapEffect(toResult)
     )
@@ -143,7 +159,7 @@ const makeState = (machine: Machine, channel: Channel) => {
     channel.local === undefined
       ? Effect.flatMap(channel.query(machine.query.encode({ _tag: stateQuery }), options), (answer) =>
           // A decoder throws if this client has another Schema.
-          Effect.catchDefect(RemoteState.receive(machine, channel, answer), (cause) =>
+          Effect.catchDefect(RemoteState.receive(machine, channel, answer as Uint8Array), (cause) =>
             Effect.fail(invalidQuery(cause))
           )
         )

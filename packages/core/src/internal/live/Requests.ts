@@ -1,6 +1,6 @@
 /** Serves the encoded queries and subscriptions of callers from the applied state, after checking their access. */
 import * as CallerHeader from "../model/CallerHeader.ts"
-import type { Subscribe, Subscription } from "../model/Handler.ts"
+import type { Exit, Subscribe, Subscription, Tagged } from "../model/Handler.ts"
 import * as Authorization from "../machine/Authorization.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LiveQueries } from "./LiveQueries.ts"
@@ -19,16 +19,36 @@ export const ask = (
   caller?: Caller
 ): Uint8Array => {
   const asked = machine.query.decode(query)
-  const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
-  if (forbidden !== undefined) throw forbidden
-  const admitted =
-    caller === undefined
-      ? CallerHeader.anonymousOperator
-      : Authorization.admit(machine, applied.current, caller, () => asked)
-  if (admitted instanceof Error) throw admitted
+  const meta = authorize(machine, applied, asked, caller)
   return asked._tag === stateQuery
     ? RemoteState.firstItem(applied, machine)
-    : Versions.answer(machine, applied.current, asked, { caller: admitted })
+    : Versions.answer(machine, applied.current, asked, meta)
+}
+
+/** Like {@link ask}, for a method of `machine` itself in this process, which needs no bytes. */
+export const askInProcess = (
+  machine: Machine,
+  applied: AppliedState,
+  query: Uint8Array,
+  caller?: Caller
+): Exit => {
+  const asked = machine.query.decode(query)
+  const meta = authorize(machine, applied, asked, caller)
+  const { current } = applied
+  return current.version === machine.version
+    ? machine.copyAnswer(asked._tag, machine.runQuery(current.state, asked, meta))
+    : machine.decodeAnswer(asked._tag, Versions.answer(machine, current, asked, meta))
+}
+
+const authorize = (
+  machine: Machine,
+  { current }: AppliedState,
+  asked: Tagged,
+  caller: Caller | undefined
+) => {
+  const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
+  if (forbidden !== undefined) throw forbidden
+  return { caller: Authorization.admitOrThrow(machine, current, caller, asked) }
 }
 
 /** Refuses a live query that needs another release, so that its client asks another node. Any other waits for a linearizable read. */

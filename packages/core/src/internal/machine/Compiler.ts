@@ -76,6 +76,12 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
       Codecs.ofAnswer(schemas, format)
     ])
   )
+  const copiers = new Map(
+    Object.entries(queries).map(([tag, schemas]) => [
+      tag,
+      Codecs.makeAnswerCopier(schemas, answers.get(tag)!, format)
+    ])
+  )
 
   const validators = new Map(
     Object.entries<AnySchemas>({ ...withoutBuiltIns(commands), ...jobs }).map(([tag, schemas]) => {
@@ -119,10 +125,10 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     }
   }
 
-  const runQuery: Machine["runQuery"] = (state, { _tag: tag, ...payload }, askedTag, meta) => {
+  const runQuery: Machine["runQuery"] = (state, { _tag: tag, ...payload }, meta) => {
     lastHandler.machine = name
     lastHandler.name = tag
-    return answers.get(askedTag)!.encode(queries[tag]!.read(state, payload, meta))
+    return queries[tag]!.read(state, payload, meta)
   }
 
   const openStream: Machine["openStream"] = (state, { _tag: tag, ...payload }, askedTag, onReady, meta) => {
@@ -198,6 +204,8 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     payloadMaker,
     encodeReply: (result) => replies.get(result.tag)!.encode(result),
     decodeReply: (tag, bytes) => replies.get(tag)!.decode(bytes),
+    encodeAnswer: (tag, value) => answers.get(tag)!.encode(value),
+    copyAnswer: (tag, value) => copiers.get(tag)!(value),
     decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
     encodeItem,
     nameItem: (isJob, bytes) => Codecs.nameIn(variants[isJob ? "job" : "command"], bytes),

@@ -39,8 +39,16 @@ const toJsonAst = (schema: PlainSchema): AST.AST =>
 
 const toSchema = (ast: AST.AST) => Schema.make<Schema.Codec<unknown>>(ast)
 
+const scratch = new Uint8Array(16 * 1024)
+
+/** The bytes are valid until the next call. Allocating a buffer takes longer than encoding a short text. */
+const toBorrowedBytes = (text: string): Uint8Array =>
+  3 * text.length < scratch.byteLength
+    ? scratch.subarray(0, encoder.encodeInto(text, scratch).written)
+    : encoder.encode(text)
+
 /** The codec of a reply or an answer. It ignores unknown fields, and is compiled at first use. */
-const ofValue = (schema: PlainSchema): BinaryCodec<unknown> => {
+const ofBorrowedValue = (schema: PlainSchema): BinaryCodec<unknown> => {
   let encode: ((value: unknown) => unknown) | undefined
   let decode: ((json: unknown) => unknown) | undefined
   // A release in which the method has no reply sends no bytes.
@@ -48,7 +56,7 @@ const ofValue = (schema: PlainSchema): BinaryCodec<unknown> => {
   return {
     encode: (value) => {
       encode ??= Schema.encodeSync(toSchema(toJsonAst(schema)))
-      return encoder.encode(JSON.stringify(encode(value)))
+      return toBorrowedBytes(JSON.stringify(encode(value)) ?? "")
     },
     decode: (bytes) => {
       decode ??= Schema.decodeSync(toSchema(toJsonAst(schema)))
@@ -90,7 +98,10 @@ const ofPayload = (payload: Payload, options?: AST.ParseOptions): BinaryCodec<ob
   const decode = makePayloadDecoder(payload, options)
   const checkLimits = PayloadLimits.makeCheck(payload.fields)
   return {
-    encode: Object.keys(payload.fields).length === 0 ? () => encoder.encode("{}") : ofValue(payload).encode,
+    encode:
+      Object.keys(payload.fields).length === 0
+        ? () => toBorrowedBytes("{}")
+        : ofBorrowedValue(payload).encode,
     decode: (bytes) => {
       const json: unknown = JSON.parse(decoder.decode(bytes))
       if (!Predicate.isObject(json)) throw new SyntaxError("the payload must be a JSON object")
@@ -104,7 +115,7 @@ const ofPayload = (payload: Payload, options?: AST.ParseOptions): BinaryCodec<ob
 }
 
 /** Ignores unknown fields, as a web server does. */
-export const lenient = { ofPayload, ofValue, ofBorrowedValue: ofValue }
+export const lenient = { ofPayload, ofBorrowedValue }
 
 /** Refuses a payload with an unknown field, at any depth. */
 export const exact = {

@@ -51,8 +51,8 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
     command: Tagged,
     meta: HandlerMeta
   ) => { readonly state: unknown; readonly result: CommandResult }
-  /** Runs a query, and encodes the answer for a client that has asked with `askedTag`. */
-  readonly runQuery: (state: unknown, query: Tagged, askedTag: string, meta: QueryMeta) => Uint8Array
+  /** Returns what the handler of a query returns, which may be a part of the state. Encode or copy it at once. */
+  readonly runQuery: (state: unknown, query: Tagged, meta: QueryMeta) => unknown
   /** Opens a stream, and encodes its items for a client that has asked with `askedTag`. */
   readonly openStream: (
     state: unknown,
@@ -73,6 +73,10 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   /** Throws if the result does not match its Schema. */
   readonly encodeReply: (result: CommandResult) => Uint8Array
   readonly decodeReply: (tag: string, bytes: Uint8Array) => Exit
+  /** Encodes the result of `runQuery` for a client that has asked with `tag`. Throws if it does not match its Schema. */
+  readonly encodeAnswer: (tag: string, value: unknown) => Uint8Array
+  /** Like `encodeAnswer` and then `decodeAnswer`, for a caller in this process. */
+  readonly copyAnswer: (tag: string, value: unknown) => Exit
   /** Decodes the answer to a query, or an item of a stream. */
   readonly decodeAnswer: (tag: string, bytes: Uint8Array) => Exit
   /** Encodes a command or job for the schedule. Throws if there is none of that name, or the payload is invalid. */

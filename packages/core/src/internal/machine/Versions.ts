@@ -200,14 +200,17 @@ export const answer = (
   meta: QueryMeta
 ): Uint8Array => {
   if (given.version === machine.version)
-    return machine.runQuery(given.state, toCurrent(machine, "query", asked), asked._tag, meta)
+    return machine.encodeAnswer(
+      asked._tag,
+      machine.runQuery(given.state, toCurrent(machine, "query", asked), meta)
+    )
   const active = at(machine, given.version)
   const since = machine.variants.query.get(asked._tag)?.since ?? Infinity
   // Only a query that the active version lacks needs the migration, which may be expensive.
   if (since <= active.version)
     return answer(active, given, active.query.decode(machine.query.encode(asked)), meta)
   const query = toCurrent(machine, "query", asked)
-  return machine.runQuery(stateOf(machine, given), query, asked._tag, meta)
+  return machine.encodeAnswer(asked._tag, machine.runQuery(stateOf(machine, given), query, meta))
 }
 
 export const openStream = (

@@ -8,7 +8,7 @@ import * as Predicate from "effect/Predicate"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import type { Caller } from "../../Caller.ts"
-import { invalidQuery, type LocalState, type ReadOptions, tryEager } from "../calls/Channel.ts"
+import { type Answer, type AskOptions, invalidQuery, type LocalState, tryEager } from "../calls/Channel.ts"
 import * as Proposals from "../calls/Proposals.ts"
 import type { ProposalKind } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
@@ -31,9 +31,9 @@ export interface LocalChannel extends NodeChannel {
   /** With a `caller`, the state machine's rules decide whether it may ask. */
   readonly query: (
     query: Uint8Array,
-    options?: ReadOptions,
+    options?: AskOptions,
     caller?: Caller
-  ) => Effect.Effect<Uint8Array, RaftError>
+  ) => Effect.Effect<Answer, RaftError>
   readonly local: () => LocalState
 }
 
@@ -138,19 +138,18 @@ export const proposeCommand = (
 /** Answers queries from a state in this process, with the size limit that a remote client has. */
 const makeQuery =
   (machine: Machine, { read }: LocalState, { maxCommandBytes }: ResolvedConfig): LocalChannel["query"] =>
-  (query, options, caller) =>
-    query.byteLength > maxCommandBytes
-      ? Effect.fail(
-          invalidQuery(
-            `it takes ${query.byteLength} bytes; at most ${maxCommandBytes} are allowed (maxCommandBytes)`
-          )
+  (query, options, caller) => {
+    if (query.byteLength > maxCommandBytes)
+      return Effect.fail(
+        invalidQuery(
+          `it takes ${query.byteLength} bytes; at most ${maxCommandBytes} are allowed (maxCommandBytes)`
         )
-      : Effect.flatten(
-          read(
-            (applied) => tryEager(() => Requests.ask(machine, applied, query, caller), invalidQuery),
-            options
-          )
-        )
+      )
+    const ask = options?.definition === machine.definition ? Requests.askInProcess : Requests.ask
+    return Effect.flatten(
+      read((applied) => tryEager(() => ask(machine, applied, query, caller), invalidQuery), options)
+    )
+  }
 
 /** An answer is taken when the consumer asks for it, so a slow one gets only the latest. */
 const follow = (
