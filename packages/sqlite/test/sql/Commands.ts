@@ -49,3 +49,10 @@ export const apply = (database: Database, handle: (sql: Sql) => unknown, options
 
 export const execute = (database: Database, text: string, ...values: ReadonlyArray<unknown>) =>
   apply(database, (sql) => sql.execute(text, values))
+
+/** Runs `read` as a live query. The returned function tells whether it would have to run again. */
+export const watch = (database: Database, read: () => unknown): (() => boolean) => {
+  let hasChanged = false
+  database.tracker.track(read, () => void (hasChanged = true))
+  return () => hasChanged
+}

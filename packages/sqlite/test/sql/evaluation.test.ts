@@ -5,7 +5,7 @@ import * as Result from "effect/Result"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import type { Sql } from "../../src/SqlMachine.ts"
-import { apply, capture, evaluate, execute, type Options } from "./Commands.ts"
+import { apply, capture, evaluate, execute, type Options, watch } from "./Commands.ts"
 
 const schema = `CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE); CREATE VIRTUAL TABLE f USING fts5(a);
   CREATE TABLE numbers AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100) SELECT i FROM n`
@@ -16,7 +16,7 @@ const record = (database: Database, handle: (sql: Sql) => unknown) =>
 
 it("an evaluation leaves no row and no transaction, and only the replay wakes a live query", () => {
   const database = inMemory([schema])
-  const hasChanged = database.tracker.track(() => rowsOf(database))
+  const hasChanged = watch(database, () => rowsOf(database))
   const writes = record(database, insert(1))
   expect([rowsOf(database), hasChanged(), database.db.isTransaction]).toEqual([[], false, false])
   evaluation.replay(database, writes)
@@ -25,7 +25,7 @@ it("an evaluation leaves no row and no transaction, and only the replay wakes a 
 
 it("a rejected command without a savepoint leaves the earlier ones of its batch as they were", () => {
   const database = inMemory(["CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE)"])
-  const hasChanged = database.tracker.track(() => rowsOf(database))
+  const hasChanged = watch(database, () => rowsOf(database))
   evaluation.evaluate(database, () => {
     for (const seed of [1, 2]) {
       capture(database, { seed }, (sql) => ({

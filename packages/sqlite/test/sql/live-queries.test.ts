@@ -1,4 +1,4 @@
-/** Subscribers of `changes` miss nothing, although a query runs again only after one of its tables was written. */
+/** Subscribers of `changes` miss nothing, although a query runs again only after something that it has read was written. */
 import * as Caller from "@effect-raft/core/Caller"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -13,6 +13,7 @@ import * as Stream from "effect/Stream"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import { watch } from "./Commands.ts"
 
 const schema = `
   CREATE TABLE teams (id INTEGER PRIMARY KEY);
@@ -237,7 +238,7 @@ it.effect(
 
 it("every table counts as written when a node with files continues with an installed database", () => {
   const database = inMemory([schema])
-  const isWritten = database.tracker.track(() => database.all`SELECT * FROM teams`)
+  const isWritten = watch(database, () => database.all`SELECT * FROM teams`)
   expect(isWritten()).toBe(false)
   const installed = inMemory([schema])
   installed.commit()

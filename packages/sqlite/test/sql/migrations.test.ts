@@ -99,6 +99,7 @@ it.effect("a start with many migrations makes the guards once", () =>
     )
     const guards = exec.mock.calls.filter(([text]) => text.startsWith("CREATE TEMP TRIGGER"))
     exec.mockRestore()
-    expect(guards).toHaveLength(2)
+    // Two for the rowid, and three for the keys.
+    expect(guards).toHaveLength(5)
   })
 )

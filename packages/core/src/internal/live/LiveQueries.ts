@@ -9,7 +9,7 @@
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Hex from "effect/encoding/Hex"
-import { constTrue, constVoid } from "effect/Function"
+import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Result from "effect/Result"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
@@ -29,6 +29,8 @@ export interface LiveQueries {
   readonly follow: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Subscription
   /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
   readonly run: (read: <A>(f: () => A) => Effect.Effect<A, RaftErrorReason>) => Effect.Effect<void>
+  /** How often each query has run for subscribers, by its name. */
+  readonly runs: ReadonlyMap<string, number>
   /** The machine was removed, so `read` fails from now on. */
   readonly onRemoved: () => void
 }
@@ -41,8 +43,8 @@ interface Computation {
   /** The subscribers that have taken `result`, and are to be woken when it differs. */
   readonly waiting: Set<() => void>
   result?: Result.Result<Uint8Array, unknown>
-  /** The state for which `result` holds, and whether a command has since written something that it depends on. */
-  basis?: { at: StateAt<unknown>; readonly isWritten: () => boolean } | undefined
+  /** Set as long as `result` is current. */
+  stopTracking?: (() => void) | undefined
 }
 
 /** The result of an access check that has passed. */
@@ -68,7 +70,13 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
   const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
   const computations = new Map<string, Computation>()
   const changed = Latch.makeUnsafe(false)
-  const onChange = () => void changed.openUnsafe()
+  /** The current computations of which it is unknown what they have read, so that every change outdates them. */
+  const untracked = new Set<Computation>()
+  /** The computations that have become outdated since the last round of `run`. */
+  const outdated = new Set<Computation>()
+  /** The last state that `noticeChange` has seen, while there are computations. */
+  let noticed: StateAt<unknown> | undefined
+  const runs = new Map<string, number>()
   let stopListening = constVoid
 
   const acquire = (key: string, compute: Computation["compute"]): Computation => {
@@ -81,24 +89,44 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
 
   const release = (computation: Computation): void => {
     computation.subscribers -= 1
-    if (computation.subscribers === 0) computations.delete(computation.key)
-    if (computations.size === 0) stopListening()
+    if (computation.subscribers > 0) return
+    invalidate(computation)
+    outdated.delete(computation)
+    computations.delete(computation.key)
+    if (computations.size > 0) return
+    stopListening()
+    noticed = undefined
   }
 
-  /**
-   * Whether the last result still holds. Also drops the reference to an earlier state, which a slow subscriber would
-   * otherwise keep in memory.
-   */
-  const checkCurrent = (computation: Computation): boolean => {
-    const { basis } = computation
-    const { current } = applied
-    if (basis === undefined) return false
-    if (basis.at === current) return true
-    if (basis.at.state === current.state && basis.at.version === current.version && !basis.isWritten())
-      basis.at = current
-    else computation.basis = undefined
-    return computation.basis !== undefined
+  const invalidate = (computation: Computation): void => {
+    computation.stopTracking?.()
+    computation.stopTracking = undefined
+    outdated.add(computation)
   }
+
+  /** Invalidates what `trackReads` does not report. That follows one state, and ends when the state is replaced. */
+  const noticeChange = (): void => {
+    const { current } = applied
+    if (noticed === current) return
+    const isReplaced =
+      trackReads !== undefined && (noticed?.state !== current.state || noticed?.version !== current.version)
+    noticed = current
+    for (const computation of isReplaced ? computations.values() : untracked) invalidate(computation)
+  }
+
+  const onChange = (): void => {
+    noticeChange()
+    if (outdated.size > 0) changed.openUnsafe()
+  }
+
+  // These two are outside of `refresh`, so that their closures do not keep an earlier state or answer in memory.
+  const makeInvalidate = (computation: Computation) => () => invalidate(computation)
+  const trackEveryChange = (computation: Computation) => {
+    untracked.add(computation)
+    return () => void untracked.delete(computation)
+  }
+
+  const countRun = ({ _tag }: Tagged): void => void runs.set(_tag, (runs.get(_tag) ?? 0) + 1)
 
   const wake = ({ waiting }: Computation): void => {
     const subscribers = Array.from(waiting)
@@ -108,21 +136,23 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
 
   /** Runs the computation again if its result is outdated, and wakes its subscribers if the new result differs. */
   const refresh = (computation: Computation): Result.Result<Uint8Array, unknown> => {
-    if (checkCurrent(computation)) return computation.result!
+    noticeChange()
+    if (computation.stopTracking !== undefined) return computation.result!
     const at = applied.current
     const before = computation.result && Result.getOrUndefined(computation.result)
-    let isWritten: () => boolean = constTrue
     const result = Result.try(() => {
       let bytes!: Uint8Array
       const run = () => void (bytes = computation.compute(at))
       // Before the switch to this version, a query may read a migrated copy instead of the state.
-      if (trackReads !== undefined && at.version === machine.version) isWritten = trackReads(at.state, run)
+      if (trackReads !== undefined && at.version === machine.version)
+        computation.stopTracking = trackReads(at.state, run, makeInvalidate(computation))
       else run()
       const areAnswers = before !== undefined && before !== dependsOnCaller && bytes !== dependsOnCaller
       return areAnswers && Bytes.Equivalence(before, bytes) ? before : bytes
     })
     computation.result = result
-    computation.basis = { at, isWritten }
+    computation.stopTracking ??= trackEveryChange(computation)
+    outdated.delete(computation)
     if (Result.isFailure(result) || result.success !== before) wake(computation)
     return result
   }
@@ -140,7 +170,10 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
         admit(at)
         return allowed
       })
-    const shared = acquire(key, (at) => answerForAll(machine, at, asked))
+    const shared = acquire(key, (at) => {
+      countRun(asked)
+      return answerForAll(machine, at, asked)
+    })
     let personal: Computation | undefined
     // `waiting` tells subscribers apart by their listeners, and two of them may pass the same `onReady`.
     const listener = () => onReady()
@@ -156,7 +189,10 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
         if (permission !== undefined) take(permission)
         let latest = take(shared)
         if (latest === dependsOnCaller) {
-          personal ??= acquire(callerKey, (at) => Versions.answer(machine, at, asked, { caller: admit(at) }))
+          personal ??= acquire(callerKey, (at) => {
+            countRun(asked)
+            return Versions.answer(machine, at, asked, { caller: admit(at) })
+          })
           latest = take(personal)
         } else personal?.waiting.delete(listener)
         const isSame = last !== undefined && Bytes.Equivalence(last, latest)
@@ -173,7 +209,11 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
     }
   }
 
-  const findOutdated = () => Array.from(computations.values()).filter((each) => !checkCurrent(each))
+  const takeOutdated = (): ReadonlyArray<Computation> => {
+    const taken = Array.from(outdated)
+    outdated.clear()
+    return taken
+  }
 
   const run: LiveQueries["run"] = (read) =>
     Effect.gen(function* () {
@@ -181,7 +221,7 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       // The latch resumes this fiber within the command. One round is enough for the applier's whole batch.
       yield* Effect.yieldNow
       yield* changed.close
-      for (const computation of yield* read(findOutdated))
+      for (const computation of yield* read(takeOutdated))
         if (computation.waiting.size > 0) yield* read(() => refresh(computation))
     }).pipe(
       Effect.forever({ disableYield: true }),
@@ -189,5 +229,5 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       Effect.catch(() => Effect.sync(() => computations.forEach(wake)))
     )
 
-  return { follow, run, onRemoved: onChange }
+  return { follow, run, runs, onRemoved: () => void changed.openUnsafe() }
 }

@@ -43,11 +43,11 @@ export interface Structure<State> {
    */
   readonly digest?: (state: State) => () => number | undefined
   /**
-   * Lets a live query skip commands. Calls `read`, which runs the query or `allow`, and
-   * returns a function that tells whether anything that it has read may have changed since, also by a restore in place.
-   * That function must be fast, and must not throw. Default: every command without an error may change every answer.
+   * Lets a live query skip commands. Calls `read`, which runs the query or `allow`. Later it calls `onChange` when anything
+   * that was read may change, also by a restore in place, unless `read` has thrown or the returned function was called.
+   * `onChange` does not use the state. Default: every command without an error may change every answer.
    */
-  readonly trackReads?: (state: State, read: () => void) => () => boolean
+  readonly trackReads?: (state: State, read: () => void, onChange: () => void) => () => void
   /**
    * Keeps the state in files, in a node whose storage has a directory. Needs a `digest`. The machine then has
    * `migrations` instead of versions.

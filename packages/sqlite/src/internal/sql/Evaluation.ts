@@ -75,8 +75,12 @@ const replay = (database: Database, bytes: Uint8Array): void => {
     const command = Writes.decode(bytes)
     database.useGuards(command.isOverQuota)
     transaction.begin()
-    for (const { text } of command.writes) tracker.onStatement(text, true)
-    replayStatements(database, command)
+    tracker.beforeReplay(command.writes)
+    try {
+      replayStatements(database, command)
+    } finally {
+      tracker.capture.listener = undefined
+    }
     // FTS5 holds new terms in memory until a savepoint or a commit. Nodes commit at different times, but must build one index.
     if (statements.virtualTables.size > 0) {
       transaction.command.open(false)

@@ -3,6 +3,7 @@
  * which it was evaluated, because they change the order in which it visits rows.
  */
 import type { DatabaseSync } from "node:sqlite"
+import * as Keys from "../live/Keys.ts"
 import * as Catalog from "./Catalog.ts"
 import * as DeferredKeys from "./DeferredKeys.ts"
 import * as Growth from "./Growth.ts"
@@ -24,6 +25,7 @@ export const create = (
 ): Guards => {
   Catalog.dropGuards(db)
   Catalog.guardRowids(db)
+  Keys.createTriggers(db)
   return {
     isOverQuota,
     checkVirtualRowids: Catalog.rowidCheck(db, "virtual"),

@@ -7,6 +7,9 @@ import * as Sqlite from "./Sqlite.ts"
 /** Tables whose names begin like this belong to the node: handlers cannot use them, and the digest skips them. */
 export const reservedPrefix = "raft_"
 
+/** The function by which the node's triggers ask whether a table has subscribers. Its result differs between nodes. */
+export const isWatched = `${reservedPrefix}is_watched`
+
 const literalsAndComments = /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*[^]*?(?:\*\/|$)/g
 
 /** The text in the same length, with spaces for comments, and `#` for strings and quoted names. */

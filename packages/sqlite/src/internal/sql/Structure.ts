@@ -34,7 +34,7 @@ export const make = (
       finish: () => inMemory([], CopyFormat.unwrap(chunks))
     }
   },
-  trackReads: (database, read) => database.tracker.track(read),
+  trackReads: (database, read, onChange) => database.tracker.track(read, onChange),
   digest: (database) => {
     const digest = database.maintain(Digest.compute)
     return () => digest
