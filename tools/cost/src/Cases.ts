@@ -7,11 +7,14 @@ import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
 import type { StartNode } from "./Cluster.ts"
+import { CostError } from "./CostError.ts"
 import * as EtcdCalls from "./EtcdCalls.ts"
 
 /** Makes the operation with this sequence number. */
@@ -26,6 +29,8 @@ export interface Case {
   readonly name: string
   readonly callers: number
   readonly connections: number
+  /** It fails with more calls than this multiple of an earlier case. */
+  readonly atMost?: { readonly times: number; readonly of: string }
   readonly startNode: StartNode
   readonly connect: (endpoints: ReadonlyArray<string>) => Effect.Effect<Connection, Error, Scope.Scope>
 }
@@ -137,6 +142,8 @@ const order: Call<Shop["Service"]> = (client, sequence) =>
 
 // A user's machine in SQLite. Its WAL stays below the size for a checkpoint, which another thread would make.
 
+let queryRuns = 0
+
 class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
   migrations: ["CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID"],
   commands: {
@@ -144,6 +151,16 @@ class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
       payload: { key: Schema.String, value: Schema.String },
       apply: (sql, { key, value }) => {
         sql.run`REPLACE INTO pairs VALUES (${key}, ${value})`
+      }
+    }
+  },
+  queries: {
+    Has: {
+      payload: { key: Schema.String },
+      success: Schema.Boolean,
+      read: (sql, { key }) => {
+        queryRuns += 1
+        return sql.get`SELECT 1 FROM pairs WHERE key = ${key}` !== undefined
       }
     }
   }
@@ -157,6 +174,42 @@ const pairs: Subject<Pairs["Service"]> = {
 const text = "x".repeat(valueBytes)
 const putRow: Call<Pairs["Service"]> = (client, sequence) => client.Put({ key: toKey(sequence), value: text })
 
+// The same writes, while the leader has live queries for other keys of the table
+
+const subscribe = Effect.fnUntraced(function* (local: Pairs["Service"], key: string) {
+  const answered = yield* Deferred.make<void, Error>()
+  yield* local.Has.changes({ key }).pipe(
+    Stream.runForEach(() => Deferred.succeed(answered, undefined)),
+    Deferred.into(answered),
+    Effect.forkScoped
+  )
+  yield* Deferred.await(answered)
+})
+
+const watchedPairs = (count: number): Subject<Pairs["Service"]> => {
+  let leader: Pairs["Service"]
+  return {
+    startNode: Effect.fnUntraced(function* (options) {
+      const context = yield* Layer.build(Layer.fresh(NodeRaft.layer(Pairs, options)))
+      if (options.nodeId === "n1") leader = Context.get(context, Pairs)
+      return Context.get(context, RaftNode)
+    }),
+    connect: Effect.fnUntraced(function* (endpoints) {
+      const keys = Array.from({ length: count }, (_, at) => `other-${at}`)
+      yield* Effect.forEach(keys, (key) => subscribe(leader, key), { concurrency: 100 })
+      queryRuns = 0
+      return yield* pairs.connect(endpoints)
+    })
+  }
+}
+
+const putUnwatchedRow: Call<Pairs["Service"]> = (client, sequence) =>
+  queryRuns === 0
+    ? putRow(client, sequence)
+    : Effect.fail(
+        new CostError({ message: `a write has run ${queryRuns} live queries that it does not concern` })
+      )
+
 export const cases: ReadonlyArray<Case> = [
   makeCase("put-1", store, put),
   makeCase("put-64", store, put, { callers: 64 }),
@@ -167,6 +220,8 @@ export const cases: ReadonlyArray<Case> = [
   makeCase("order-64", shop, order, { callers: 64 }),
   makeCase("sqlite-1", pairs, putRow),
   makeCase("sqlite-64", pairs, putRow, { callers: 64 }),
+  makeCase("live-1", watchedPairs(1), putUnwatchedRow),
+  { ...makeCase("live-1000", watchedPairs(1000), putUnwatchedRow), atMost: { times: 1.05, of: "live-1" } },
   makeCase("etcd-put-64", etcd, etcdPut, { callers: 64 }),
   makeCase("etcd-get-64", etcd, etcdGet, { callers: 64, warmUp: etcdPut })
 ]

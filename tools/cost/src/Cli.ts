@@ -10,7 +10,7 @@ import { createRequire } from "node:module"
 import { join } from "node:path"
 import { fileURLToPath } from "node:url"
 import * as Baseline from "./Baseline.ts"
-import { cases } from "./Cases.ts"
+import { type Case, cases } from "./Cases.ts"
 import { CostError } from "./CostError.ts"
 import * as Counts from "./Counts.ts"
 import { measure, type Window } from "./Measure.ts"
@@ -56,6 +56,7 @@ const command = Command.make(
       yield* printRow(workload.name, [...Counts.counters.map((counter) => counts.get(counter) ?? 0), bytes])
       yield* printFiles(counts, files)
       yield* printFunctions(window, functions)
+      yield* checkRatio(workload, measured)
     }
     const current = { versions, cases: measured }
     yield* record ? writeBaseline(current) : checkAgainstBaseline(current)
@@ -67,6 +68,19 @@ const command = Command.make(
       "writes and fsyncs. Allocated bytes vary between runs, so they are only printed."
   )
 )
+
+/** Also before a recording, so that no baseline can permit it. `--only` may have left out the other case. */
+const checkRatio = Effect.fnUntraced(function* (
+  { atMost, name }: Case,
+  measured: ReadonlyMap<string, Counts.Counts>
+) {
+  if (atMost === undefined || !measured.has(atMost.of)) return
+  const ratio = measured.get(name)!.get("calls")! / measured.get(atMost.of)!.get("calls")!
+  if (ratio > atMost.times)
+    return yield* new CostError({
+      message: `${name} takes ${ratio.toFixed(2)} times the calls of ${atMost.of}; expected at most ${atMost.times}. Compare them with --functions.`
+    })
+})
 
 const writeBaseline = Effect.fnUntraced(function* (current: Baseline.Baseline) {
   const unseen = Counts.counters.find((counter) =>
