@@ -6,6 +6,7 @@ import { RaftTest } from "@effect-raft/testing"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
@@ -232,6 +233,9 @@ it.effect(
       expect(yield* Fiber.join(bob!)).toMatchObject({ reason: { _tag: "AccessDenied" } })
       yield* write("INSERT INTO stars VALUES (1)")
       expect(runs).toBe(2)
+      expect((yield* Metric.snapshot).filter(({ id }) => id === "raft_live_query_runs_total")).toMatchObject([
+        { attributes: { machine: "League", query: "Read" }, state: { count: 2 } }
+      ])
       expect(ann!.pollUnsafe()).toBeUndefined()
     })
 )

@@ -9,6 +9,7 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { AppendedProposals } from "../calls/Proposals.ts"
 import * as NodeState from "../consensus/NodeState.ts"
+import { isBuiltIn } from "../machine/Machine.ts"
 import type { GroupId, NodeId } from "../model/NodeId.ts"
 import { type AnnouncedStatus, Role } from "../model/RaftStatus.ts"
 import type { Term } from "../model/Term.ts"
@@ -127,6 +128,14 @@ export const register = Effect.fnUntraced(function* (
               machineGauge(RaftMetrics.quotaBytes, () => quota.quotaBytes)
             ]
           : []),
+        ...Object.keys(machine.definition.queries ?? {})
+          .filter((query) => !isBuiltIn(query))
+          .map((query) =>
+            counter(
+              Metric.withAttributes(RaftMetrics.liveQueryRuns, { machine: machine.name, query }),
+              () => replica.liveQueries().runs.get(query) ?? 0
+            )
+          ),
         machineGauge(RaftMetrics.scheduledItems, () => replica.schedule.size),
         machineGauge(RaftMetrics.scheduleBytes, () => replica.schedule.bytes),
         machineGauge(RaftMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000),

@@ -160,6 +160,11 @@ export const quotaBytes = Metric.gauge("raft_quota_bytes", {
   description: "Size beyond which commands that need space fail"
 })
 
+export const liveQueryRuns = Metric.counter("raft_live_query_runs_total", {
+  description: "Runs of live queries, by query",
+  incremental: true
+})
+
 export const scheduledItems = Metric.gauge("raft_scheduled_items", {
   description: "Commands and jobs in the schedule of the state machine"
 })
