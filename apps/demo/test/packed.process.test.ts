@@ -316,7 +316,7 @@ scenario(
         npm_config_cache: NodePath.join(folder, "cache")
       })
       yield* shell(directory, "npm install --no-audit --no-fund")
-      expect(yield* shell(directory, "npm test")).toMatch(/4 passed/)
+      expect(yield* shell(directory, "npm test")).toMatch(/5 passed/)
       const dev = yield* npmRun("dev")
       yield* dev.waitForOutput(/Listening on/)
       yield* Effect.promise(async () => {

@@ -34,6 +34,7 @@ it.each([
   "SELECT * FROM issues WHERE team IN (7, ?, 8)",
   "SELECT * FROM issues WHERE team = ? OR id = 7",
   "SELECT n, count(*) FROM overdue WHERE team = ? GROUP BY n",
+  'select "id", "n" from "issues" where "team" = ?1 order by "due" desc limit ?1',
   "SELECT * FROM tags WHERE id = ?",
   "SELECT * FROM tags WHERE team = ?",
   "SELECT * FROM issues JOIN teams ON teams.id = issues.team JOIN tags USING (team) WHERE issues.team = ?",

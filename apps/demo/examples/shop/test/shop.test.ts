@@ -1,5 +1,6 @@
 /** These tests run in virtual time, without ports or files. */
 import * as Caller from "@effect-raft/core/Caller"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -37,6 +38,16 @@ it.effect("only its guest sees an order, and not after a logout", () =>
     assert.lengthOf(yield* asBob(shop.Orders()), 0)
     yield* shop.EndSession({ guest: "ann" })
     assert.nestedPropertyVal(yield* Effect.flip(asAnn(shop.Orders())), "reason._tag", "AccessDenied")
+  }).pipe(Effect.provide(Shop.layerMemory))
+)
+
+it.effect("of the live queries, only the seat map runs again after the writes of other guests", () =>
+  Effect.gen(function* () {
+    const shop = yield* Shop
+    yield* holdForAnn(shop)
+    yield* asAnn(shop.Seats())
+    yield* asAnn(shop.Orders())
+    assert.deepEqual(SqlMachine.wholeTables(Shop), { Seats: ["seats"] })
   }).pipe(Effect.provide(Shop.layerMemory))
 )
 

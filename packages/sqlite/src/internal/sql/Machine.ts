@@ -54,10 +54,16 @@ const definitionKeys = [
   "maxQueryRows"
 ]
 
-const scansKey = "~effect-raft/sqlite/fullScans"
+const reportsKey = "~effect-raft/sqlite/reports"
 
-export const fullScans = (machine: object): ReadonlyArray<Scans.FullScan> => {
-  if (scansKey in machine) return (machine[scansKey] as () => ReadonlyArray<Scans.FullScan>)()
+/** What tests can ask about the statements that have run. */
+interface Reports {
+  readonly fullScans: () => ReadonlyArray<Scans.FullScan>
+  readonly wholeTables: () => Record<string, ReadonlyArray<string>>
+}
+
+export const reportsOf = (machine: object): Reports => {
+  if (reportsKey in machine) return machine[reportsKey] as Reports
   throw new Error("expected a class that SqlMachine.Service has made")
 }
 
@@ -124,17 +130,21 @@ export const make = (name: string, definition: Definition): object => {
     })
   } as never)
 
-  const findScans = () => {
+  const scripts = migrations.map(({ sql }) => sql)
+  const fullScans = () => {
     const handlers = new Map<string, string>()
     for (const [handler, texts] of statements)
       for (const text of texts) if (!handlers.has(text)) handlers.set(text, handler)
-    return Scans.find(
-      migrations.map(({ sql }) => sql),
-      handlers,
-      functions
-    )
+    return Scans.find(scripts, handlers, functions)
   }
-  return Object.assign(machine, { [scansKey]: findScans })
+  const wholeTables = () => {
+    const ofQueries = Object.keys(definition.queries ?? {}).flatMap((tag) => [tag, `${tag}.allow`])
+    const mayBeLive = Array.from(statements).filter(
+      ([tag]) => ofQueries.includes(tag) || tag.startsWith("allow.")
+    )
+    return Scans.findWholeTables(scripts, mayBeLive, functions)
+  }
+  return Object.assign(machine, { [reportsKey]: { fullScans, wholeTables } satisfies Reports })
 }
 
 const isNamedMigration = Schema.is(Schema.Struct({ name: Schema.String, sql: Schema.String }))

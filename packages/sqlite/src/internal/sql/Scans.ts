@@ -1,4 +1,5 @@
-/** Finds statements that read a whole table. Without statistics a plan does not depend on the rows, so no data is needed. */
+/** Finds statements that read, or depend on, a whole table. Without statistics a plan does not depend on the rows, so no data is needed. */
+import * as Analysis from "../live/Analysis.ts"
 import { inMemory } from "./Database.ts"
 import * as Functions from "./Functions.ts"
 
@@ -37,6 +38,28 @@ export const find = (
         .filter((step) => !intermediate.includes(step.split(" ")[1]))
         .map((plan) => ({ handler, statement, plan }))
     })
+  } finally {
+    db.close()
+  }
+}
+
+/** For each handler with these statements, the sorted tables that it reads other than by a key, if there are any. */
+export const findWholeTables = (
+  scripts: ReadonlyArray<string>,
+  statements: ReadonlyArray<readonly [handler: string, texts: ReadonlySet<string>]>,
+  functions: Functions.Own
+): Record<string, ReadonlyArray<string>> => {
+  const { db } = inMemory(scripts)
+  try {
+    for (const [name, body] of functions) Functions.install(db, name, body)
+    const { readsOf } = Analysis.make(db)
+    return Object.fromEntries(
+      statements.flatMap(([handler, texts]) => {
+        const searches = Array.from(texts).flatMap(readsOf)
+        const tables = new Set(searches.flatMap(({ key, table }) => (key === undefined ? table.name : [])))
+        return tables.size === 0 ? [] : [[handler, Array.from(tables).sort()]]
+      })
+    )
   } finally {
     db.close()
   }
