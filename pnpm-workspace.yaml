@@ -29,6 +29,7 @@ catalog:
   "@preact/signals": 2.11.4
   "@types/node": 26.6.12
   "@types/node-forge": 1.3.14
+  "@types/pg": 8.23.1
   "@types/react": 19.3.4
   "@types/react-dom": 19.3.0
   "@types/ws": 8.18.2
@@ -36,6 +37,7 @@ catalog:
   axe-core: 4.14.1
   drizzle-orm: 0.45.4
   effect: 4.2.1
+  graphile-worker: 0.18.0
   highlight.js: 11.12.0
   jose: 6.3.1
   knip: 6.56.0
@@ -44,6 +46,7 @@ catalog:
   oxfmt: 0.83.0
   oxlint: 1.98.0
   oxlint-tsgolint: 7.1.2000
+  pg: 8.23.1
   playwright-core: 1.66.1
   preact: 11.3.0
   publint: 0.3.25

@@ -102,7 +102,7 @@ export const table = (measurements: ReadonlyArray<Measurement.Measurement>): str
   )
 
 /** A table, and below it the failed operations, which would make a throughput look better or worse than it is. */
-const markdown = (
+export const markdown = (
   heading: ReadonlyArray<string>,
   body: ReadonlyArray<ReadonlyArray<string>>,
   measurements: ReadonlyArray<Measurement.Measurement>
@@ -119,7 +119,7 @@ const markdown = (
   return [...lines, ...failures].join("\n")
 }
 
-const isOf = (measured: Measurement.Case, one: Measurement.Measurement): boolean =>
+export const isOf = (measured: Measurement.Case, one: Measurement.Measurement): boolean =>
   Measurement.describe(one.case) === Measurement.describe(measured)
 
 const medianOf = (measurements: ReadonlyArray<Measurement.Measurement>, row: Row, subject: string): number =>
@@ -131,13 +131,13 @@ const medianOf = (measurements: ReadonlyArray<Measurement.Measurement>, row: Row
 const limitCells = ({ limit }: Row, ratio: number): ReadonlyArray<string> =>
   limit === undefined ? ["", ""] : [describe(limit), verdict(ratio, limit)]
 
-const format = (value: number, decimals: number): string =>
+export const format = (value: number, decimals: number): string =>
   Number.isFinite(value) ? Summary.grouped(value, decimals) : ""
 
 const describe = (limit: Limit): string =>
   "atLeast" in limit ? `at least ${limit.atLeast}` : `at most ${limit.atMost}`
 
-const verdict = (ratio: number, limit: Limit): string => {
+export const verdict = (ratio: number, limit: Limit): string => {
   if (!Number.isFinite(ratio)) return "not measured"
   const miss = "atLeast" in limit ? 1 - ratio / limit.atLeast : ratio / limit.atMost - 1
   return miss <= 0 ? "met" : `**missed by ${Math.max(1, Math.round(miss * 100))} %**`

@@ -10,6 +10,7 @@ import * as FileSystem from "effect/FileSystem"
 import * as Option from "effect/Option"
 import * as Os from "node:os"
 import * as Measurement from "./Measurement.ts"
+import { maxSubscribers } from "./postgres/Tables.ts"
 import { BenchFailed } from "./Scenario.ts"
 import type { Bench, Finding, Scenario } from "./Scenario.ts"
 import * as Summary from "./Summary.ts"
@@ -18,7 +19,7 @@ import { compare } from "./scenarios/Compare.ts"
 import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
 import { failover } from "./scenarios/Failover.ts"
 import { largeState } from "./scenarios/LargeState.ts"
-import { liveQueries } from "./scenarios/LiveQueries.ts"
+import { postgres } from "./scenarios/Postgres.ts"
 import { regions } from "./scenarios/Regions.ts"
 import { sqliteLarge } from "./scenarios/SqliteLarge.ts"
 import { sqliteFaults } from "./scenarios/SqliteFaults.ts"
@@ -26,12 +27,12 @@ import { startCheck } from "./scenarios/StartCheck.ts"
 
 const scenarios: ReadonlyArray<Scenario> = [
   compare,
+  postgres,
   charts,
   failover,
   regions,
   largeState,
   sqliteLarge,
-  liveQueries,
   startCheck,
   diskErrors,
   fullDisk,
@@ -52,7 +53,9 @@ const flags = {
       (rounds) => rounds >= 1,
       () => "a whole number of at least 1"
     ),
-    Flag.withDescription("Repetitions of each measurement; 5 by default, 3 for `compare`, 1 with --quick"),
+    Flag.withDescription(
+      "Repetitions of each measurement; 5 by default, 3 for `compare` and `postgres`, 1 with --quick"
+    ),
     Flag.optional
   ),
   seconds: Flag.Finite("seconds").pipe(
@@ -60,7 +63,9 @@ const flags = {
       (seconds) => seconds > 0,
       () => "a number above 0"
     ),
-    Flag.withDescription("How long one measurement takes; 4 by default, 1.5 for `compare`, 1 with --quick"),
+    Flag.withDescription(
+      "How long one measurement takes; 4 by default, 1.5 for `compare`, 3 for `postgres`, 1 with --quick"
+    ),
     Flag.optional
   ),
   only: Flag.String("only").pipe(
@@ -72,6 +77,16 @@ const flags = {
     Flag.withMetavar("DIR"),
     Flag.withDescription("For `compare`: an earlier checkout, with its packages installed"),
     Flag.optional
+  ),
+  subscribers: Flag.Int("subscribers").pipe(
+    Flag.filter(
+      (count) => count >= 1 && count <= maxSubscribers,
+      () => `a whole number from 1 to ${maxSubscribers}`
+    ),
+    Flag.withDescription(
+      `For \`postgres\`: how many live queries, repeatable; ${maxSubscribers} by default, 30 with --quick`
+    ),
+    Flag.atLeast(0)
   ),
   json: Flag.File("json").pipe(
     Flag.withMetavar("FILE"),
@@ -106,6 +121,7 @@ const bench = Command.make(
             isQuick: input.quick,
             only: input.only,
             before: Option.getOrUndefined(input.before),
+            subscribers: input.subscribers.length > 0 ? input.subscribers : undefined,
             rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
             seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds)),
             file: input.json

@@ -38,6 +38,8 @@ export interface Bench {
   readonly only: string
   /** An earlier checkout to compare with. */
   readonly before?: string | undefined
+  /** The numbers of live queries to measure. */
+  readonly subscribers?: ReadonlyArray<number> | undefined
   /** An empty directory of this scenario's own. */
   readonly directory: string
   readonly report: (finding: Finding) => Effect.Effect<void>

@@ -14,3 +14,7 @@ export const median = (values: ReadonlyArray<number>): number => {
 /** How far the smallest and the largest value lie apart, as a part of the median: 0.1 is ten per cent. */
 export const spread = (values: ReadonlyArray<number>): number =>
   values.length === 0 ? Number.NaN : (Math.max(...values) - Math.min(...values)) / median(values)
+
+/** The smallest value that `percent` per cent of the values do not exceed. */
+export const percentile = (values: ReadonlyArray<number>, percent: number): number =>
+  values.toSorted((a, b) => a - b)[Math.ceil((values.length * percent) / 100) - 1] ?? Number.NaN

@@ -34,11 +34,11 @@ const pollMillis = 20
 const electionMillis = 30_000
 
 /** Asks `isLeader` of every running member until one says yes. */
-export const findLeader = (
-  members: ReadonlyArray<Member>,
-  isLeader: (member: Member) => Effect.Effect<boolean>
-): Effect.Effect<Member, BenchFailed> => {
-  const poll: Effect.Effect<Member> = Effect.suspend(() =>
+export const findLeader = <M extends Member>(
+  members: ReadonlyArray<M>,
+  isLeader: (member: M) => Effect.Effect<boolean>
+): Effect.Effect<M, BenchFailed> => {
+  const poll: Effect.Effect<M> = Effect.suspend(() =>
     Effect.filter(members, isLeader, { concurrency: "unbounded" })
   ).pipe(
     Effect.flatMap(([leader]) =>

@@ -14,6 +14,8 @@ export interface MemberOptions {
   readonly command: string
   readonly args: ReadonlyArray<string>
   readonly env?: Readonly<Record<string, string>>
+  /** Runs the process as another user. */
+  readonly user?: { readonly uid: number; readonly gid: number } | undefined
   /** Gets what the process says. */
   readonly logFile: string
   /** Something listens here when the process serves clients: "127.0.0.1:7101". */
@@ -31,7 +33,7 @@ export interface Member {
   /** Starts the process and waits until it listens for clients. */
   readonly start: Effect.Effect<void, BenchFailed>
   /** Sends the signal and waits for the process to exit. */
-  readonly kill: (signal: "SIGINT" | "SIGKILL" | "SIGTERM") => Effect.Effect<void>
+  readonly kill: (signal: "SIGINT" | "SIGKILL" | "SIGQUIT" | "SIGTERM") => Effect.Effect<void>
   /** Waits until the process has exited. Returns its exit code, or the signal that killed it. */
   readonly exited: Effect.Effect<number | string>
   /** Freezes the process, or resumes it. */
@@ -51,6 +53,7 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
     const spawn = Effect.sync(() => {
       const log = NodeFs.openSync(options.logFile, "a")
       const started = NodeChildProcess.spawn(options.command, options.args, {
+        ...options.user,
         env: { ...process.env, ...options.env },
         // The writing end of its input is ours: it stops when we are gone.
         stdio: ["pipe", log, log, ...(options.hasProbe ? ["ipc" as const] : [])]

@@ -2,7 +2,7 @@
 import * as NodeFs from "node:fs"
 
 export interface Usage {
-  /** User and system time of all its threads. */
+  /** User and system time of all its threads, and of its children that have exited. */
   readonly cpuMicros: number
   readonly residentBytes: number
 }
@@ -11,10 +11,9 @@ const ticksPerSecond = 100
 
 /** Zeros for a process that is gone. */
 export const of = (pid: number): Usage => {
-  const stat = read(`/proc/${pid}/stat`)
-  // The name, which may hold blanks, stands in brackets before.
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ")
-  const ticks = Number(fields[11] ?? 0) + Number(fields[12] ?? 0)
+  const ticks = readStat(pid)
+    .slice(11, 15)
+    .reduce((sum, field) => sum + Number(field), 0)
   return {
     cpuMicros: (ticks * 1_000_000) / ticksPerSecond,
     residentBytes: numberAfter("VmRSS:", read(`/proc/${pid}/status`)) * 1024
@@ -27,6 +26,18 @@ export const ofAll = (pids: ReadonlyArray<number>): Usage =>
     cpuMicros: sum.cpuMicros + one.cpuMicros,
     residentBytes: sum.residentBytes + one.residentBytes
   }))
+
+/** The running children of these processes. */
+export const findChildren = (parents: ReadonlyArray<number>): ReadonlyArray<number> =>
+  NodeFs.readdirSync("/proc")
+    .map(Number)
+    .filter((pid) => pid > 0 && parents.includes(Number(readStat(pid)[1])))
+
+/** The fields after the name, which is in brackets and may contain blanks. */
+const readStat = (pid: number): ReadonlyArray<string> => {
+  const stat = read(`/proc/${pid}/stat`)
+  return stat.slice(stat.lastIndexOf(")") + 2).split(" ")
+}
 
 const read = (path: string): string => {
   try {

@@ -7,7 +7,10 @@ import * as NodeHttp from "node:http"
 import { BenchFailed } from "../Scenario.ts"
 
 /** Returns a function that sends a request, and returns the body of the response; `undefined` for a 404. */
-const connect = Effect.fnUntraced(function* (endpoint: string) {
+export const connect = Effect.fnUntraced(function* (
+  endpoint: string,
+  headers?: NodeHttp.OutgoingHttpHeaders
+) {
   const { hostname, port } = new URL(`http://${endpoint}`)
   const agent = yield* Effect.acquireRelease(
     Effect.sync(() => new NodeHttp.Agent({ keepAlive: true })),
@@ -17,7 +20,7 @@ const connect = Effect.fnUntraced(function* (endpoint: string) {
     Effect.callback<string | undefined, BenchFailed>((resume) => {
       const fail = ({ message }: { readonly message: string }) =>
         resume(Effect.fail(new BenchFailed({ message: `${method} ${path}: ${message}` })))
-      const request = NodeHttp.request({ agent, hostname, port, method, path }, (response) => {
+      const request = NodeHttp.request({ agent, hostname, port, method, path, headers }, (response) => {
         let text = ""
         response.setEncoding("latin1").on("data", (part: string) => (text += part))
         response.on("error", fail).on("end", () => {
