@@ -9,6 +9,7 @@
  */
 export { describeMigration } from "./internal/machine/MigrationList.ts"
 export { type Channel, invalidCommand, releasesDifferKey } from "./internal/calls/Channel.ts"
+export { shareChanges } from "./internal/live/Answers.ts"
 export type { Action } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"
 export * as NodeState from "./internal/consensus/NodeState.ts"
@@ -53,8 +54,9 @@ export type { SessionId, SessionLimits } from "./internal/model/SessionId.ts"
 export * as Snapshot from "./internal/model/Snapshot.ts"
 export * as Term from "./internal/model/Term.ts"
 export {
-  makeShared as makeTimeSlices,
+  startShared as startTimeSlices,
   sliceMillis,
+  subscriberSliceMillis,
   type Shared as TimeSlices
 } from "./internal/model/TimeSlice.ts"
 export * as CommittedCommands from "./internal/replica/CommittedCommands.ts"

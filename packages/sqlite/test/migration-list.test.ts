@@ -68,7 +68,9 @@ it.effect("a node is not ready and answers no call until it has all its migratio
       Stream.runCollect(Stream.take(Count.changes(), 1))
     )
     const answers = yield* Effect.all([...firstAnswers, local.Clear()], { concurrency: "unbounded" })
-    expect(answers).toEqual([[7], [7], 7])
+    // Clear is concurrent, so it may come first. A missing migration would give 2 to 6.
+    const count: unknown = expect.toBeOneOf([7, 0])
+    expect(answers).toEqual([[count], [count], 7])
     expect(healthOf()).toBe("Healthy")
   }).pipe(quietly)
 )

@@ -9,7 +9,7 @@ import type * as Contract from "@effect-raft/core/Contract"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
-import type { AnyClass } from "@effect-raft/core/unstable"
+import { type AnyClass, startTimeSlices, subscriberSliceMillis } from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -135,6 +135,7 @@ export const layerGroup = <
     const admission = Admission.make({
       caller: (options as Options).caller,
       scope: yield* Effect.scope,
+      awaitTurn: (yield* startTimeSlices(subscriberSliceMillis)).awaitTurn,
       origins: yield* Settings.validateOrigins(options.origins),
       limits: yield* Settings.validateLimits(Admission.defaultLimits, options.limits),
       maxAgeMillis: yield* Settings.validateMillis(

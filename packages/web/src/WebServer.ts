@@ -20,9 +20,10 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ServeError } from "effect/http/HttpServerError"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { createServer } from "node:http"
-import { Closing, maxBodyBytes } from "./internal/Admission.ts"
+import { Closing, defaultLimits, maxBodyBytes } from "./internal/Admission.ts"
 import * as Connections from "./internal/Connections.ts"
 import { validateLimits, validateMillis } from "./internal/Settings.ts"
+import * as SlicedEvents from "./internal/SlicedEvents.ts"
 
 /**
  * Where the server listens, and how it stops.
@@ -91,10 +92,12 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   const listening = yield* NodeHttpServer.make(() => server, {
     host: options.host ?? "127.0.0.1",
     port: options.port,
+    // With Node's 511, most of the pages that return together would wait for TCP's retransmissions, up to a minute.
+    backlog: defaultLimits.sockets,
     // A larger frame closes its socket. Below that, an oversized command fails alone.
     websocket: {
       maxPayload: 2 * (yield* maxBodyBytes),
-      WebSocket: Connections.BoundedWebSocket
+      WebSocket: yield* SlicedEvents.install(server)
     }
   })
 

@@ -39,6 +39,8 @@ interface Settings {
   readonly maxAgeMillis: number
   /** The Scope of the layer that serves the contract. */
   readonly scope: Scope.Scope
+  /** Waits for a time slice. Sockets and live queries open and close by the thousand, and heartbeats must not wait for all. */
+  readonly awaitTurn: Effect.Effect<void>
 }
 
 /**
@@ -88,7 +90,7 @@ const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitB
 
 export type Admission = ReturnType<typeof make>
 
-export const make = ({ caller, limits, maxAgeMillis, origins, scope }: Settings) => {
+export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }: Settings) => {
   /** CORS does not apply to a WebSocket. A browser names the origin of each socket and POST. */
   const isOriginAllowed = ({ headers: { host, origin } }: HttpServerRequest) =>
     origin === undefined || (origins ?? [`http://${host}`, `https://${host}`]).includes(origin)
@@ -110,12 +112,13 @@ export const make = ({ caller, limits, maxAgeMillis, origins, scope }: Settings)
 
   return {
     authenticate,
+    awaitTurn,
     maxAgeMillis,
     callsPerSocket: limits.callsPerSocket,
     /** Completes when a socket or stream must end. The jitter spreads the pages that have connected together. */
     expired: Effect.raceFirst(
       Effect.flatMap(Random.nextBetween(0.9, 1), (share) => Effect.sleep(share * maxAgeMillis)),
-      Effect.flatten(Closing)
+      Effect.andThen(Effect.flatten(Closing), awaitTurn)
     ),
     countSocket: makeCounter("sockets", limits.sockets, limits.socketsPerCaller).scoped,
     countCall,

@@ -8,6 +8,7 @@ import {
   type Machine,
   Payloads,
   releasesDifferKey,
+  shareChanges,
   withoutBuiltIns
 } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
@@ -121,6 +122,12 @@ export const make = (service: object, name: string, schemas: Method) => {
       Effect.catchDefect((defect) => hideDefect(name, defect))
     )
 
+  const toJson = Schema.encodeUnknownSync(
+    Schema.fromJsonString(Schema.toCodecJson((schemas.success ?? Schema.Void) as Schema.Codec<unknown>))
+  )
+  const changes = shareChanges(method.changes, toJson)
+
+  /** The answers are JSON text, which all subscribers share. */
   const subscribe = (
     caller: Caller.Caller,
     json: unknown,
@@ -128,7 +135,7 @@ export const make = (service: object, name: string, schemas: Method) => {
   ) =>
     validate(json).pipe(
       Effect.map((input) =>
-        method.changes(input).pipe(
+        changes(input).pipe(
           Stream.retry(($) =>
             $(Schedule.spaced(resubscribe.interval)).pipe(
               Schedule.while(({ attempt, input: error }) => attempt <= resubscribe.times && isOutdated(error))

@@ -15,7 +15,7 @@ const deliveredBytes = new WeakMap<Socket, number>()
 /** Effect writes to a WebSocket without backpressure, so a client that asks and never reads would fill the memory. */
 export class BoundedWebSocket extends NodeWS.WebSocket {
   /** `ws` has no public way to tell how much of an incomplete message it holds. */
-  declare private readonly _socket: Socket
+  declare protected readonly _socket: Socket
 
   override emit(event: string | symbol, ...args: Array<unknown>) {
     if (event === "open" || event === "message") deliveredBytes.set(this._socket, this._socket.bytesRead)

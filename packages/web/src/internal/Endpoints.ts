@@ -46,13 +46,13 @@ const withStatus = (ast: SchemaAST.AST, status: number): ReadonlyArray<Schema.To
     : [HttpApiSchema.status(status)(Schema.make<Schema.Top>(ast))]
 }
 
-/** Proxies close a connection that is silent for longer. */
-const keepAlive = "15 seconds"
-
 const toResults = ({ error, success }: Method, status: number) => ({
   success: (success ?? HttpApiSchema.NoContent) as unknown as Schema.Top,
   error: [...Errors.schemas, ...(error === undefined ? [] : withStatus(error.ast, status))]
 })
+
+/** What can end the live query of `method`. */
+export const toStreamError = (method: Method) => Schema.Union(toResults(method, 404).error)
 
 const headers = {
   "idempotency-key": Schema.optionalKey(
@@ -77,7 +77,7 @@ export const make = (
       const { fields } = payloadOf(method)
       const payload = Record.isEmptyReadonlyRecord(fields) ? undefined : toParameters(fields)
       const { error, success } = toResults(method, 404)
-      const events = HttpApiSchema.StreamSse({ data: success, error: Schema.Union(error), keepAlive })
+      const events = HttpApiSchema.StreamSse({ data: success, error: toStreamError(method) })
       return [
         HttpApiEndpoint.get(name, `/${id}/${name}`, { payload, success, error }),
         HttpApiEndpoint.get(`${name}.changes`, `/${id}/${name}/changes`, { payload, success: events, error })

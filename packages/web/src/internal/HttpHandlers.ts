@@ -10,10 +10,11 @@ import * as SchemaAST from "effect/SchemaAST"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { HttpServerRequest, ParsedSearchParams } from "effect/http/HttpServerRequest"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { ApiError } from "../ApiError.ts"
 import { type Admission, maxBodyBytes } from "./Admission.ts"
 import * as Calls from "./Calls.ts"
-import { isText, payloadOf } from "./Endpoints.ts"
+import { isText, payloadOf, toStreamError } from "./Endpoints.ts"
 import * as Errors from "./Errors.ts"
 
 export type Handler = (
@@ -33,6 +34,29 @@ const readParameters = (method: Method) => {
   return Effect.flatMap(ParsedSearchParams, (parameters) =>
     Effect.mapErrorEager(parse(parameters), Calls.toBadRequest)
   )
+}
+
+/** Proxies close a connection that is silent for longer. */
+const keepAlives = Stream.fromEffectRepeat(Effect.as(Effect.sleep("15 seconds"), ": keepalive\n\n"))
+
+/** Sends answers that are JSON text in the format of `HttpApiSchema.StreamSse`, which would encode them for each subscriber. */
+const makeEventStream = (method: Method, { awaitTurn }: Admission) => {
+  const error = toStreamError(method) as unknown as Schema.Codec<unknown>
+  const encodeCause = Schema.encodeSync(
+    Schema.fromJsonString(Schema.toCodecJson(Schema.Cause(error, Schema.Defect())))
+  )
+  return (answers: Stream.Stream<string, unknown>) => {
+    const events = answers.pipe(
+      Stream.map((json) => `data: ${json}\n\n`),
+      Stream.catchCause((cause) =>
+        Stream.succeed(`event: effect/http-api/stream/failure\ndata: ${encodeCause(cause)}\n\n`)
+      ),
+      Stream.merge(keepAlives, { haltStrategy: "left" })
+    )
+    // After the merge, another fiber writes and closes, so it needs a time slice of its own.
+    const inTurns = Stream.transformPull(events, (pull) => Effect.succeed(Effect.ensuring(pull, awaitTurn)))
+    return HttpServerResponse.stream(Stream.encodeText(inTurns), { contentType: "text/event-stream" })
+  }
 }
 
 /** The handlers by the names of their endpoints. */
@@ -57,6 +81,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
   for (const [name, method] of Object.entries(queries)) {
     const { call, subscribe } = Calls.make(service, name, method)
     const parameters = readParameters(method)
+    const toEventStream = makeEventStream(method, admission)
     handlers[name] = (caller) =>
       admission.countCall(
         caller,
@@ -65,11 +90,14 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
       )
     handlers[`${name}.changes`] = Effect.fnUntraced(function* (caller: Caller) {
       yield* admission.countSubscription(caller, (yield* HttpServerRequest).url.length)
+      yield* admission.awaitTurn
       const expiry = yield* Effect.forkScoped(admission.expired, { startImmediately: true })
       const pull = yield* Stream.toPull(subscribe(caller, yield* parameters))
       const next = Effect.raceFirst(Effect.andThen(Fiber.join(expiry), Effect.fail(expired)), pull)
       // The response waits for the first answer, so that a query that fails at once gets the status of its error.
-      return Stream.concat(Stream.fromArray(yield* next), Stream.fromPull(Effect.succeed(next)))
+      return toEventStream(
+        Stream.concat(Stream.fromArray(yield* next), Stream.fromPull(Effect.succeed(next)))
+      )
     })
   }
   return handlers

@@ -4,13 +4,14 @@ import type { Contract } from "@effect-raft/core/Contract"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Latch from "effect/Latch"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import type { FromServerEncoded } from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as Socket from "effect/socket/Socket"
@@ -22,7 +23,12 @@ import * as Rpcs from "./Rpcs.ts"
 
 class Connection extends Context.Service<
   Connection,
-  { readonly caller: Caller; readonly endMillis: number; readonly outdated: Latch.Latch; calls: number }
+  {
+    readonly caller: Caller
+    readonly endMillis: number
+    readonly close: Effect.Effect<unknown>
+    calls: number
+  }
 >()("@effect-raft/web/Connection") {}
 
 /** What Node allows for a URL. A live query keeps its input in memory. */
@@ -47,6 +53,14 @@ const sizeHeader = "frame bytes"
 
 interface Metadata {
   readonly headers: Readonly<Record<string, string>>
+}
+
+/** The values of a chunk are JSON text already, see `Calls.subscribe`. */
+const encode = (response: unknown): string => {
+  const message = response as FromServerEncoded
+  return message._tag === "Chunk"
+    ? `{"_tag":"Chunk","requestId":${JSON.stringify(message.requestId)},"values":[${message.values.join(",")}]}`
+    : JSON.stringify(message)
 }
 
 const makeSerialization = (
@@ -76,7 +90,7 @@ const makeSerialization = (
       { ...message, headers: [[sizeHeader, `${bytes}`]], ...(refusal && { tag: refuse, payload: refusal }) }
     ]
   }
-  return { ...RpcSerialization.json, makeUnsafe: () => ({ ...RpcSerialization.json.makeUnsafe(), decode }) }
+  return { ...RpcSerialization.json, makeUnsafe: () => ({ decode, encode }) }
 }
 
 /** `outdated` completes when the node has lost its cluster. It would still answer pings, so it must send its pages away. */
@@ -92,7 +106,7 @@ export const make = Effect.fnUntraced(function* (
     const connection = yield* Connection
     // A server that was frozen still has requests in its sockets, whose keys the cluster may have forgotten.
     if ((yield* Clock.currentTimeMillis) > connection.endMillis) {
-      yield* connection.outdated.open
+      yield* connection.close
       return yield* Effect.fail(Errors.make(503, "The socket has expired; connect again"))
     }
     const calls = yield* Effect.acquireRelease(
@@ -109,7 +123,8 @@ export const make = Effect.fnUntraced(function* (
     return connection
   })
 
-  const group = Rpcs.make({ commands, queries: { ...queries, [refuse]: {} } }, () => Schema.Any)
+  const textQueries = Record.map(queries, (method) => ({ ...method, success: Schema.String }))
+  const group = Rpcs.make({ commands, queries: { ...textQueries, [refuse]: {} } }, () => Schema.Any)
   const handlers = yield* group.toHandlers({
     ...Record.map(commands, (method, name) => {
       const { call } = Calls.make(service, name, method)
@@ -123,7 +138,8 @@ export const make = Effect.fnUntraced(function* (
       return (input: unknown, { headers }: Metadata) =>
         admit.pipe(
           Effect.tap(({ caller }) => admission.countSubscription(caller, Number(headers[sizeHeader]))),
-          Effect.map((connection) => subscribe(connection.caller, input, connection.outdated.open)),
+          Effect.tap(admission.awaitTurn),
+          Effect.map((connection) => subscribe(connection.caller, input, connection.close)),
           Stream.unwrap
         )
     }),
@@ -148,9 +164,12 @@ export const make = Effect.fnUntraced(function* (
         Errors.make(400, "Expected a WebSocket. A proxy must pass on the headers Upgrade and Connection")
       )
     yield* admission.countSocket(caller)
+    yield* admission.awaitTurn
     const endMillis = (yield* Clock.currentTimeMillis) + admission.maxAgeMillis
-    const connection = { caller, endMillis, outdated: Latch.makeUnsafe(), calls: 0 }
+    const ended = yield* Deferred.make<void>()
+    const connection = { caller, endMillis, close: Deferred.succeed(ended, undefined), calls: 0 }
     const served = Effect.provideService(serve, Connection, connection).pipe(
+      Effect.asVoid,
       // A broken connection, an oversized frame or a repeated request id is the client's matter, and must not fill the log.
       Effect.catchCause((cause) =>
         Cause.hasInterruptsOnly(cause) || Socket.isSocketError(Cause.squash(cause))
@@ -158,7 +177,11 @@ export const make = Effect.fnUntraced(function* (
           : Effect.failCause(cause)
       )
     )
-    yield* Effect.raceAllFirst([outdated, connection.outdated.await, admission.expired, served])
+    for (const end of [outdated, admission.expired, served])
+      if (!Deferred.isDoneUnsafe(ended))
+        yield* Effect.forkScoped(Deferred.into(end, ended), { startImmediately: true })
+    // Unlike a race, this leaves all cleanup until the socket has a time slice, also after an interruption.
+    yield* Effect.ensuring(Deferred.await(ended), admission.awaitTurn)
     // It is sent only if the socket has not opened.
     return HttpServerResponse.empty({ status: 503 })
   })

@@ -91,8 +91,6 @@ export interface LocalState {
   readonly isRetry: (command: Uint8Array, caller: Caller) => boolean
   /** Whether a connected member runs another release. */
   readonly releasesDiffer: () => boolean
-  /** Fails when the node stops or is not up to date. */
-  readonly outdated: Effect.Effect<never, RaftError>
 }
 
 /** The key under which the methods of a machine on disk have `LocalState.releasesDiffer`, for its HTTP routes. */

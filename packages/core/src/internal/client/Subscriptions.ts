@@ -29,6 +29,7 @@ import {
   Unreachable
 } from "../../RaftError.ts"
 import type { Channel } from "../calls/Channel.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
 import { type ClientAnswer, type ConnectionHandler, creditOf } from "../ports/RaftClientTransport.ts"
 import { checkRequestSize } from "./Connection.ts"
 import * as Dialer from "./Dialer.ts"
@@ -49,7 +50,8 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
   const nowMillis = () => Monotonic.millisOf(clock)
   // In a random order, so that the clients of a cluster use all of its nodes.
   const dialer = Dialer.make({ ...settings, endpoints: yield* Random.shuffle(settings.endpoints) })
-  const connected = yield* share(connect(dialer, settings.connectTimeoutMillis, nowMillis))
+  const { awaitTurn } = yield* TimeSlice.startShared(TimeSlice.subscriberSliceMillis)
+  const connected = yield* share(connect(dialer, settings.connectTimeoutMillis, nowMillis, awaitTurn))
 
   const subscribe: Channel["subscribe"] = ({ isMiss, isQuery = false, request }) =>
     Stream.suspend(() => {
@@ -113,7 +115,8 @@ const share = Effect.fnUntraced(function* <A, E, R>(acquire: Effect.Effect<A, E,
 const connect = Effect.fnUntraced(function* (
   dialer: Dialer.Dialer,
   lastsMillis: number,
-  nowMillis: () => number
+  nowMillis: () => number,
+  awaitTurn: Effect.Effect<void>
 ) {
   const endpoint = yield* dialer.nextEndpoint
   const streams = new Map<number, Items>()
@@ -171,6 +174,7 @@ const connect = Effect.fnUntraced(function* (
   yield* Effect.addFinalizer(() => Effect.sync(() => leave("the client was closed")))
 
   return Effect.fnUntraced(function* (bytes: Uint8Array, isQuery: boolean) {
+    if (isQuery) yield* awaitTurn
     // Ids in messages have 32 bits.
     const id = (lastId = (lastId + 1) >>> 0)
     const request = { _tag: "Subscribe", id, creditBytes: windowBytes, request: bytes } as const
@@ -186,7 +190,11 @@ const connect = Effect.fnUntraced(function* (
     else if (!send(request)) leave("the connection is closing")
     /** Credit for items that were taken, which the node does not know of yet. */
     let takenBytes = 0
-    return Stream.mapArray(Stream.fromQueue(items), (taken) => {
+    // One write or one lost connection can wake thousands of live queries, so they continue in time slices.
+    const pull = isQuery
+      ? Queue.peek(items).pipe(Effect.ensuring(awaitTurn), Effect.andThen(Queue.takeAll(items)))
+      : Queue.takeAll(items)
+    return Stream.mapArray(Stream.fromPull(Effect.succeed(pull)), (taken) => {
       for (const item of taken) takenBytes += creditOf(item)
       if (takenBytes >= windowBytes / 2 && failure === undefined) {
         send({ _tag: "Credit", id, creditBytes: takenBytes })

@@ -144,12 +144,11 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
             )
       return querySpan(fiber, span, channel.attributes, Effect.matchCauseEffect(answered, handlers))
     })
-  const changes = (payload?: object) =>
-    Effect.try({ try: () => encode(payload), catch: invalidQuery }).pipe(
-      Effect.map((query) => Answers.follow(channel, query)),
-      Stream.unwrap,
-      Stream.mapEffect(toResult)
-    )
+  const changes = Answers.makeChanges({
+    channel,
+    encode: (payload) => tryEager(() => encode(payload), invalidQuery),
+    decode: toResult
+  })
   return Object.assign(ask, { changes })
 }
 

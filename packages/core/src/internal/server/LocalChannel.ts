@@ -4,7 +4,6 @@
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import * as Predicate from "effect/Predicate"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import type { Caller } from "../../Caller.ts"
@@ -21,7 +20,7 @@ import { fromReason, type RaftError, type RaftErrorReason } from "../../RaftErro
 import type { NodeChannel } from "../sessions/Session.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
-import type { LiveQueries } from "../live/LiveQueries.ts"
+import * as LocalSubscribers from "./LocalSubscribers.ts"
 import type { Machine } from "../machine/Machine.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as Requests from "../live/Requests.ts"
@@ -50,11 +49,10 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
         ),
         fromReason
       ),
-    follow: (query, caller) => follow(node, replica.liveQueries(), local, query, caller),
+    follow: LocalSubscribers.make(node, replica),
     view: replica.view,
     isRetry: (command, caller) => replica.keys.has(KeyHeader.find(command, caller)),
-    releasesDiffer: node.releases.differ,
-    outdated: node.untilOutdated
+    releasesDiffer: node.releases.differ
   }
   const channel: LocalChannel = {
     propose: (command) => Effect.map(proposeCommand(node, machine, command), ({ reply }) => reply),
@@ -150,38 +148,6 @@ const makeQuery =
       read((applied) => tryEager(() => ask(machine, applied, query, caller), invalidQuery), options)
     )
   }
-
-/** An answer is taken when the consumer asks for it, so a slow one gets only the latest. */
-const follow = (
-  { afterCatchUp }: RunningNode,
-  liveQueries: LiveQueries,
-  { outdated, read }: LocalState,
-  query: Uint8Array,
-  caller: Caller | undefined
-): Stream.Stream<Uint8Array, RaftError> =>
-  Stream.unwrap(
-    Effect.gen(function* () {
-      const wakeUps = yield* Queue.dropping<void, RaftError>(1)
-      const wake = () => void Queue.offerUnsafe(wakeUps, undefined)
-      const answers = yield* Effect.acquireRelease(
-        Effect.try({
-          try: () => afterCatchUp(liveQueries.follow(query, caller, wake), wake),
-          catch: invalidQuery
-        }),
-        ({ close }) => Effect.sync(close)
-      )
-      yield* Effect.forkScoped(
-        Effect.catch(outdated, (error) => Queue.fail(wakeUps, error)),
-        { startImmediately: true }
-      )
-      const next = Effect.flatten(read(() => tryEager(answers.next, invalidQuery), { consistency: "stale" }))
-      return Queue.take(wakeUps).pipe(
-        Effect.andThen(next),
-        Stream.fromEffectRepeat,
-        Stream.filter(Predicate.isNotUndefined)
-      )
-    })
-  )
 
 /** How much is taken from the state machine before the consumer asks for it. */
 const windowBytes = 64 * 1024
