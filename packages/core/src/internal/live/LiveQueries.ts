@@ -221,8 +221,11 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       // The latch resumes this fiber within the command. One round is enough for the applier's whole batch.
       yield* Effect.yieldNow
       yield* changed.close
+      // The last subscriber may leave while `read` waits. Nothing would end the tracking of a run after that.
       for (const computation of yield* read(takeOutdated))
-        if (computation.waiting.size > 0) yield* read(() => refresh(computation))
+        yield* read(() => {
+          if (computation.waiting.size > 0) refresh(computation)
+        })
     }).pipe(
       Effect.forever({ disableYield: true }),
       // The node has stopped, or the machine was removed. Each subscriber gets that error from its own read.
