@@ -28,6 +28,9 @@ const samples: Record<string, readonly [Schema.Codec<unknown, unknown>, unknown]
   "an undefined field": [Schema.Struct({ a: Schema.optional(Schema.Int) }), { a: undefined }],
   "half of a surrogate pair": [User, { id: 1, tags: ["\ud83d"] }],
   "half of a surrogate pair in a key": [Schema.Record(Schema.String, Schema.Int), { "\ud83d": 1 }],
+  "a negative zero": [Schema.Array(Schema.Finite), [-0]],
+  "undefined beside null": [Schema.Array(Schema.NullishOr(Schema.Int)), [null, undefined]],
+  "a union that is ambiguous in JSON": [Schema.Union([Schema.String, Schema.BigInt]), "1"],
   "a transformation": [Lowercase, "ABC"],
   "a field named error": [Schema.Struct({ error: Schema.String }), { error: "none" }]
 }
@@ -137,5 +140,13 @@ describe.each([
       const error = yield* Effect.flip(ask(makeQuery(User, user), "x".repeat(2 ** 21)))
       assert.include(error.message, "maxCommandBytes")
     })
+  )
+})
+
+it.effect("an answer that no remote client could get fails in its own process too", () => {
+  const Answers = inMemory(makeQuery(Schema.Union([Schema.Struct({ id: Schema.Int }), User]), user))
+  return Answers.use(({ Get }) => Effect.flip(Get({}))).pipe(
+    Effect.map(({ message }) => assert.include(message, "not uniquely identifiable")),
+    Effect.provide(Answers.layerMemory)
   )
 })

@@ -79,7 +79,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   const copiers = new Map(
     Object.entries(queries).map(([tag, schemas]) => [
       tag,
-      Codecs.makeAnswerCopier(schemas, answers.get(tag)!, format)
+      Codecs.makeAnswerCopier(schemas, answers.get(tag)!)
     ])
   )
 
