@@ -87,8 +87,30 @@ const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
     "<equal> OR <equal>"
   ],
   on: ["y.<c> = x.<c>", "y.<c> IS x.<c>", "y.<c> = +x.<c>", "y.<c> = ?"],
-  join: ["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "CROSS JOIN", "FULL JOIN"],
+  join: ["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "CROSS JOIN", "RIGHT JOIN", "FULL JOIN"],
+  compound: ["UNION", "UNION ALL", "EXCEPT", "INTERSECT"],
+  subquery: [
+    "SELECT * FROM <t> x WHERE <equal> ORDER BY <c> <order> LIMIT 2",
+    "SELECT id, a, b FROM <t> x WHERE <equal> <compound> SELECT ?, ?, ?",
+    "SELECT ? AS id, ? AS a, ? AS b <compound> SELECT id, a, b FROM <t> x WHERE <equal>",
+    "SELECT min(id) AS id, a, b FROM <t> x WHERE <equal>",
+    "SELECT ? AS id, x.a, 2 AS b FROM <t> x WHERE <equal>"
+  ],
+  unusual: [
+    "SELECT * FROM (<subquery>) x <join> <t> y ON <on>",
+    "SELECT * FROM <t> z LEFT JOIN (<subquery>) x ON x.<c> = z.<c> <join> <t> y ON <on> WHERE z.<c> = ?",
+    "SELECT min(<c>), (SELECT sum(n % 99) FROM <t> y WHERE <on>) FROM <t> x WHERE <equal>",
+    "SELECT lag(n) OVER (ORDER BY <c>), (SELECT n FROM <t> y WHERE <on>) FROM <t> x WHERE <equal>",
+    "SELECT x.<c> IN (SELECT <c> FROM <t>), (?, x.<c>) IN (SELECT a, b FROM <t>) FROM <t> x WHERE <equal>",
+    "SELECT * FROM <t> WHERE <c> IN (SELECT ? <compound> SELECT <value>)",
+    "SELECT * FROM <t> WHERE (<c>, <c>) IN (SELECT ?, ? <compound> SELECT ?, ?)",
+    "SELECT * FROM <t> WHERE (a, b) BETWEEN (?, ?) AND (?, ?) ORDER BY a <order>",
+    "SELECT * FROM <t> x, <t> y WHERE <equal> AND (<on> OR y.<c> IN (x.<c>, ?))",
+    "WITH RECURSIVE x (id, a, b) AS (SELECT ?, ?, ? UNION SELECT y.id, y.a, y.b FROM x, <t> y ON <on>) SELECT * FROM x"
+  ],
   query: [
+    "<unusual>",
+    "<unusual>",
     "SELECT * FROM <from> x WHERE <where>",
     "SELECT * FROM <from> x WHERE <where> ORDER BY <c> <order> LIMIT 2",
     "SELECT DISTINCT <c> FROM <t> x WHERE <where> ORDER BY 1 NULLS LAST",

@@ -98,6 +98,35 @@ it("a REPLACE that names the hidden rowid outdates the query of the row that it 
   expect(isOutdated()).toBe(true)
 })
 
+it("a write to a full-text table outdates a query that reads only an index of its content", () => {
+  const database = inMemory(["CREATE VIRTUAL TABLE f USING fts5 (a); CREATE INDEX i ON f_content (c0)"])
+  const isOutdated = watch(database, () => database.all`SELECT c0 FROM f_content WHERE c0 = 'a'`)
+  execute(database, "INSERT INTO f VALUES ('a')")
+  expect(isOutdated()).toBe(true)
+})
+
+it("a query follows its key in a renamed table whose index has spelled it otherwise", () => {
+  const database = inMemory([
+    "CREATE TABLE t (a, b); CREATE INDEX i ON T (a); ALTER TABLE T RENAME TO Renamed; CREATE INDEX j ON RENAMED (b)"
+  ])
+  const queries = ["a", "b"].map((column) =>
+    watch(database, () => database.execute(`SELECT 1 FROM renamed WHERE ${column} = 1`))
+  )
+  for (const key of [2, 1]) {
+    execute(database, "INSERT INTO renamed VALUES (?1, ?1)", key)
+    for (const isOutdated of queries) expect(isOutdated()).toBe(key === 1)
+  }
+})
+
+it("a query follows its key after the quota's alarm has replaced the triggers", () => {
+  const { database, isOutdated } = watchTeam()
+  execute(database, "UPDATE issues SET n = 1 WHERE id = 2")
+  for (const id of [2, 1]) {
+    apply(database, (sql) => sql.run`DELETE FROM issues WHERE id = ${id}`, { overQuota: "Refuse" })
+    expect(isOutdated()).toBe(id === 1)
+  }
+})
+
 it("a command with too many rows counts as a write of the whole table", () => {
   const { database, isOutdated } = watchTeam()
   for (const rows of [maxReportedRows, maxReportedRows + 1]) {

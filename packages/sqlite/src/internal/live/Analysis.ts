@@ -31,10 +31,13 @@ export const make = (db: DatabaseSync) => {
     keys: new Map(),
     hasRowidAlias: false
   }
-  const btrees = readBtrees(db, [
-    ...Keys.readTables(db).map((table) => [table.name, table] as const),
-    ...listNames("shadow").map((name) => [name, virtual] as const)
-  ])
+  const btrees = readBtrees(
+    db,
+    new Map([
+      ...Keys.readTables(db).map((table) => [table.name, table] as const),
+      ...listNames("shadow").map((name) => [name, virtual] as const)
+    ])
+  )
   const definitions = Catalog.definitionsOf(db)
   const reads = new Map<string, ReadonlyArray<Searches.Search>>()
   const writes = new Map<string, ReadonlyArray<Written>>()
@@ -89,18 +92,22 @@ const listReplacedKeys = ({ hasRowidAlias, indexes, keys }: Keys.Table, namesRow
   return Array.from(keys.keys()).filter((key) => !constraints.every((columns) => columns.includes(key)))
 }
 
+/** The b-trees of these tables and of all their indexes, by root page. */
 const readBtrees = (
   db: DatabaseSync,
-  tables: ReadonlyArray<readonly [name: string, table: Keys.Table]>
+  tables: ReadonlyMap<unknown, Keys.Table>
 ): ReadonlyMap<number, Searches.Btree> => {
-  const rows = db.prepare("SELECT name, rootpage FROM sqlite_schema WHERE rootpage > 0").all()
-  const rootPages = new Map(rows.map(({ name, rootpage }) => [name, Number(rootpage)]))
+  const rows = db
+    .prepare("SELECT name, tbl_name AS owner, rootpage FROM sqlite_schema WHERE rootpage > 0")
+    .all()
+  const names = new Set(rows.map(({ name }) => name))
   const btrees = new Map<number, Searches.Btree>()
-  for (const [name, table] of tables) {
-    const rootPage = rootPages.get(name)!
-    btrees.set(rootPage, { table, index: undefined })
-    // The primary key of a table WITHOUT ROWID has no row in the schema.
-    for (const index of table.indexes) btrees.set(rootPages.get(index.name) ?? rootPage, { table, index })
+  for (const { name, owner, rootpage } of rows) {
+    const table = tables.get(owner)
+    if (table === undefined) continue
+    // The primary key of a table WITHOUT ROWID has no row of its own in the schema.
+    const index = table.indexes.find((each) => (names.has(each.name) ? each.name : owner) === name)
+    btrees.set(Number(rootpage), { table, index })
   }
   return btrees
 }
