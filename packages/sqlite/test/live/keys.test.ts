@@ -61,6 +61,17 @@ it.each([
   expect(isOutdated()).toBe(true)
 })
 
+it.each([[[]], [[1]], [[7, 1]], [[7, 1, 8]]])(
+  "only a row with a key of the array %j outdates its query",
+  (teams) => {
+    const isOutdated = watch(shared, () => shared.all`SELECT * FROM issues WHERE team IN (${teams})`)
+    apply(shared, (sql) => sql.run`UPDATE issues SET n = 1 WHERE id IN (${[3, 2]})`)
+    expect(isOutdated()).toBe(false)
+    apply(shared, (sql) => sql.run`UPDATE issues SET n = 1 WHERE id IN (${[3, 1]})`)
+    expect(isOutdated()).toBe(teams.length > 0)
+  }
+)
+
 const watchTeam = (...scripts: ReadonlyArray<string>) => {
   const database = inMemory([schema, ...scripts])
   return { database, isOutdated: watch(database, () => database.all`SELECT * FROM issues WHERE team = ${1}`) }

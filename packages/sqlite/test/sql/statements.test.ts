@@ -226,10 +226,23 @@ describe("values", () => {
     [Number.NaN, "use null"],
     [new Date(0), "its milliseconds"],
     [{ a: 1 }, "JSON.stringify"],
-    [[1], "json_each"]
+    [[1], "IN (…)"]
   ])("%o is refused", (value, alternative) =>
     expect(() => database.execute("SELECT ?", [value])).toThrow(alternative)
   )
+
+  it.each([[[]], [[2]], [[1, "') --", 3]], [[1, 2, 3]]])("the array %j is a list for IN", (list) => {
+    const found = Number(list.some((item) => item === 2))
+    const row = database.get`SELECT ${2} IN (${list}) AS a, 2 not in( ${list} ) AS b, ${7} AS c`
+    expect(row).toEqual({ a: found, b: 1 - found, c: 7 })
+  })
+
+  it("an array is refused elsewhere, and beyond the limit of values", () => {
+    expect(() => database.get`SELECT min(${[1, 2]})`).toThrow("IN (…)")
+    expect(() => database.get`SELECT 1 IN (${[]} + 1)`).toThrow("IN (…)")
+    expect(() => database.get`SELECT 1 IN (${Array<number>(1_001).fill(1)})`).toThrow("json_each")
+    expect(database.get`SELECT 1 IN (${Array<number>(1_000).fill(1)}) AS a`).toEqual({ a: 1 })
+  })
 
   it("an integer is a bigint only if a number would not be exact", () => {
     const row = { a: Number.MAX_SAFE_INTEGER, b: 2n ** 53n, c: -(2n ** 63n) }

@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 
 /**
  * A value for a placeholder. A whole number is bound as an integer, and a boolean as 1 or 0. `undefined`, `NaN` and a
- * `Date` are refused.
+ * `Date` are refused. A template also takes an array of up to 1,000 values, as in `id IN (${ids})`.
  *
  * @category models
  * @since 0.1.0
@@ -29,10 +29,16 @@ export interface ReadSql {
   /** Only a type, by which `Node.committed` knows that the log has no payloads. */
   readonly "~evaluated"?: true
   /** The rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the SQL text. */
-  readonly all: <A = Row>(text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => Array<A>
+  readonly all: <A = Row>(
+    text: TemplateStringsArray,
+    ...values: ReadonlyArray<Value | ReadonlyArray<Value>>
+  ) => Array<A>
   /** The first row. */
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type of the row
-  readonly get: <A = Row>(text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => A | undefined
+  readonly get: <A = Row>(
+    text: TemplateStringsArray,
+    ...values: ReadonlyArray<Value | ReadonlyArray<Value>>
+  ) => A | undefined
   /** Like `all`, for a text with a `?` for each {@link Value}, as a query builder makes it. */
   readonly execute: <A = Row>(text: string, values?: ReadonlyArray<unknown>) => Array<A>
   /** Like `execute`, with each row as an array. The other functions throw if two columns have the same name. */
@@ -50,7 +56,7 @@ export interface ReadSql {
  */
 export interface Sql extends ReadSql {
   /** Returns the number of rows that the statement has inserted, updated or deleted. */
-  readonly run: (text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => number
+  readonly run: (text: TemplateStringsArray, ...values: ReadonlyArray<Value | ReadonlyArray<Value>>) => number
 }
 
 /**

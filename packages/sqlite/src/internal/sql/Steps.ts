@@ -40,8 +40,33 @@ export const skip = (step: Step<unknown>, text: Text): unknown => {
 
 const texts = new WeakMap<TemplateStringsArray, string>()
 
-export const textOf = (text: Text): string => {
+const textOf = (text: Text): string => {
   if (typeof text === "string") return text
   if (!texts.has(text)) texts.set(text, text.join("?"))
   return texts.get(text)!
+}
+
+/** A list may come from a caller, and one of 32,000 items blocked a node for longer than an election timeout. */
+const maxListItems = 1_000
+
+const toPlaceholders = ({ length }: ReadonlyArray<unknown>): string => {
+  if (length > maxListItems)
+    throw new Error(
+      `the list has ${length} items, above ${maxListItems}; use JSON.stringify and IN (SELECT value FROM json_each(…))`
+    )
+  // For `IN ()` SQLite plans a scan that it then skips, so a live query would depend on the whole table.
+  return length === 0 ? "SELECT NULL WHERE 0" : Array(length).fill("?").join()
+}
+
+/** The text with placeholders, and their values. In a template, an array in `IN (…)` gets a placeholder for each item. */
+export const expand = (
+  text: Text,
+  given: ReadonlyArray<unknown>
+): { readonly source: string; readonly values: ReadonlyArray<unknown> } => {
+  if (typeof text === "string" || !given.some(Array.isArray)) return { source: textOf(text), values: given }
+  // Anywhere else, an array from a caller could shift the values that follow it. It stays one value, which is refused.
+  const lists = given.map((value, at): ReadonlyArray<unknown> =>
+    Array.isArray(value) && /\bIN\s*\(\s*$/i.test(text[at]!) && /^\s*\)/.test(text[at + 1]!) ? value : [value]
+  )
+  return { source: String.raw({ raw: text }, ...lists.map(toPlaceholders)), values: lists.flat() }
 }
