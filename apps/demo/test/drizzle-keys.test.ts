@@ -53,6 +53,13 @@ it.effect("Drizzle's queries depend on a whole table only if its key comes from 
   Effect.gen(function* () {
     const blog = yield* Blog
     for (const name of Object.keys(queries)) yield* blog[name as keyof typeof queries]()
-    expect(SqlMachine.wholeTables(Blog)).toEqual({ ByName: ["posts"], SameStatement: ["posts"] })
+    expect(SqlMachine.dependencies(Blog)).toEqual({
+      Page: ["posts.user_id"],
+      Some: ["posts.user_id"],
+      Joined: ["posts.user_id", "users.rowid"],
+      ById: ["posts.user_id", "users.rowid"],
+      ByName: ["posts", "users.name"],
+      SameStatement: ["posts", "users.name"]
+    })
   }).pipe(Effect.provide(Blog.layerMemory))
 )

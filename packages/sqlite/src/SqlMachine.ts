@@ -242,11 +242,12 @@ type ApplyResults<All> = {
 export const fullScans = (machine: Any): ReadonlyArray<FullScan> => Machine.reportsOf(machine).fullScans()
 
 /**
- * For tests: the tables on which each query depends as a whole, such as `{ Seats: ["seats"], "Seats.allow": ["bans"] }`. As a
- * live query, it runs again after every write to them. Like {@link fullScans}, this examines the statements that have run in
- * this process. A query without such a table is left out. All virtual tables count as one.
+ * For tests: which writes run each live query again, such as `{ Cards: ["cards.team", "users"], "Cards.allow": ["members.team"] }`.
+ * Like {@link fullScans}, this examines the statements that have run in this process. A new index can change the result.
  *
- * Other tables are searched only by keys: values or literals that `=`, `IS` or an `IN` list compares with the rowid or the first
+ * A table alone stands for every write to it. All virtual tables count as one.
+ *
+ * A column is searched by keys: values or literals that `=`, `IS` or an `IN` list compares with the rowid or the first
  * column of an index. Then only writes of rows with these keys, before or after, run the query again. The exceptions are a
  * query with about 1,000 keys or more, a command that writes over 10,000 rows or catches a violated constraint, and `REPLACE`,
  * unless the column is in every unique constraint of its table.
@@ -254,8 +255,8 @@ export const fullScans = (machine: Any): ReadonlyArray<FullScan> => Machine.repo
  * @category testing
  * @since 0.1.0
  */
-export const wholeTables = (machine: Any): Readonly<Record<string, ReadonlyArray<string>>> =>
-  Machine.reportsOf(machine).wholeTables()
+export const dependencies = (machine: Any): Readonly<Record<string, ReadonlyArray<string>>> =>
+  Machine.reportsOf(machine).dependencies()
 
 /**
  * The client for `drizzle` of `drizzle-orm/durable-sqlite`, which runs statements on the `sql` of a handler. End each with

@@ -47,7 +47,12 @@ it.effect("of the live queries, only the seat map runs again after the writes of
     yield* holdForAnn(shop)
     yield* asAnn(shop.Seats())
     yield* asAnn(shop.Orders())
-    assert.deepEqual(SqlMachine.wholeTables(Shop), { Seats: ["seats"] })
+    assert.deepEqual(SqlMachine.dependencies(Shop), {
+      Seats: ["seats"],
+      "Seats.allow": ["sessions.guest"],
+      Orders: ["orders.guest"],
+      "Orders.allow": ["sessions.guest"]
+    })
   }).pipe(Effect.provide(Shop.layerMemory))
 )
 

@@ -26,7 +26,7 @@ export interface Table {
   readonly id: number
   readonly name: string
   readonly indexes: ReadonlyArray<Index>
-  /** The quoted names of the columns that the triggers report. */
+  /** The names of the columns that the triggers report. */
   readonly keys: ReadonlyMap<number, string>
   /** Whether it has an INTEGER PRIMARY KEY. */
   readonly hasRowidAlias: boolean
@@ -60,7 +60,7 @@ export const readTables = (db: DatabaseSync): ReadonlyArray<Table> => {
         const column = columns[declared[0]!]
         // An expression has no column. A virtual generated column may fail for a row that a partial index leaves out.
         if (column !== undefined && !(isPartial && column["hidden"] === 2))
-          keys.set(declared[0]!, Catalog.quote(String(column["name"])))
+          keys.set(declared[0]!, String(column["name"]))
       }
       const hasRowidAlias = columns.some(({ pk }) => pk === 1) && !indexes.some(({ isPrimary }) => isPrimary)
       return { id, name, indexes, keys, hasRowidAlias }
@@ -102,7 +102,8 @@ export const createTriggers = (db: DatabaseSync): void => {
     for (const [event, before, after] of events) {
       const calls = Array.from(
         keys,
-        ([at, key]) => `${report}(${id}, ${at}, ${before}.${key}, ${after}.${key})`
+        ([at, key]) =>
+          `${report}(${id}, ${at}, ${before}.${Catalog.quote(key)}, ${after}.${Catalog.quote(key)})`
       )
       db.exec(
         `CREATE TEMP TRIGGER ${report}_${id}_${event} AFTER ${event} ON main.${Catalog.quote(name)}

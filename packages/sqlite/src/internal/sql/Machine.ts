@@ -59,7 +59,7 @@ const reportsKey = "~effect-raft/sqlite/reports"
 /** What tests can ask about the statements that have run. */
 interface Reports {
   readonly fullScans: () => ReadonlyArray<Scans.FullScan>
-  readonly wholeTables: () => Record<string, ReadonlyArray<string>>
+  readonly dependencies: () => Record<string, ReadonlyArray<string>>
 }
 
 export const reportsOf = (machine: object): Reports => {
@@ -137,14 +137,14 @@ export const make = (name: string, definition: Definition): object => {
       for (const text of texts) if (!handlers.has(text)) handlers.set(text, handler)
     return Scans.find(scripts, handlers, functions)
   }
-  const wholeTables = () => {
+  const dependencies = () => {
     const ofQueries = Object.keys(definition.queries ?? {}).flatMap((tag) => [tag, `${tag}.allow`])
     const mayBeLive = Array.from(statements).filter(
       ([tag]) => ofQueries.includes(tag) || tag.startsWith("allow.")
     )
-    return Scans.findWholeTables(scripts, mayBeLive, functions)
+    return Scans.findDependencies(scripts, mayBeLive, functions)
   }
-  return Object.assign(machine, { [reportsKey]: { fullScans, wholeTables } satisfies Reports })
+  return Object.assign(machine, { [reportsKey]: { fullScans, dependencies } satisfies Reports })
 }
 
 const isNamedMigration = Schema.is(Schema.Struct({ name: Schema.String, sql: Schema.String }))

@@ -1,5 +1,7 @@
-/** Finds statements that read, or depend on, a whole table. Without statistics a plan does not depend on the rows, so no data is needed. */
+/** Finds statements that read a whole table, and what queries depend on. Without statistics a plan does not depend on the rows, so no data is needed. */
 import * as Analysis from "../live/Analysis.ts"
+import * as Keys from "../live/Keys.ts"
+import type { Search } from "../live/Searches.ts"
 import { inMemory } from "./Database.ts"
 import * as Functions from "./Functions.ts"
 
@@ -43,8 +45,13 @@ export const find = (
   }
 }
 
-/** For each handler with these statements, the sorted tables that it reads other than by a key, if there are any. */
-export const findWholeTables = (
+const describeSearch = ({ key, table }: Search): string => {
+  if (key === undefined) return table.name
+  return `${table.name}.${key.column === Keys.rowid ? "rowid" : table.keys.get(key.column)}`
+}
+
+/** For each handler that has read a table, the sorted columns by which it searches, and tables that it reads otherwise. */
+export const findDependencies = (
   scripts: ReadonlyArray<string>,
   statements: ReadonlyArray<readonly [handler: string, texts: ReadonlySet<string>]>,
   functions: Functions.Own
@@ -55,9 +62,8 @@ export const findWholeTables = (
     const { readsOf } = Analysis.make(db)
     return Object.fromEntries(
       statements.flatMap(([handler, texts]) => {
-        const searches = Array.from(texts).flatMap(readsOf)
-        const tables = new Set(searches.flatMap(({ key, table }) => (key === undefined ? table.name : [])))
-        return tables.size === 0 ? [] : [[handler, Array.from(tables).sort()]]
+        const names = new Set(Array.from(texts).flatMap(readsOf).map(describeSearch))
+        return names.size === 0 ? [] : [[handler, Array.from(names).sort()]]
       })
     )
   } finally {
