@@ -18,12 +18,12 @@ allowBuilds:
 catalog:
   "@aws-sdk/client-s3": 3.1194.0
   "@changesets/cli": 3.2.0
-  "@effect/atom-react": 4.2.1
-  "@effect/platform-node": 4.2.1
-  "@effect/platform-node-shared": 4.2.1
-  "@effect/sql-sqlite-node": 4.2.1
+  "@effect/atom-react": 4.2.2
+  "@effect/platform-node": 4.2.2
+  "@effect/platform-node-shared": 4.2.2
+  "@effect/sql-sqlite-node": 4.2.2
   "@effect/tsgo": 0.67.5
-  "@effect/vitest": 4.2.1
+  "@effect/vitest": 4.2.2
   "@fontsource/b612": 5.3.0
   "@grpc/grpc-js": 1.14.7
   "@preact/signals": 2.11.4
@@ -36,7 +36,7 @@ catalog:
   "@vitejs/plugin-react": 6.4.0
   axe-core: 4.14.1
   drizzle-orm: 0.45.4
-  effect: 4.2.1
+  effect: 4.2.2
   graphile-worker: 0.18.0
   highlight.js: 11.12.0
   jose: 6.3.1
