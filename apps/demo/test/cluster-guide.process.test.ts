@@ -2,15 +2,35 @@
 import { ClusterMachine } from "@effect-raft/cluster"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { scenario } from "./Command.ts"
+import * as Orders from "./Orders.ts"
 import * as Shell from "./Shell.ts"
 import { blocksOf } from "./ShellBlocks.ts"
 
+/** No workflow of the guide's program fails, so these blocks get a node of their own. */
+const findAndRetry = Effect.fnUntraced(function* (nextBlock: () => string) {
+  const { address, directory, paste } = yield* Shell.open()
+  const members = { n1: address(1) }
+  const node = NodeRaft.layer(ClusterMachine, {
+    nodeId: "n1",
+    members,
+    clients: address(201),
+    directory: join(directory, "data")
+  })
+  yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))
+  const pasteNext = () =>
+    Effect.map(paste(nextBlock().replace(" ID ", " order1001 ")), ({ output }) => output)
+  expect(yield* pasteNext()).toMatch(/^order1001 +Order +failed [^]*^error +Error: no tea$/m)
+  expect(yield* pasteNext()).toContain("order1001")
+}, Effect.scoped)
+
 scenario(
-  "three processes with certificates run the entity, the workflow and the cron job, serve a client, and one is replaced",
+  "three processes with certificates run the entity, the workflow and the cron job, serve a client, and one is replaced; a failed workflow is retried",
   () =>
     Effect.gen(function* () {
       const { directory, localized, paste } = yield* Shell.open(["cluster/node.ts"])
@@ -33,6 +53,8 @@ scenario(
         client
       )
       expect(runners.length).toBeGreaterThan(0)
+
+      yield* findAndRetry(guide.next)
 
       yield* Shell.kill(started.slice(0, 1))
       const file = join(directory, "node.ts")

@@ -23,7 +23,7 @@ const readmes = globSync(
   [
     "README.md",
     "packages/*/README.md",
-    "docs/guides/{cluster,groups,recipes,simulation,sqlite,state-machine,transport}.md"
+    "docs/guides/{cluster,groups,recipes,sqlite,state-machine,testing,transport}.md"
   ],
   {
     cwd: root

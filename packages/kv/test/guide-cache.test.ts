@@ -1,4 +1,4 @@
-/** The cache of docs/guides/persistence.md, which stands in this file word for word. */
+/** The cache of docs/guides/cluster.md, which stands in this file word for word. */
 import { assert, it } from "@effect/vitest"
 import { Effect, Layer, Schema } from "effect"
 import { Persistable, PersistedCache, Persistence } from "effect/persistence"
@@ -37,6 +37,6 @@ it("the guide shows this file", () => {
   const [, code] = /^\/\/ guide: cache\n([^]*?)\/\/ guide: end/m.exec(
     readFileSync(new URL(import.meta.url), "utf8")
   )!
-  const guide = readFileSync(new URL("../../../docs/guides/persistence.md", import.meta.url), "utf8")
+  const guide = readFileSync(new URL("../../../docs/guides/cluster.md", import.meta.url), "utf8")
   assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
 })

@@ -125,7 +125,7 @@ it("the code blocks of the guide are those of this file", () => {
     file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code
   )
-  const shown = Array.from(guide.matchAll(/^```ts\n([^]*?)^```/gm), ([, code]) => code)
+  const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
   assert.isNotEmpty(shown)
   assert.deepStrictEqual(shown, regions)
 })

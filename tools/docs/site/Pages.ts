@@ -120,7 +120,8 @@ export const sidebar = () =>
     .slice(1)
     .map((section, at) => ({
       text: section.split("\n", 1)[0]!,
-      collapsed: at > 1,
+      // The three paths are open.
+      collapsed: at > 2,
       items: Array.from(section.matchAll(/^- \[(.*?)\]\((.*?)\)/gm), ([, text, link]) => ({
         text: text!,
         link: pathOnSite(resolve(index, link!)).replace(/(index)?\.md$/, "")

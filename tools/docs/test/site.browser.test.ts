@@ -70,7 +70,7 @@ describe.each([1440, 390])("the site at %i px", (width) => {
 
 it.each([
   ["API", "@effect-raft/core/StateMachine"],
-  ["Learn Raft", "From Go to Effect"]
+  ["Stories", "From Go to Effect"]
 ])("leads to %s", async (name, link) => {
   const page = await browser.newPage()
   await page.goto(home)
@@ -82,9 +82,20 @@ it.each([
   await page.close()
 })
 
-it("lists the tutorial under Start in llms.txt, whose links all lead to Markdown", async () => {
+it("leads from the first page of a path to the second", async () => {
+  const page = await browser.newPage()
+  await page.goto(`${home}docs/guides/application.html`)
+  expect(await page.locator(".pager-link.next").getAttribute("href")).toBe(`${base}docs/guides/sqlite.html`)
+  await page.close()
+})
+
+it("lists the three paths first in llms.txt, whose links all lead to Markdown", async () => {
   const text = await (await fetch(`${home}llms.txt`)).text()
-  expect(text.split("\n## ")[1]).toMatch(/^Start\n[^]*\[Tutorial\]/)
+  expect(text.match(/(?<=^## ).*/gm)?.slice(0, 3)).toEqual([
+    "Learn Raft",
+    "Build an application",
+    "Operate a cluster"
+  ])
   for (const [, link] of text.matchAll(/\]\((.*?)\)/g))
     expect(await (await fetch(new URL(link!, home))).text(), link).toMatch(/^# /)
 })

@@ -135,7 +135,7 @@ const flags = {
   ...Flags.timing,
   rootPassword: Flag.FileText("reset-root-password").pipe(
     Flag.withMetavar("FILE"),
-    Flag.withDescription("Set the password of the user root to the line in FILE (docs/guides/auth.md)"),
+    Flag.withDescription("Set the password of the user root to the line in FILE (docs/guides/etcd.md)"),
     Flag.map((text) => Redacted.make(text.replace(/\r?\n$/, ""))),
     Flag.optional
   ),

@@ -1,5 +1,5 @@
 /**
- * The examples of docs/guides/exactly-once.md. Its code blocks are
+ * The examples of docs/guides/client.md. Its code blocks are
  * copied from this file, and the last test compares them.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -60,9 +60,7 @@ it("the code blocks of the guide are those of this file", () => {
     file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code
   )
-  const shownIn = (name: string) => {
-    const guide = readFileSync(new URL(`../../../../docs/guides/${name}.md`, import.meta.url), "utf8")
-    return Array.from(guide.matchAll(/^```ts\n([^]*?)^```/gm), ([, code]) => code)
-  }
-  assert.deepStrictEqual(shownIn("exactly-once"), regions)
+  const guide = readFileSync(new URL("../../../../docs/guides/client.md", import.meta.url), "utf8")
+  const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
+  assert.deepStrictEqual(shown, regions)
 })

@@ -22,11 +22,12 @@ export default {
   themeConfig: {
     // With a target, the router leaves a link to the browser: those pages are not VitePress's.
     nav: [
-      { text: "Tutorial", link: "/docs/guides/state-machine" },
-      { text: "Contents", link: "/docs/" },
+      { text: "Learn", link: "/docs/guides/learn" },
+      { text: "Build", link: "/docs/guides/application" },
+      { text: "Operate", link: "/docs/guides/operating" },
       { text: "Reference", link: "/docs/reference" },
       { text: "API", link: "/api/", target: "_self" },
-      { text: "Learn Raft", link: "/learn/", target: "_self" }
+      { text: "Stories", link: "/learn/", target: "_self" }
     ],
     sidebar: sidebar(),
     outline: [2, 3],
