@@ -215,7 +215,8 @@ export const runSeeds = (count: number) => {
       const writes = evaluateWrite(leader, index, write)
       if (writes !== undefined) for (const node of nodes) evaluation.replay(node, writes)
       const hasWrittenP = !isDeepStrictEqual(before, readTable("p"))
-      if (index === writeCount / 2) {
+      // With mixed affinities, SQLite can accept a row that its own check of foreign keys, and so a migration, refuses.
+      if (index === writeCount / 2 && leader.db.prepare("PRAGMA foreign_key_check").get() === undefined) {
         const script = expand("<migration>")
         for (const node of nodes) node.migrate([script])
       }
