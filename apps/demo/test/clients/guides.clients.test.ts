@@ -26,8 +26,15 @@ const manageUsers = Effect.fnUntraced(function* (nextBlock: () => string) {
   yield* paste("curl -X PUT -d teashop 127.0.0.1:7101/kv/shop/name")
   // etcdctl asks twice for each of two passwords, and curl once.
   const typed = "PASSWORD\n".repeat(5)
-  const { output } = yield* paste(`export ETCDCTL_ENDPOINTS=127.0.0.1:7301\n${nextBlock()}`, typed)
+  const endpoints = "export ETCDCTL_ENDPOINTS=127.0.0.1:7301\n"
+  const { output } = yield* paste(endpoints + nextBlock(), typed)
   expect(output).toMatch(/Authentication Enabled\nteashopteashop$/)
+
+  // The member list is refused without a login, which is why the guide avoids `--cluster`.
+  const anonymous = yield* paste(`${endpoints}etcdctl member list 2>&1 || true`)
+  expect(anonymous.output).toContain("user name is empty")
+  const checked = yield* paste(`${endpoints}exec 2>&1\n${nextBlock()}`)
+  expect(checked.output).toMatch(/^(127\.0\.0\.1:\d+) is healthy.*\n\1, \w+, 3\.5\./m)
 
   yield* Shell.kill(started)
   writeFileSync(join(directory, "new-password.txt"), "new\n")
@@ -36,7 +43,7 @@ const manageUsers = Effect.fnUntraced(function* (nextBlock: () => string) {
   expect((yield* paste("curl -u root:new 127.0.0.1:7101/kv/shop/name")).output).toBe("teashop")
 }, Effect.scoped)
 
-scenario("a reader tries etcdctl on `up`, adds users, and resets root's password", () =>
+scenario("a reader tries etcdctl on `up`, adds users, checks the health, and resets root's password", () =>
   Effect.gen(function* () {
     const guide = yield* Shell.page("docs/guides/etcd.md")
     yield* tryOnUp(guide.next)
