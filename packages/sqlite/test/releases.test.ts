@@ -1,6 +1,7 @@
 /** Two releases of a SQL machine in one cluster, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as RemoteChannel from "@effect-raft/core/internal/client/RemoteChannel"
+import * as JsonCall from "@effect-raft/core/internal/http/JsonCall"
 import * as Calls from "@effect-raft/web/internal/Calls"
 import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -263,6 +264,29 @@ it.effect("an old node's web server refuses an unknown field only while releases
     yield* Effect.all([post("Dropped", {}), deploy("n3", Old), post("Add", tagged)])
     assert.deepEqual(yield* notes, ["dropped", "a"])
   })
+)
+
+it.effect(
+  "an operator's call that an old node does not understand is retryable only while releases differ",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, deploy } = yield* start("n3")
+      const { machine, makeMethods } = Old.internals
+      const service = {
+        machine,
+        methods: makeMethods(cluster.channel("n1")),
+        node: cluster.local("n1").running
+      }
+      const refuse = (name: string) =>
+        Effect.map(
+          cluster.drive(Effect.flip(JsonCall.call([service], { name, payload: tagged }))),
+          (error) => [error.reason._tag, JsonCall.toStatus(error)]
+        )
+      for (const name of ["Add", "Added", "Dropped"])
+        assert.deepEqual(yield* refuse(name), ["ReleaseMismatch", 503])
+      yield* deploy("n3", Old)
+      for (const name of ["Add", "Added"]) assert.deepEqual(yield* refuse(name), ["InvalidArgument", 400])
+    })
 )
 
 it.effect("scheduled items wait for their release, and after a rollback are failed with a warning", () => {

@@ -1,9 +1,10 @@
 /** Calls a method of a node's state machines by its name, with JSON in and out, for a caller that lacks their code. */
 import * as Effect from "effect/Effect"
+import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../Caller.ts"
-import { fromReason, InvalidArgument, RaftError } from "../../RaftError.ts"
+import { fromReason, InvalidArgument, RaftError, ReleaseMismatch } from "../../RaftError.ts"
 import { payloadOf } from "../machine/Codecs.ts"
 import { type AnySchemas, isBuiltIn, type Machine, withoutBuiltIns } from "../machine/Machine.ts"
 import * as ErrorText from "../model/ErrorText.ts"
@@ -35,6 +36,10 @@ const invalid = (method: string, detail: string) =>
 interface MachineService {
   readonly machine: Machine
   readonly methods: object
+  readonly node: {
+    readonly owner: { readonly nodeId: string }
+    readonly releases: { readonly differ: () => boolean }
+  }
 }
 
 const schemasOf = ({ machine: { definition } }: MachineService): Record<string, AnySchemas> => ({
@@ -44,16 +49,37 @@ const schemasOf = ({ machine: { definition } }: MachineService): Record<string, 
 
 const nameOf = ({ machine }: MachineService) => machine.name
 
+/** Another member's release may understand a call that this node does not. */
+const releasesDiffer = ({ machine, node }: MachineService): boolean =>
+  machine.release !== undefined && node.releases.differ()
+
+const toMismatch = ({ machine, node }: MachineService, detail: string) =>
+  fromReason(new ReleaseMismatch({ machine: machine.name, nodeId: node.owner.nodeId, detail }))
+
+/** Refuses unknown fields. Otherwise the misspelled name of an optional field would silently leave its default. */
+const decodePayload = (service: MachineService, { name, payload = {} }: Request) => {
+  const schema = payloadOf(schemasOf(service)[name]!)
+  const decoded = Payloads.makeDecoder(schema, { onExcessProperty: "error" })(payload)
+  if (isBuiltIn(name) || !releasesDiffer(service))
+    return Effect.mapError(decoded, ({ message }) => invalid(name, message))
+  // A Struct without fields accepts every key.
+  if (Record.isEmptyReadonlyRecord(schema.fields) && !Record.isEmptyReadonlyRecord(payload))
+    return Effect.fail(toMismatch(service, `${name} has no fields`))
+  return Effect.mapError(decoded, ({ message }) => toMismatch(service, message))
+}
+
 const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineService>, request: Request) {
   const { machine, name } = request
-  const [found, ...others] = machines.filter(
-    (each) => (machine ?? nameOf(each)) === nameOf(each) && Object.hasOwn(schemasOf(each), name)
-  )
+  const candidates = machines.filter((each) => machine === undefined || machine === nameOf(each))
+  const [found, ...others] = candidates.filter((each) => Object.hasOwn(schemasOf(each), name))
   if (found === undefined && isBuiltIn(name)) {
     const named = machine === undefined ? "" : ` named ${machine.slice(0, 200)}`
     return yield* invalid(name, `there is no SQL machine${named} among ${machines.map(nameOf).join(", ")}`)
   }
   if (found === undefined) {
+    const deploying = candidates.find(releasesDiffer)
+    if (deploying !== undefined)
+      return yield* toMismatch(deploying, `it has no command or query ${name.slice(0, 200)}`)
     const known = machines.map(
       (each) => `${nameOf(each)} has ${Object.keys(withoutBuiltIns(schemasOf(each))).join(", ")}`
     )
@@ -63,11 +89,7 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
   if (others.length > 0)
     return yield* invalid(name, `name its machine, one of: ${[found, ...others].map(nameOf).join(", ")}`)
   const schemas = schemasOf(found)[name]!
-  // Otherwise the misspelled name of an optional field would silently leave its default.
-  const decode = Payloads.makeDecoder(payloadOf(schemas), { onExcessProperty: "error" })
-  const payload = yield* Effect.mapError(decode(request.payload ?? {}), ({ message }) =>
-    invalid(name, message)
-  )
+  const payload = yield* decodePayload(found, request)
   if (isBuiltIn(name) && Object.hasOwn(found.machine.definition.commands, name)) {
     // The statement may contain secrets, so only the Raft log has it.
     const caller = (yield* Caller.Current)?.id ?? "an anonymous operator"
@@ -89,7 +111,10 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
 const toJson = (schema: object, value: unknown): Schema.Json =>
   Schema.encodeSync(Schema.toCodecJson(schema as Schema.Codec<unknown>))(value)
 
-/** Runs on behalf of `Caller.Current`. Fails with `InvalidArgument` for an unknown name or an invalid payload. */
+/**
+ * Runs on behalf of `Caller.Current`. An unknown name or an invalid payload fails with `InvalidArgument`, or with
+ * `ReleaseMismatch` while the members run different releases.
+ */
 export const call = (
   machines: ReadonlyArray<MachineService>,
   request: Request
