@@ -1,6 +1,11 @@
+import * as Archive from "@effect-raft/archive/Archive"
+import * as ObjectStore from "@effect-raft/archive/ObjectStore"
+import * as Caller from "@effect-raft/core/Caller"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as JsonCall from "@effect-raft/core/internal/http/JsonCall"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { expect, it } from "@effect/vitest"
-import { Effect, FileSystem } from "effect"
+import { Effect, FileSystem, Layer, Schedule } from "effect"
 import * as App from "./ArchivedApp.ts"
 import * as InProcess from "./InProcess.ts"
 
@@ -61,4 +66,38 @@ it.live(
         expect(found).toMatchObject([2, { total: visits }])
       }
     }).pipe(Effect.provide(NodeFileSystem.layer))
+)
+
+it.live("the log shows an operator's statement and a gap in plain words", () =>
+  Effect.gen(function* () {
+    const fs = yield* FileSystem.FileSystem
+    const root = yield* fs.makeTempDirectoryScoped()
+    const url = `file:${root}/archive`
+    const store = yield* ObjectStore.open(url)
+    const archiveStatement = Effect.gen(function* () {
+      const node = yield* RaftNode
+      const request = { name: "~SqlWrite", payload: { statement: "INSERT INTO orders VALUES (NULL)" } }
+      yield* JsonCall.call(node["~machines"], request).pipe(
+        Effect.provideService(Caller.Current, { kind: "client", id: "ann", role: "operator" })
+      )
+      const { commitIndex } = yield* node.status
+      const [history] = yield* Effect.repeat(Archive.list(store), {
+        until: ([history]) => (history?.ranges.at(-1)?.lastIndex ?? 0) >= commitIndex,
+        schedule: Schedule.spaced(20)
+      })
+      return history!
+    })
+    const { name } = yield* archiveStatement.pipe(
+      Effect.repeat({ until: ({ segments }) => segments >= 3 }),
+      Effect.provide(Layer.provideMerge(Archive.layer({ url }), App.layer(`${root}/n1`)))
+    )
+    const segments = `${root}/archive/${name}/segments`
+    yield* fs.remove(`${segments}/${(yield* fs.readDirectory(segments)).toSorted()[1]}`)
+
+    const { errorLines, outputLines } = yield* InProcess.run(["archive", "log", url, "--at", "latest"])
+    expect(outputLines.join()).toContain("Orders  (sql --write)  by operator ann  rows: 1")
+    expect(errorLines).toEqual([
+      expect.stringMatching(/^effect-raft: The archive has a gap: the entries \d+ to/)
+    ])
+  }).pipe(Effect.provide(NodeFileSystem.layer))
 )

@@ -11,6 +11,7 @@ import * as ByteSize from "effect/ByteSize"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
+import * as Logger from "effect/Logger"
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Stream from "effect/Stream"
@@ -163,6 +164,9 @@ const formatLine = ({
       .join("  ")
   )
 
+/** Prints the warning about a gap like the command's other messages, not like a line of a node's log. */
+const plainLogger = Logger.withConsoleError(Logger.make(({ message }) => `effect-raft: ${String(message)}`))
+
 const log = Command.make(
   "log",
   {
@@ -178,7 +182,8 @@ const log = Command.make(
       const options = { ...(yield* toReadOptions(flags)), within: Option.getOrUndefined(within) }
       const count = yield* Archive.log(yield* ObjectStore.open(url), options).pipe(
         Stream.tap((line) => Console.log(json ? JSON.stringify(line) : formatLine(line))),
-        Stream.runCount
+        Stream.runCount,
+        Effect.provide(Logger.layer([plainLogger]))
       )
       if (count === 0)
         yield* Console.error("effect-raft: no command was archived around that time. Try a longer --within")

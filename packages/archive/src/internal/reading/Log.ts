@@ -78,7 +78,9 @@ export const log = (
       const entries = segment.blocks.flatMap(LogEntry.entries).filter(({ index }) => index >= nextIndex)
       const firstIndex = entries[0]?.index ?? nextIndex
       if (firstIndex > nextIndex)
-        yield* Effect.logWarning(`The archive lacks the entries ${nextIndex} to ${firstIndex - 1}`)
+        yield* Effect.logWarning(
+          `The archive has a gap: the entries ${nextIndex} to ${firstIndex - 1} are missing from this list`
+        )
       nextIndex = firstIndex + entries.length
       return entries.flatMap(toLines)
     })

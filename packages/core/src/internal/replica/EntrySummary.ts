@@ -1,7 +1,7 @@
 /** What an entry says by itself, for an operator who reads the log. Only applying it tells whether it was stale or a duplicate. */
 import type { Caller } from "../../Caller.ts"
 import * as EvaluatedCommand from "../evaluation/EvaluatedCommand.ts"
-import type { Machine } from "../machine/Machine.ts"
+import { isBuiltIn, type Machine } from "../machine/Machine.ts"
 import { describeMigration } from "../machine/MigrationList.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
@@ -39,8 +39,10 @@ export const summarize = (entry: LogEntry, machine: Machine | undefined): EntryS
   if (evaluated === undefined) return undefined
   const { _tag, errorTag, outcome, writes } = evaluated
   return {
-    command: _tag,
-    caller,
+    // The log does not record roles, but only an operator can send the built-in command.
+    ...(isBuiltIn(_tag)
+      ? { command: "(sql --write)", caller: { kind: "operator", id } }
+      : { command: _tag, caller }),
     changedRows: writes.byteLength === 0 ? 0 : machine.evaluation.countChanges(writes),
     ...(outcome !== "Success" && { error: errorTag || outcome })
   }
