@@ -98,5 +98,12 @@ for (const [kind, { field, laterEdits, source: machine }] of Object.entries(mach
         expect(yield* edit("/* field */", field)).toEqual({ total: 10, resets: 1 })
         for (const { from, to, ...expected } of laterEdits) expect(yield* edit(from, to)).toEqual(expected)
         expect(watcher.stdout()).not.toContain("ERROR")
+
+        if (kind !== "SQLite") return
+        // This migration fails only on the rows that are there.
+        source = source.replace(`(100)"`, `(100)", "CREATE UNIQUE INDEX once ON deposits (amount)"`)
+        save()
+        yield* watcher.waitForOutput(/Failed running/)
+        expect(watcher.stdout().match(/migration 3 has failed/g)).toHaveLength(1)
       })
   )

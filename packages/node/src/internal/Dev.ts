@@ -11,6 +11,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as Runtime from "effect/Runtime"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import { existsSync, readdirSync } from "node:fs"
@@ -30,6 +31,8 @@ export const start = Effect.fnUntraced(function* (
   const store = join(directory, storeName)
   const attempt = Effect.retry(build(layerIn(store)), { ...whilePreviousStops, while: isInUse })
   const context = yield* Effect.catch(attempt, (error) => {
+    // The node has logged this when it stopped, so `runMain` need not print it again.
+    if (error._tag === "MigrationFailed") Object.assign(error, { [Runtime.errorReported]: false })
     const edit = describeEdit(error)
     return edit === undefined
       ? Effect.fail(error)

@@ -29,13 +29,18 @@ export const serve = Effect.fnUntraced(function* (
   requests: Requests
 ) {
   const { machine, migrations } = replica
+  const own = new Set(MigrationHistory.hashList(machine.migrations!.list).map(({ hash }) => hash))
   while (true) {
     const { machine: id, migration } = yield* Queue.take(requests)
     if (id !== machine.id || MigrationHistory.isSettled(migrations(), migration)) continue
     const earlier = migrations().failures
     // If the proposal fails, its sender asks again.
     yield* Effect.result(running.propose(MigrationHistory.toEntry(machine, migration)))
-    for (const { error } of migrations().failures.filter((failure) => !earlier.includes(failure)))
+    // The failure of one of this binary's own migrations stops the node, which logs it.
+    const unreported = migrations().failures.filter(
+      (failure) => !earlier.includes(failure) && !own.has(failure.hash)
+    )
+    for (const { error } of unreported)
       yield* Effect.logWarning(
         ErrorText.escape(
           `${machine.name}: ${describeMigration(migration)} has failed, and changed nothing: ${error}`
