@@ -25,7 +25,7 @@ export const readLast = (sql: SqlMachine.ReadSql, count: number): ReadonlyArray<
 export const firstToken = "first"
 
 const createLinks = `
-  CREATE TABLE links (position INTEGER PRIMARY KEY, id TEXT, token TEXT, previous TEXT, currency TEXT, release INT, dice INT);
+  CREATE TABLE links (position INTEGER PRIMARY KEY, id TEXT, token TEXT, previous TEXT, currency TEXT, release INT, randomInt INT);
   INSERT INTO links VALUES (0, '', '${firstToken}', '', 'DEM', 1, 0)`
 
 const addNotes = "ALTER TABLE links ADD note TEXT; UPDATE links SET currency = 'EUR'"
@@ -48,12 +48,16 @@ const append = (
 ): { readonly success: string } | { readonly error: string } => {
   const last = readLast(sql, 1)[0]!
   const token = `${Date.now()}/${randomUUID().slice(-12)}`
-  const { dice } = sql.get<{ dice: number }>`
-    INSERT INTO links (id, token, previous, currency, release, dice)
-    VALUES (${id}, ${token}, ${last.token}, ${last.currency}, ${release}, random() & 7) RETURNING dice`!
+  const { randomInt } = sql.get<{ randomInt: number }>`
+    INSERT INTO links (id, token, previous, currency, release, randomInt)
+    VALUES (${id}, ${token}, ${last.token}, ${last.currency}, ${release}, random() & 7) RETURNING randomInt`!
   if (timerMillis !== null)
-    meta.schedule("Append", { id: toTimerId(id), timerMillis: null }, { after: timerMillis, key: `${dice}` })
-  return dice < release ? { error: last.token } : { success: token }
+    meta.schedule(
+      "Append",
+      { id: toTimerId(id), timerMillis: null },
+      { after: timerMillis, key: `${randomInt}` }
+    )
+  return randomInt < release ? { error: last.token } : { success: token }
 }
 
 class First extends SqlMachine.Service<First>()("test/Chain", {
