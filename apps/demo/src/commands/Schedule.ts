@@ -72,6 +72,7 @@ const list = Command.make(
 ).pipe(
   Command.withDescription(
     "Print the scheduled commands, jobs and crons, the earliest first. TIME is when an item is due or has failed, in UTC. " +
+      "A job stays pending while it runs. " +
       "Exit codes: 0 done; 2 wrong usage, an unknown machine or name, or this client is not an operator; 3 no leader."
   ),
   Command.withShortDescription("List scheduled commands, jobs and crons")

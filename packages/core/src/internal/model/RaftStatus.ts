@@ -107,7 +107,10 @@ export const ScheduledItem = Schema.Struct({
   machine: Schema.String,
   name: Schema.String,
   kind: Schema.Literals(["Command", "Job"]),
-  /** A "Failed" item gets no more attempts unless it is retried. A "Cron" adds a pending item at each of its times. */
+  /**
+   * A job stays "Pending" while it runs. A "Failed" item gets no more attempts unless it is retried. A "Cron" adds a pending
+   * item at each of its times.
+   */
   state: Schema.Literals(["Pending", "Failed", "Cron"]),
   paused: Schema.Boolean,
   /** The expression and the time zone of a cron. */
