@@ -107,12 +107,8 @@ const Machine = (props: Props) => {
               <Last {...props} />
             </>
           )}
-          {(tables.length > 0 || hasSchedule) && (
-            <div class="contents">
-              {tables.length > 0 && <Tables tables={tables} />}
-              {hasSchedule && <Schedule {...props} onManage={() => setManaging(true)} />}
-            </div>
-          )}
+          {hasSchedule && <Schedule {...props} onManage={() => setManaging(true)} />}
+          {tables.length > 0 && <Tables {...props} />}
         </div>
       )}
       {isManaging && <ScheduleDialog status={status} names={itemNames} onClose={() => setManaging(false)} />}
@@ -184,43 +180,48 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
   )
 }
 
-const Head = ({ names }: { readonly names: ReadonlyArray<string> }) => (
-  <thead>
-    <tr>
-      {names.map((name) => (
-        <th key={name} scope="col">
-          {name}
-        </th>
-      ))}
-    </tr>
-  </thead>
-)
+/** Lets a long name in snake_case or CamelCase wrap between its words. */
+const withWordBreaks = (name: string) =>
+  name.split(/(?<=_)|(?<=[a-z])(?=[A-Z])/).flatMap((word, at) => [word, <wbr key={at} />])
 
 const orDash = (value: number | null, format: (value: number) => string) =>
   value === null ? "–" : format(value)
 
 const Commands = ({ answer, machine: { commands, status } }: Props) => (
-  <table class="commands">
-    <caption>
-      Commands <span class="soft">{`since ${answer.nodeId} started`}</span>
-    </caption>
-    <Head names={["name", "per second", "p50", "p99", "calls", "failed"]} />
-    <tbody>
-      {commands.map(({ count, defects, errors, name, p50Millis, p99Millis }) => (
-        <tr key={name}>
-          <th scope="row">{name}</th>
-          <td>{orDash(activity.rateOf(status.name, name), formatCount)}</td>
-          <td>{orDash(p50Millis, inMillis)}</td>
-          <td>{orDash(p99Millis, inMillis)}</td>
-          <td>{formatCount(count)}</td>
-          <td class={errors + defects === 0 ? "soft" : ""}>
-            {formatCount(errors + defects)}
-            {defects > 0 && <small class="bad">{`${formatCount(defects)} threw`}</small>}
-          </td>
-        </tr>
-      ))}
-    </tbody>
-  </table>
+  <div class="commands">
+    <h3>
+      {counted(commands.length, "command")}{" "}
+      <span class="soft">{`called since ${answer.nodeId} started`}</span>
+    </h3>
+    <div class="scrolls" tabIndex={0} role="group" aria-label={`Commands of ${status.name}`}>
+      <table>
+        <thead>
+          <tr>
+            {["name", "per second", "p50", "p99", "calls", "failed"].map((name) => (
+              <th key={name} scope="col">
+                {name}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {commands.map(({ count, defects, errors, name, p50Millis, p99Millis }) => (
+            <tr key={name}>
+              <th scope="row">{withWordBreaks(name)}</th>
+              <td>{orDash(activity.rateOf(status.name, name), formatCount)}</td>
+              <td>{orDash(p50Millis, inMillis)}</td>
+              <td>{orDash(p99Millis, inMillis)}</td>
+              <td>{formatCount(count)}</td>
+              <td class={errors + defects === 0 ? "soft" : ""}>
+                {formatCount(errors + defects)}
+                {defects > 0 && <small class="bad">{`${formatCount(defects)} threw`}</small>}
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  </div>
 )
 
 const Last = ({ answer, machine: { last } }: Props) => (
@@ -241,19 +242,19 @@ const Last = ({ answer, machine: { last } }: Props) => (
   </div>
 )
 
-const Tables = ({ tables }: Pick<MachineActivity, "tables">) => (
-  <table>
-    <caption>Tables</caption>
-    <Head names={["name", "rows"]} />
-    <tbody>
+const Tables = ({ machine: { status, tables } }: Props) => (
+  <div class="tables">
+    <h3>
+      {counted(tables.length, "table")} <span class="soft">with row counts</span>
+    </h3>
+    <ul class="scrolls" tabIndex={0} aria-label={`Tables of ${status.name}`}>
       {tables.map(({ isPartial, name, rows }) => (
-        <tr key={name}>
-          <th scope="row">{name}</th>
-          <td>{`${formatCount(rows)}${isPartial ? " or more" : ""}`}</td>
-        </tr>
+        <li key={name}>
+          <b>{withWordBreaks(name)}</b> <span>{`${formatCount(rows)}${isPartial ? " or more" : ""}`}</span>
+        </li>
       ))}
-    </tbody>
-  </table>
+    </ul>
+  </div>
 )
 
 const Schedule = ({

@@ -1,4 +1,4 @@
-/** The page: a sentence, the cluster with its logs, the last two minutes, and the keys of a store. Or the workflows. */
+/** The page: a sentence, the cluster with its logs, the last two minutes, the keys of a store, and the machines. Or the workflows. */
 import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
 import { Cluster } from "./Cluster.tsx"
 import * as Actions from "./actions.ts"
@@ -61,10 +61,9 @@ export const Page = () => {
                 {hello.hasFaults && <Break frame={frame} hello={hello} />}
               </div>
             </section>
-            {frame.keys === null && <Machines nodes={frame.nodes} />}
             <Past frame={frame} />
             {frame.keys !== null && <Keys obstacle={obstacleTo("change keys", hello)} />}
-            {frame.keys !== null && <Machines nodes={frame.nodes} />}
+            <Machines nodes={frame.nodes} />
             <NodeDialog frame={frame} hello={hello} />
           </>
         )}

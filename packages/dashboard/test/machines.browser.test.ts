@@ -2,6 +2,7 @@
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Caller, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { NodeHttp } from "@effect-raft/node"
+import { SqlMachine } from "@effect-raft/sqlite"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
@@ -43,8 +44,9 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
   const section = (name: string) => page.locator(".machine", { hasText: name })
   const row = (name: RegExp) => section(Shop.key).getByRole("row", { name }).waitFor()
+  const table = (hasText: RegExp) => page.locator(".tables li", { hasText }).waitFor()
   await row(/^Hold 0 [\d.]+ m?s [\d.]+ m?s 3 1$/)
-  await row(/^seats 2$/)
+  await table(/^seats 2$/)
   await page.locator(".releases li", { hasText: /^n1 v42 \w+$/ }).waitFor()
   const status = () => ({ lagMillis: 61_500, problem: "it cannot write a segment" })
   const archiver = { status, onApplied: () => {}, onConfirmed: () => {} }
@@ -64,13 +66,64 @@ it("the page shows the release, the migrations, size, tables, commands and sched
     .locator(".schedule li", { hasText: /^Releasehold a2in \d+ min$/ })
     .waitFor()
   await hold("a3")
-  await row(/^seats 3$/)
+  await table(/^seats 3$/)
   for (const text of ["No command since n1 started", "1 B of state"])
     await section(Visits.key).getByText(text).waitFor()
   for (const text of [/^3 items, \d+ B$/, "the card 4242 was declined"])
     await section(Orders.key).getByText(text).waitFor()
   await checkAccess(page)
   await page.setViewportSize(phone)
+  await checkAccess(page)
+  await page.close()
+})
+
+it("60 tables and commands with long names use the card's width, and fit on one screen below the charts", async ({
+  onTestFinished,
+  open
+}) => {
+  const count = 60
+  const kinds = [
+    ["users", "AddUser"],
+    ["invoice_line_items", "AddInvoiceLine"],
+    ["teams", "CreateTeam"],
+    ["audit_events", "RecordEvent"],
+    ["projects", "CreateProject"],
+    ["comments", "Comment"],
+    ["webhook_deliveries", "DeliverWebhook"],
+    ["organization_membership_invitation_reminders", "RemindOfMembershipInvitation"]
+  ] as const
+  const names = Array.from({ length: count }, (_, at) => {
+    const [table, command] = kinds[at % kinds.length]!
+    return { table: `${table}_${at}`, command: `${command}${at}` }
+  })
+  class Large extends SqlMachine.Service<Large>()("app/Large", {
+    migrations: [names.map(({ table }) => `CREATE TABLE ${table} (id INTEGER PRIMARY KEY)`).join(";")],
+    commands: Object.fromEntries(names.map(({ command }) => [command, { apply: () => {} }]))
+  }) {}
+  const node = ManagedRuntime.make(
+    Dashboard.layer.pipe(
+      Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
+      Layer.provideMerge(Large.layer({ nodeId: "n1", members: { n1: "memory:1" } })),
+      Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
+    )
+  )
+  onTestFinished(() => node.dispose())
+  for (const { command } of names) await node.runPromise(Large.use((large) => large[command]!()))
+
+  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
+  const measure = async (selector: string) => (await page.locator(selector).boundingBox())!
+  await page.getByText(names.at(-1)!.table).waitFor()
+  const card = await measure(".machine")
+  expect((await measure(".past")).y).toBeLessThan(card.y)
+  expect(card.height).toBeLessThan(page.viewportSize()!.height * 0.75)
+  expect(await page.locator(".tables li").count()).toBe(count)
+  const sixteenth = await measure(".tables li:nth-child(16)")
+  expect(sixteenth.x).toBeGreaterThan(card.x + card.width / 2)
+  expect(sixteenth.y + sixteenth.height).toBeLessThan(card.y + card.height)
+
+  await page.setViewportSize(phone)
+  for (const part of [".tables", ".commands"])
+    expect((await measure(part)).height).toBeLessThan(phone.height / 2)
   await checkAccess(page)
   await page.close()
 })
