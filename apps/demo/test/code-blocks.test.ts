@@ -38,6 +38,9 @@ for (const file of running)
   for (const [, imported] of textOf(file).matchAll(/ from "(\.[^"]*\.ts)"/g))
     running.add(posix.join(posix.dirname(file), imported!))
 
+// packed.process.test.ts opens the shop in a browser.
+running.add(`${examples}shop/page/Page.tsx`)
+
 const isRun = (file: string) =>
   running.has(file) || /^packages\/[^/]+\/(src\/|test\/.*\.test\.ts$)/.test(file)
 

@@ -34,7 +34,7 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
     NodeFs.symlinkSync("readme-node.ts", NodePath.join(directory, "node.ts"))
     const nodes = yield* Effect.forEach(bootstrapMembers, start)
     yield* Effect.forEach(bootstrapMembers, untilReady)
-    const readme = yield* Shell.page("README.md")
+    const readme = yield* Shell.page("packages/node/README.md")
     expect((yield* paste(readme.next())).output).toBe("2\n2\n")
     expect(yield* increment(3)).toBe(5)
 
@@ -61,8 +61,7 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
       expect([code, errorLines.join()]).toEqual([2, expect.stringContaining("app/Counter")])
     }
 
-    const packageReadme = yield* Shell.page("packages/node/README.md")
-    const { output, started } = yield* paste(packageReadme.next())
+    const { output, started } = yield* paste(readme.next())
     expect(output).toMatch(/n4 is a voter[^]*n4 is the leader[^]*machine: app\/Counter/)
     nodes.push(...started)
     const file = NodePath.join(directory, "monday.backup")

@@ -34,7 +34,9 @@ const installing = readmes.filter((readme) => /^npm install .*@effect-raft\//m.t
 
 it.each(installing)("%s installs each package that its programs import", (readme) => {
   const text = textOf(readme)
-  const installed = /^npm install (.*)$/m.exec(text)![1]!.split(" ")
+  const installed = Array.from(text.matchAll(/^npm install (.*)$/gm))
+    .flatMap(([, names]) => names!.split(" "))
+    .map((name) => name.replace(/@~.*/, ""))
   const imported = Array.from(text.matchAll(/ from "((?:@[\w-]+\/)?[\w-]+)/g), ([, name]) => name!)
   // With pnpm, a program cannot import the packages of its packages.
   assert.includeMembers(

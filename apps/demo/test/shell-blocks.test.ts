@@ -20,7 +20,7 @@ const pages = find("*.md", "{docs,deploy}/**/*.md", "{apps,packages,tools}/*/{,t
 it("a page with a block that is not marked is run by a test", () => {
   const tests = find("apps/demo/test/**/*.{process,clients}.test.ts").map(textOf).join()
   const unmarked = pages.filter((page) => blocksOf(page).some(({ isMarked }) => !isMarked))
-  expect(unmarked).toContain("README.md")
+  expect(unmarked).toContain("packages/node/README.md")
   expect(unmarked.filter((page) => !tests.includes(`Shell.page("${page}")`))).toEqual([])
 })
 

@@ -57,14 +57,12 @@ const listing = (folder: string): string =>
     )
     .join("\n")
 
-/** Completes each table row that has only a label with its first two figures in PERFORMANCE.md, so that none goes stale. */
+/** Copies the README's table beside PostgreSQL into the landing page, so that the two cannot differ. */
 const addFigures = (markdown: string): string => {
-  const measured = read("docs/PERFORMANCE.md").split("\n")
-  return markdown.replaceAll(/^\| [^|\n]+ \|$/gm, (label) => {
-    const row = measured.find((line) => line.startsWith(label))
-    if (row === undefined) throw new Error(`${landing}: docs/PERFORMANCE.md has no row ${label}`)
-    return `${row.split("|", 4).join("|")}|`
-  })
+  const table = /^\|.*PostgreSQL.*\n(?:\|.*\n)+/m.exec(read("README.md"))?.[0]
+  if (table === undefined)
+    throw new Error(`${landing}: README.md has no table with PostgreSQL in its heading`)
+  return markdown.replace("<!-- the README's figures -->", () => table)
 }
 
 const toMarkdown = (file: string): string => {

@@ -46,7 +46,7 @@ describe.each([1440, 390])("the site at %i px", (width) => {
     )
     expect(cutOff).toEqual([])
     expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(width)
-    expect(await page.getByRole("row", { name: "puts/s, 1 client" }).innerText()).toMatch(/\t[\d,]+\t[\d,]+$/)
+    expect(await page.getByRole("row", { name: "graphile-worker" }).innerText()).toMatch(/\t[\d.]+$/)
     expect(problems).toEqual([])
   })
 

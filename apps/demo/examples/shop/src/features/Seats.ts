@@ -19,18 +19,18 @@ export const Seats = SqlMachine.implement(Contract.merge(seats, internal), {
       return undefined
     }
   },
-  Release: {
-    allow: serverOnly,
-    apply: (sql, { seat }) => {
-      sql.run`DELETE FROM seats WHERE seat = ${seat} AND status = 'held'`
-    }
-  },
   Seats: {
     allow: isGuest,
     read: (sql, _, { caller }) => {
       const rows = sql.all<Omit<typeof Seat.Type, "isMine"> & { guest: string }>`
         SELECT seat, status, guest FROM seats ORDER BY seat`
       return rows.map(({ guest, ...seat }) => ({ ...seat, isMine: guest === caller.id }))
+    }
+  },
+  Release: {
+    allow: serverOnly,
+    apply: (sql, { seat }) => {
+      sql.run`DELETE FROM seats WHERE seat = ${seat} AND status = 'held'`
     }
   }
 })
