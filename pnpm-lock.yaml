@@ -18,9 +18,6 @@ catalogs:
     '@effect/platform-node':
       specifier: 4.2.2
       version: 4.2.2
-    '@effect/platform-node-shared':
-      specifier: 4.2.2
-      version: 4.2.2
     '@effect/sql-sqlite-node':
       specifier: 4.2.2
       version: 4.2.2
@@ -328,9 +325,6 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
     devDependencies:
       '@aws-sdk/client-s3':
         specifier: 'catalog:'
@@ -341,6 +335,9 @@ importers:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -362,13 +359,13 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../node
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
     devDependencies:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@effect/sql-sqlite-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)
@@ -414,9 +411,6 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../node
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
     devDependencies:
       '@effect-raft/cluster':
         specifier: workspace:*
@@ -430,6 +424,9 @@ importers:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -472,9 +469,6 @@ importers:
       '@effect-raft/transport-tcp':
         specifier: workspace:*
         version: link:../transport-tcp
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@grpc/grpc-js':
         specifier: 'catalog:'
         version: 1.14.7
@@ -485,6 +479,9 @@ importers:
       '@effect-raft/test-certificates':
         specifier: workspace:*
         version: link:../../tools/test-certificates
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -534,13 +531,13 @@ importers:
       '@effect-raft/transport-tcp':
         specifier: workspace:*
         version: link:../transport-tcp
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
     devDependencies:
       '@effect-raft/test-certificates':
         specifier: workspace:*
         version: link:../../tools/test-certificates
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -625,9 +622,6 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
-      '@effect/platform-node-shared':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)
     devDependencies:
       '@effect-raft/test-certificates':
         specifier: workspace:*
@@ -635,6 +629,9 @@ importers:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -653,9 +650,6 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
     devDependencies:
       '@effect-raft/node':
         specifier: workspace:*
@@ -666,6 +660,9 @@ importers:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))

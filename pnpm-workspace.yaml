@@ -20,7 +20,6 @@ catalog:
   "@changesets/cli": 3.2.0
   "@effect/atom-react": 4.2.2
   "@effect/platform-node": 4.2.2
-  "@effect/platform-node-shared": 4.2.2
   "@effect/sql-sqlite-node": 4.2.2
   "@effect/tsgo": 0.67.5
   "@effect/vitest": 4.2.2

@@ -1,6 +1,6 @@
 /**
- * Packs each library and lints its tarball with publint, and checks that it exports exactly the files directly in `src`.
- * It needs the output of `tsc -b`. The package of the command
+ * Packs each library and lints its tarball with publint, and checks that it exports exactly the files directly in `src`,
+ * and that it accepts only the tested minor release of Effect. It needs the output of `tsc -b`. The package of the command
  * has only a bundle, which `packed.process.test.ts` runs.
  */
 import { globSync, readFileSync } from "node:fs"
@@ -14,15 +14,46 @@ const lint = async (manifest: string): Promise<ReadonlyArray<string>> => {
   const pkgDir = path.join(root, path.dirname(manifest))
   const { messages, pkg } = await publint({ pkgDir, pack: "pnpm", level: "warning" })
   const problems = messages.map((message) => formatMessage(message, pkg) ?? message.code)
-  return [...problems, ...exportProblems(pkgDir)].map((problem) => `${manifest}: ${problem}`)
+  return [...problems, ...exportProblems(pkgDir), ...effectProblems(pkgDir)].map(
+    (problem) => `${manifest}: ${problem}`
+  )
 }
 
 interface Manifest {
+  readonly version: string
+  readonly dependencies?: Readonly<Record<string, string>>
+  readonly peerDependencies?: Readonly<Record<string, string>>
   readonly publishConfig: { readonly exports: object }
 }
 
+const readManifest = (directory: string) =>
+  JSON.parse(readFileSync(path.join(directory, "package.json"), "utf8")) as Manifest
+
+const isEffect = (name: string) => /^(effect(@|$)|@effect\/)/.test(name)
+
+/** Effect's packages accept any later `effect`, but load only with their own minor release. So our ranges must hold them together. */
+const effectProblems = (directory: string): ReadonlyArray<string> => {
+  const { version } = readManifest(path.join(root, "node_modules/effect"))
+  const { dependencies = {}, peerDependencies = {} } = readManifest(directory)
+  const find = (files: string, pattern: RegExp) =>
+    globSync(files, { cwd: directory }).flatMap(
+      (file) => readFileSync(path.join(directory, file), "utf8").match(pattern) ?? []
+    )
+  const imported = find("src/**/*.ts", /(?<=^(?:import .*|\}) from "|import\(")@effect\/[\w-]+/gm)
+  const peers = new Set(["effect", ...imported, ...Object.keys({ ...dependencies, ...peerDependencies })])
+  return [
+    ...Array.from(peers)
+      .filter((name) => isEffect(name) && (name in dependencies || peerDependencies[name] !== `~${version}`))
+      .map((name) => `${name} must be a peer with the range ~${version}, and not a dependency`),
+    ...find("README.md", /^npm install .*/gm)
+      .flatMap((line) => line.split(" "))
+      .filter((word) => isEffect(word) && !word.endsWith(`@~${version}`))
+      .map((word) => `README.md installs ${word}: name the range @~${version}`)
+  ]
+}
+
 const exportProblems = (directory: string): ReadonlyArray<string> => {
-  const { publishConfig } = JSON.parse(readFileSync(path.join(directory, "package.json"), "utf8")) as Manifest
+  const { publishConfig } = readManifest(directory)
   const listed = new Set(Object.keys(publishConfig.exports))
   const files = globSync("*.ts", { cwd: path.join(directory, "src") })
   const modules = new Set(
