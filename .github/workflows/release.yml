@@ -33,7 +33,7 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: packed
-          path: packed/*.tgz
+          path: packed
           if-no-files-found: error
 
   # Only this job may publish, and it runs no code of the repository or its dependencies.
@@ -58,7 +58,8 @@ jobs:
           registry="$(npm config get registry)"
           # Without a token, npm uses trusted publishing.
           [ -z "$NPM_TOKEN" ] || npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
-          for archive in ./*.tgz; do
+          mapfile -t archives <order.txt
+          for archive in "${archives[@]}"; do
             package="$(tar -xzOf "$archive" package/package.json | jq -r '.name + "@" + .version')"
-            npm view "$package" version >/dev/null 2>&1 || npm publish "$archive" --provenance
+            npm view "$package" version >/dev/null 2>&1 || npm publish "./$archive" --provenance
           done

@@ -17,6 +17,7 @@ import { webAddress } from "../check/markdown/webAddress.ts"
 interface Manifest {
   readonly name: string
   readonly version: string
+  readonly dependencies?: Readonly<Record<string, string>>
 }
 
 const root = path.resolve(import.meta.dirname, "../..")
@@ -66,6 +67,7 @@ const repository = webAddress(remotes.stdout)
 
 const { version } = manifestIn(path.join(root, "apps/demo"))
 const archives = fs.readdirSync(packed)
+const packages = new Map<string, { readonly archive: string; readonly needs: ReadonlyArray<string> }>()
 for (const archive of archives) {
   const file = path.join(packed, archive)
   const unpacked = fs.mkdtempSync(path.join(os.tmpdir(), "effect-raft-packages-"))
@@ -73,6 +75,7 @@ for (const archive of archives) {
   const directory = path.join(unpacked, "package")
   const manifest = manifestIn(directory)
   const { name } = manifest
+  packages.set(name, { archive, needs: Object.keys(manifest.dependencies ?? {}) })
   const source = name === "effect-raft" ? "apps/demo" : name.replace("@effect-raft/", "packages/")
   const online = repository === undefined ? undefined : `${repository}/blob/v${version}/`
   if (repository !== undefined) {
@@ -91,6 +94,16 @@ for (const archive of archives) {
   execFileSync("tar", ["-czf", file, "-C", unpacked, "package"])
   fs.rmSync(unpacked, { recursive: true })
 }
+
+const listAfterDependencies = (name: string): ReadonlyArray<string> => {
+  const found = packages.get(name)
+  return found === undefined ? [] : [...found.needs.flatMap(listAfterDependencies), found.archive]
+}
+
+// In this order, whatever a release has published so far can be installed. The command is last, because `init` needs the others.
+const names = [...packages.keys()].filter((name) => name !== "effect-raft")
+const order = new Set([...names, "effect-raft"].flatMap(listAfterDependencies))
+fs.writeFileSync(path.join(packed, "order.txt"), `${[...order].join("\n")}\n`)
 
 const libraries = ["effect", "@effect/platform-node", "@effect/vitest"].map(
   (name) => `${name}@${manifestIn(path.join(root, "apps/demo/node_modules", name)).version}`
