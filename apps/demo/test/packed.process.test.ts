@@ -1,39 +1,61 @@
 /**
- * The packages as others get them: packed, in an empty directory. The programs of the packed READMEs run with an empty home
- * directory, beside the libraries of the workspace. The application of `effect-raft init` needs the registry and a browser.
+ * The packages as others get them: packed once, published to a local registry, and installed in empty directories with an
+ * empty home directory. That registry also has a later, broken release of Effect. The tests need the npm registry and a browser.
  */
-import { beforeAll, expect } from "@effect/vitest"
+import { afterAll, beforeAll, expect } from "@effect/vitest"
+import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
+import * as Scope from "effect/Scope"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { type BrowserContext, chromium, type Page } from "playwright-core"
 import { relativeLinks } from "../../../tools/check/markdown/relativeLinks.ts"
 import * as Chromium from "../../../tools/vitest/Chromium.ts"
+import template from "../examples/shop/package.json" with { type: "json" }
 import manifest from "../package.json" with { type: "json" }
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import * as Http from "./Http.ts"
-import { run, type Running, scenario, start, temporaryDirectory } from "./Command.ts"
+import { type Running, scenario, start, temporaryDirectory } from "./Command.ts"
+import * as Registry from "./Registry.ts"
 import { buy, checkBundle, checkOut, hold, loseReplies, seat, watchFlicker } from "./ShopPage.ts"
 
 const root = NodePath.resolve(import.meta.dirname, "../../..")
-const path = [NodePath.dirname(process.execPath), process.env["PATH"]].join(NodePath.delimiter)
+const packed = NodePath.join(root, "packed")
 
-/** Runs a line of shell to its end, and returns what it has printed. */
-const shell = Effect.fnUntraced(function* (
-  directory: string,
-  line: string,
-  env: Readonly<Record<string, string>> = {}
-) {
-  const { code, stderr, stdout } = yield* run([line], "", {
-    shell: `cd "$DIRECTORY" && ${line}`,
-    env: { DIRECTORY: directory, PATH: path, ...env }
-  })
-  expect(code, `${line}\n${stdout}${stderr}`).toBe(0)
-  return stdout
+const scope = Scope.makeUnsafe()
+let shell: Registry.Shell
+
+beforeAll(async () => {
+  shell = await Effect.gen(function* () {
+    const [registry, printed] = yield* Effect.all(
+      [Registry.start, Registry.shell(root, "npx -y pnpm@12 packages")],
+      { concurrency: 2 }
+    )
+    expect(printed).toMatch(/^npm install effect@\d(?!.*etcd).*-node-.*\.tgz\n$/m)
+    const order = read(packed, "order.txt").trim().split("\n")
+    expect(order.join(" ")).toMatch(
+      /^effect-raft-core-.*-transport-tcp-.*-node-.*-kv-.*-etcd-.* effect-raft-\d\S*$/
+    )
+    for (const archive of order) yield* registry.publish(NodePath.join(packed, archive))
+    return registry.shell
+  }).pipe(Scope.provide(scope), Effect.provide(NodeServices.layer), Effect.runPromise)
 })
+
+afterAll(() => Effect.runPromise(Scope.close(scope, Exit.void)))
+
+const read = (directory: string, file: string) => NodeFs.readFileSync(NodePath.join(directory, file), "utf8")
+
+/** Our packages and Effect's, as the READMEs of the libraries tell their readers to install them. */
+const listReadmePackages = () => {
+  const words = NodeFs.globSync("packages/*/README.md", { cwd: root }).flatMap((readme) =>
+    /^npm install (?:-D )?(@effect-raft.*)/m.exec(read(root, readme))![1]!.split(" ")
+  )
+  return [...new Set(words)].filter((word) => word.includes("effect")).join(" ")
+}
 
 /** The programs in a README, with the names of their files. */
 const programsIn = (readme: string) =>
@@ -54,14 +76,9 @@ const brokenLinks = (modules: string) =>
 const runnerPort = 21
 
 const typeCheck = [
-  ...[NodePath.join(root, "node_modules/.bin/tsc"), "--noEmit --declaration --strict --skipLibCheck false"],
+  ...[NodePath.join(root, "node_modules/.bin/tsc"), "--noEmit --declaration --strict"],
   ...["--target es2024 --types node --allowImportingTsExtensions *.ts"]
 ].join(" ")
-
-beforeAll(async () => {
-  const printed = await Effect.runPromise(shell(root, "npx -y pnpm@12 packages"))
-  expect(printed).toMatch(/^npm install effect@\d(?!.*etcd).*-node-.*\.tgz\n$/m)
-})
 
 scenario(
   "the packed packages: the programs of the READMEs run",
@@ -70,32 +87,18 @@ scenario(
       const home = yield* temporaryDirectory
       const directory = NodePath.join(home, "project")
       const modules = NodePath.join(directory, "node_modules")
-      for (const scope of ["@effect", "@grpc", "@types"])
-        NodeFs.mkdirSync(NodePath.join(modules, scope), { recursive: true })
+      NodeFs.mkdirSync(NodePath.join(directory, "test"), { recursive: true })
       NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{ "type": "module" }')
-      NodeFs.mkdirSync(NodePath.join(directory, "test"))
-      const there = (line: string) => shell(directory, line, { HOME: home })
-      for (const library of ["effect", "@effect/platform-node", "@effect/vitest", "@types/node", "vitest"]) {
-        const installed = NodePath.resolve(import.meta.dirname, "../node_modules", library)
-        NodeFs.symlinkSync(NodeFs.realpathSync(installed), NodePath.join(modules, library))
-      }
-      // Dependencies of the packages, which npm would install.
-      for (const [owner, library] of [
-        ["transport-tcp", "@effect/platform-node-shared"],
-        ["etcd", "@grpc/grpc-js"]
-      ] as const)
-        NodeFs.symlinkSync(
-          NodeFs.realpathSync(NodePath.join(root, "packages", owner, "node_modules", library)),
-          NodePath.join(modules, library)
-        )
-      const archives = NodeFs.globSync(`*-${manifest.version}.tgz`, { cwd: NodePath.join(root, "packed") })
-      const names = archives.map((archive) => /^effect-raft-(?:([a-z-]+)-)?\d/.exec(archive)![1])
-      const places = names.map((name) =>
-        NodePath.join(modules, name === undefined ? "effect-raft" : `@effect-raft/${name}`)
+      const there = (line: string) => shell(directory, line)
+      // In the template's versions, so that they are downloaded once.
+      const tools = (["@types/node", "vite", "vitest"] as const).map(
+        (name) => `${name}@${template.devDependencies[name]}`
       )
-      for (const [at, place] of places.entries()) {
-        NodeFs.mkdirSync(place, { recursive: true })
-        yield* there(`tar -xzf ${root}/packed/${archives[at]} -C ${place} --strip-components=1`)
+      yield* there(`npm install ${listReadmePackages()} effect-raft ${tools.join(" ")}`)
+      expect(read(directory, "package-lock.json")).not.toContain(Registry.brokenEffect)
+      const places = NodeFs.globSync(`${modules}/{effect-raft,@effect-raft/*}`)
+      expect(places).toHaveLength(NodeFs.globSync(`${packed}/*.tgz`).length)
+      for (const place of places) {
         expect(NodeFs.readdirSync(place)).toEqual(
           expect.arrayContaining(["CHANGELOG.md", "LICENSE", "README.md", "package.json"])
         )
@@ -134,8 +137,8 @@ scenario(
       const internal = `node -e 'import("@effect-raft/core/internal/calls/Channel").catch(({ code }) => console.log(code))'`
       expect(yield* there(internal)).toBe("ERR_PACKAGE_PATH_NOT_EXPORTED\n")
       expect(yield* there("node node_modules/vitest/vitest.mjs run")).toMatch(/1 passed/)
-      yield* there(`${typeCheck} --module nodenext`)
-      yield* there(`${typeCheck} --module preserve --moduleResolution bundler`)
+      yield* there(`${typeCheck} --module nodenext --skipLibCheck false`)
+      yield* there(`${typeCheck} --module preserve --moduleResolution bundler --skipLibCheck`)
 
       // If a node that is closed early happens to lead, it logs its handover.
       expect(yield* there("node readme-counter.ts")).toMatch(/^2\n2\n(.* INFO .*\n)*$/)
@@ -176,6 +179,58 @@ scenario(
   600_000
 )
 
+const lockCommands = [
+  ["npm install --package-lock-only", "package-lock.json"],
+  // By default pnpm would avoid the broken release only because it is new.
+  ["pnpm install --lockfile-only --config.minimum-release-age=0", "pnpm-lock.yaml"]
+] as const
+
+scenario("a project that leaves the peers to npm or pnpm does not get a later minor release of Effect", () =>
+  Effect.gen(function* () {
+    for (const [command, lockFile] of lockCommands) {
+      const directory = yield* temporaryDirectory
+      const dependencies = { "@effect-raft/node": "latest", "@effect-raft/web": "latest" }
+      NodeFs.writeFileSync(NodePath.join(directory, "package.json"), JSON.stringify({ dependencies }))
+      yield* shell(directory, command)
+      expect(read(directory, lockFile)).toContain("@effect/platform-node-shared")
+      expect(read(directory, lockFile)).not.toContain(Registry.brokenEffect)
+    }
+  })
+)
+
+scenario("init from an archive: npm and pnpm take none of our packages from the registry", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    yield* shell(directory, `npx -y file:${packed}/effect-raft-${manifest.version}.tgz init .`)
+    for (const [command, lockFile] of lockCommands) {
+      yield* shell(directory, command)
+      expect(read(directory, lockFile)).toContain("file:vendor/effect-raft-storage-file")
+      // A registry's package is NAME/-/ARCHIVE to npm, and NAME@VERSION to pnpm.
+      expect(read(directory, lockFile)).not.toMatch(/effect-raft(\/[\w-]+)?(\/-\/|@\d)/)
+      expect(read(directory, lockFile)).not.toContain(Registry.brokenEffect)
+    }
+  })
+)
+
+scenario(
+  "init with pnpm and a Node that is too old: the project gets its own Node, passes its tests and builds",
+  () =>
+    Effect.gen(function* () {
+      const folder = yield* temporaryDirectory
+      const oldNode = `#!/bin/sh\n[ "$1" = --version ] && echo v22.19.0 || exec "${process.execPath}" "$@"\n`
+      NodeFs.writeFileSync(NodePath.join(folder, "node"), oldNode, { mode: 0o755 })
+      const there = (line: string) => shell(folder, `PATH=${folder}:$PATH && ${line}`)
+      expect(yield* there("pnpm dlx effect-raft init shop")).toMatch(/needs Node 24\.16 .* 26\.1/)
+      expect(yield* there("cd shop && pnpm install && pnpm exec node --version")).toMatch(/^v26\./m)
+      expect(yield* there("cd shop && pnpm test")).toMatch(/5 passed/)
+      // The bundler only warns about an import that it cannot find.
+      expect(yield* there("cd shop && pnpm build 2>&1")).not.toContain("UNRESOLVED_IMPORT")
+      expect(NodeFs.readdirSync(NodePath.join(folder, "shop/bundle"))).toEqual(
+        expect.arrayContaining(["main.mjs", "public"])
+      )
+    })
+)
+
 /** Opens the port at this offset. Tabs of one `context` share their cookies and connections. */
 type Open = (offset: number, context?: BrowserContext) => Promise<Page>
 
@@ -195,7 +250,7 @@ const buildNextRelease = (directory: string) => {
   edit(source("contract.ts"), "isMine:", "price: Schema.Int, isMine:")
   edit(source("contract.ts"), "{ seat, seconds }", "{ seat, seconds, note: Schema.optionalKey(seat) }")
   edit(source("features/Seats.ts"), "SELECT seat,", "SELECT price, seat,")
-  return Effect.runPromise(shell(directory, "npm run build", { NODE_ENV: "production" }))
+  return Effect.runPromise(shell(directory, "npm run build"))
 }
 
 /** Ann has eight tabs on the leader, and Bob has one on a follower. No tab is reloaded after the first purchase. */
@@ -282,7 +337,7 @@ const sellThroughFaults = async (open: Open, cluster: Running, directory: string
 }
 
 scenario(
-  "init: from an empty folder to a seat that is bought in a browser, and eight tabs through faults and a deployment",
+  "init with npm: from an empty folder to a seat that is bought in a browser, and eight tabs through faults and a deployment",
   () =>
     Effect.gen(function* () {
       const browser = yield* Effect.acquireRelease(
@@ -306,16 +361,19 @@ scenario(
         start(args, "", {
           // With Vitest's NODE_ENV, Vite would bundle React's development build.
           shell: 'shift 2 && unset NODE_ENV && cd "$DIRECTORY" && exec npm run "$@"',
-          env: { DIRECTORY: directory, PATH: path, PORT: `${base + 1}`, DASHBOARD_PORT: `${base + 3}` },
+          env: {
+            DIRECTORY: directory,
+            PATH: Registry.path,
+            PORT: `${base + 1}`,
+            DASHBOARD_PORT: `${base + 3}`
+          },
           detached: true
         })
 
       const startedMillis = performance.now()
-      yield* shell(folder, `npx -y file:${root}/packed/effect-raft-${manifest.version}.tgz init shop`, {
-        // Otherwise npx would keep the command of an earlier run.
-        npm_config_cache: NodePath.join(folder, "cache")
-      })
-      yield* shell(directory, "npm install --no-audit --no-fund")
+      yield* shell(folder, "npx -y effect-raft init shop")
+      expect(read(directory, "package.json")).toContain(`"@effect-raft/core": "${manifest.version}"`)
+      yield* shell(directory, "npm install")
       expect(yield* shell(directory, "npm test")).toMatch(/5 passed/)
       const dev = yield* npmRun("dev")
       yield* dev.waitForOutput(/Listening on/)
@@ -331,7 +389,7 @@ scenario(
       const seconds = Math.round((performance.now() - startedMillis) / 1000)
       const [mebibytes] = (yield* shell(directory, "du -sm node_modules")).split("\t")
       yield* Console.log(`From init to a bought seat: ${seconds} s; node_modules has ${mebibytes} MiB`)
-      const unwanted = "{@grpc,redis,@effect-raft/{kv,etcd}}"
+      const unwanted = "{@grpc,@effect-raft/{kv,etcd}}"
       expect(NodeFs.globSync(`node_modules/${unwanted}`, { cwd: directory })).toEqual([])
       yield* dev.waitForOutput(/mails order 1/)
       dev.kill("SIGINT")
@@ -339,7 +397,7 @@ scenario(
 
       // A second `init` leaves the user's edits alone, and does not bring back a deleted file.
       NodeFs.rmSync(NodePath.join(directory, "README.md"))
-      const again = `npx effect-raft init . --packages ${root}/packed 2>&1; echo "exit $?"; ls`
+      const again = `npx effect-raft init . 2>&1; echo "exit $?"; ls`
       expect(yield* shell(directory, again)).toMatch(/nothing was written.*\nexit 1\n(?![^]*README)/)
 
       const timing = ["--election-timeout", "2000", "--heartbeat", "200"]

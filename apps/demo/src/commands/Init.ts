@@ -20,7 +20,7 @@ const isBundle = !import.meta.filename.endsWith(".ts")
 const beside = (path: string) => NodePath.resolve(import.meta.dirname, path)
 const template = beside(isBundle ? "template" : "../../examples/shop")
 
-/** npm must be told where the dependencies of `@effect-raft/node` are, too. */
+/** With archives, npm must be told where the dependencies of `@effect-raft/node` are, too. */
 const indirect = { "@effect-raft/storage-file": "*", "@effect-raft/transport-tcp": "*" }
 
 /** The version that the repository itself runs on. */
@@ -30,7 +30,10 @@ const Versions = Schema.Record(Schema.String, Schema.String)
 const decodeManifest = Schema.decodeUnknownEffect(
   Schema.fromJsonString(
     Schema.StructWithRest(
-      Schema.Struct({ dependencies: Versions, devDependencies: Schema.optionalKey(Versions) }),
+      Schema.Struct({
+        dependencies: Schema.optionalKey(Versions),
+        devDependencies: Schema.optionalKey(Versions)
+      }),
       [Schema.Record(Schema.String, Schema.Unknown)]
     )
   )
@@ -41,7 +44,10 @@ const readManifest = (file: string) =>
 
 const toArchive = (name: string) => `${name.replace("@", "").replace("/", "-")}-${manifest.version}.tgz`
 
-/** The repository's `packed`, or the directory of the archive from which npm or npx has installed this command. */
+/**
+ * The repository's `packed`, or the directory of the archive from which npm or npx has installed this command.
+ * `undefined` if the command comes from a registry.
+ */
 const findPackages = isBundle
   ? readManifest(beside("../../../package.json")).pipe(
       Effect.map(
@@ -49,7 +55,7 @@ const findPackages = isBundle
       ),
       Effect.filterOrFail((source): source is string => source?.startsWith("file:") === true),
       Effect.map((source) => NodePath.resolve(beside("../../.."), source.slice("file:".length), "..")),
-      Effect.orElseSucceed(() => "packed")
+      Effect.orElseSucceed(() => undefined)
     )
   : Effect.succeed(beside("../../../../packed"))
 
@@ -66,13 +72,22 @@ const hasSuitableNode = Effect.gen(function* () {
   return major === 24 ? minor >= 16 : major > 26 || (major === 26 && minor >= 1)
 }).pipe(Effect.orElseSucceed(() => false))
 
-/** The contents of the new project, by path. */
-const readFiles = Effect.fnUntraced(function* (packages: string, needsNode: boolean) {
+/** pnpm reads neither `allowScripts` nor, for the dependencies of a dependency, the archives that the project names. */
+const formatPnpmSettings = (vendored: ReadonlyArray<string>, needsNode: boolean) =>
+  [
+    "# Only pnpm reads this file.",
+    ...(needsNode ? ["allowBuilds:", "  node: true"] : []),
+    ...(vendored.length > 0 ? ["overrides:"] : []),
+    ...vendored.map((name) => `  "${name}": file:vendor/${toArchive(name)}`)
+  ].join("\n")
+
+/** The contents of the new project, by path. Without a directory of `packages`, it gets them from the registry. */
+const readFiles = Effect.fnUntraced(function* (packages: string | undefined, needsNode: boolean) {
   const fs = yield* FileSystem.FileSystem
   const files = new Map<string, Uint8Array>()
   for (const name of yield* fs.readDirectory(template, { recursive: true })) {
     const file = NodePath.join(template, name)
-    // npm leaves out or renames `.npmrc` and `.gitignore` in a package.
+    // npm leaves out or renames `.gitignore` in a package.
     if ((yield* fs.stat(file)).type === "File") files.set(name.replace(/^_/, "."), yield* fs.readFile(file))
   }
 
@@ -81,26 +96,36 @@ const readFiles = Effect.fnUntraced(function* (packages: string, needsNode: bool
     devDependencies = {},
     ...rest
   } = yield* Effect.orDie(readManifest(NodePath.join(template, "package.json")))
-  const archives: Array<string> = []
-  const toVendor = Record.map((version: string, name: string) => {
+  const vendored: Array<string> = []
+  // The template has "*" for our own packages.
+  const resolveVersions = Record.map((version: string, name: string) => {
     if (version !== "*") return version
-    archives.push(toArchive(name))
+    if (packages === undefined) return manifest.version
+    vendored.push(name)
     return `file:vendor/${toArchive(name)}`
   })
   const project = {
     ...rest,
-    dependencies: toVendor({ ...indirect, ...dependencies, ...(needsNode && { node: nodeVersion }) }),
-    devDependencies: toVendor(devDependencies),
+    dependencies: resolveVersions({
+      ...(packages !== undefined && indirect),
+      ...dependencies,
+      ...(needsNode && { node: nodeVersion })
+    }),
+    devDependencies: resolveVersions(devDependencies),
     // The script of that package installs the binary.
     ...(needsNode && { allowScripts: { node: true } })
   }
-  files.set("package.json", new TextEncoder().encode(`${JSON.stringify(project, null, 2)}\n`))
+  const addText = (name: string, text: string) => files.set(name, new TextEncoder().encode(`${text}\n`))
+  addText("package.json", JSON.stringify(project, null, 2))
+  if (needsNode || packages !== undefined)
+    addText("pnpm-workspace.yaml", formatPnpmSettings(vendored, needsNode))
+  if (packages === undefined) return files
 
-  for (const archive of archives) {
+  for (const archive of vendored.map(toArchive)) {
     const file = NodePath.resolve(packages, archive)
     if (!(yield* fs.exists(file)))
       return yield* fail(
-        `${file} does not exist; nothing was written. The packages are not on npm yet: run \`pnpm packages\` in ` +
+        `${file} does not exist; nothing was written. To make the archives, run \`pnpm packages\` in ` +
           "the repository of effect-raft, or name its directory `packed` with --packages"
       )
     files.set(NodePath.join("vendor", archive), yield* fs.readFile(file))
@@ -124,12 +149,14 @@ const handler = Effect.fnUntraced(
       yield* fs.makeDirectory(NodePath.dirname(file), { recursive: true })
       yield* fs.writeFile(file, bytes, { flag: "wx" })
     }
-    const note = needsNode
-      ? " Your Node is too old for its SQLite, so npm installs Node 26 into the project."
-      : ""
+    const note =
+      "Its SQLite needs Node 24.16 or a later 24, or 26.1 or newer. Yours is neither, " +
+      `so the project installs Node ${nodeVersion} for its scripts.`
     return yield* Console.log(
       [
-        `Wrote a ticket shop to ${directory}.${note} Run there:`,
+        `Wrote a ticket shop to ${directory}.`,
+        ...(needsNode ? [note] : []),
+        "Run there, with npm or pnpm:",
         "",
         "  npm install",
         "  npm run dev       one node with hot reload, at http://127.0.0.1:3000",
@@ -153,7 +180,7 @@ export const init = Command.make(
     packages: Flag.String("packages").pipe(
       Flag.withMetavar("DIRECTORY"),
       Flag.withDescription(
-        "The archives that `pnpm packages` has made; by default those from which this command was installed"
+        "Copy the archives that `pnpm packages` has made into the project. By default the packages come from where this command came from: a registry, or such archives"
       ),
       Flag.optional
     )
