@@ -95,7 +95,9 @@ export const decode = (encoded: Uint8Array): Segment => {
     throw new Error("it is not a segment")
   const version = bytes.readUInt32LE(magic.byteLength)
   if (version !== formatVersion)
-    throw new Error(`it has format version ${version}, but this binary reads version ${formatVersion}`)
+    throw new Error(
+      `it has format version ${version}, but this binary reads only version ${formatVersion}. Use a newer binary`
+    )
   const body = bytes.subarray(bodyStart)
   if (!hash("sha256", body, "buffer").equals(bytes.subarray(checksumStart, bodyStart)))
     throw new Error("its checksum does not match")

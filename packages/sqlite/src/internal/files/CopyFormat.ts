@@ -56,7 +56,7 @@ export const decoder = (): Decoder => {
     const version = viewOf(head).getUint32(8, true)
     if (version !== formatVersion) {
       throw new Error(
-        `the snapshot has format version ${version}, but this binary reads only version ${formatVersion}`
+        `the snapshot has format version ${version}, but this binary reads only version ${formatVersion}. Use a newer binary`
       )
     }
   }
