@@ -10,15 +10,24 @@ import { UnsupportedFormat } from "@effect-raft/core/RaftStorage"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
 import { Term } from "@effect-raft/core/internal/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as CopyFormat from "@effect-raft/sqlite/internal/files/CopyFormat"
+import { addChecksum } from "@effect-raft/storage-file/internal/fs/StoreDirectory"
 import * as Preamble from "@effect-raft/transport-tcp/internal/frames/Preamble"
 import { assert, describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { scenario, temporaryDirectory } from "./Command.ts"
+import * as Layer from "effect/Layer"
+import * as Queue from "effect/Queue"
+import { scenario as liveScenario, temporaryDirectory } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
 import * as ClientFormats from "./releases/ClientFormats.ts"
+import * as LargeState from "./releases/LargeState.ts"
 import { machines, type Recording } from "./releases/Machines.ts"
 import * as PeerFormats from "./releases/PeerFormats.ts"
 import type { Format, Recorded } from "./releases/Recorded.ts"
+import { startingAt } from "./releases/RecordingClock.ts"
+import * as App from "./releases/Shop.ts"
+import * as ShopRecording from "./releases/ShopRecording.ts"
 import * as Store from "./releases/Store.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as KvCalls from "./releases/KvCalls.ts"
@@ -30,6 +39,50 @@ const protocols: ReadonlyArray<readonly [file: string, formats: Readonly<Record<
   ["peers.json", PeerFormats.formats],
   ["clients.json", ClientFormats.formats]
 ]
+
+/** Every release records at the same time of the same day, and a test begins a minute later. */
+const scenario: typeof liveScenario = (name, test) =>
+  liveScenario(name, () => test().pipe(startingAt("2026-03-01T01:31:00Z")))
+
+const copyToTemporary = Effect.fnUntraced(function* (recorded: string) {
+  const directory = path.join(yield* temporaryDirectory, "copy")
+  fs.cpSync(recorded, directory, { recursive: true })
+  return directory
+})
+
+/** Returns a new data directory. */
+const restore = Effect.fnUntraced(function* (backup: string, { address, id }: typeof Store.member) {
+  const directory = path.join(yield* temporaryDirectory, id)
+  const flags = ["--directory", directory, "--node-id", id, "--member", `${id}=${address}`]
+  const restored = yield* InProcess.run(["restore", backup, ...flags])
+  expect([restored.code, restored.errorLines]).toEqual([0, []])
+  return directory
+})
+
+const exportShop = (archive: string, backup: string, at: number | "latest") =>
+  InProcess.run(["archive", "export", `file:${archive}`, backup, "--at", `${at}`, "--module", App.modulePath])
+
+/** Starts a node, repeats the calls with keys, and retries the failed jobs. */
+const checkShop = (directory: string, { contents, replies }: ShopRecording.Expected) =>
+  Effect.gen(function* () {
+    for (const [block, first] of Object.entries(replies))
+      expect(yield* App.callWithKeys(block)).toEqual(first)
+    expect(yield* App.contents).toMatchObject(contents)
+
+    const payments = yield* Queue.unbounded<{ id: string; orderId: number }>()
+    yield* Layer.build(
+      App.Shop.layerJobs({
+        Pay: ({ orderId }, { id }) => Queue.offer(payments, { id, orderId }),
+        Mail: () => Effect.void
+      })
+    )
+    const failed = contents.scheduled.filter(({ state }) => state === "Failed")
+    for (const [at, { orderId }] of Object.values(replies).entries()) {
+      const { id } = failed[at]!
+      expect(yield* RaftNode.use((node) => node.retryScheduled(id))).toBe(true)
+      expect(yield* Queue.take(payments)).toEqual({ id, orderId })
+    }
+  }).pipe(Effect.scoped, Effect.provide(App.layer(directory)))
 
 it("releases/KvCalls.ts has each command of the store", () => {
   const recorded = new Set<string>(KvCalls.commands.map(({ _tag }) => _tag))
@@ -65,8 +118,7 @@ for (const version of versions) {
 
     scenario("a node starts on the data directory, and has its keys, leases, sessions and schedule", () =>
       Effect.gen(function* () {
-        const directory = path.join(yield* temporaryDirectory, "n1")
-        fs.cpSync(file("data"), directory, { recursive: true })
+        const directory = yield* copyToTemporary(file("data"))
         yield* Effect.gen(function* () {
           expect(yield* Store.answersTo(Object.keys(http))).toMatchObject(http)
           expect(yield* Store.reminders).toEqual(read("reminders.json"))
@@ -82,11 +134,7 @@ for (const version of versions) {
 
     scenario("a backup is restored with all machines", () =>
       Effect.gen(function* () {
-        const directory = path.join(yield* temporaryDirectory, "n1")
-        const member = `${Store.member.id}=${Store.member.address}`
-        const flags = ["--directory", directory, "--node-id", Store.nodeId, "--member", member]
-        const restored = yield* InProcess.run(["restore", file("all.backup"), ...flags])
-        expect([restored.code, restored.errorLines]).toEqual([0, []])
+        const directory = yield* restore(file("all.backup"), Store.member)
         const [answers, reminders] = yield* Effect.provide(
           Effect.all([Store.answersTo(["/kv?prefix="]), Store.reminders]),
           Store.layer(directory)
@@ -95,8 +143,89 @@ for (const version of versions) {
         expect(answers).toMatchObject({ "/kv?prefix=": http["/kv?prefix="] })
       })
     )
+
+    it("a large state is decoded from its frames, and has the same digest", () => {
+      const state = LargeState.decode(fs.readFileSync(file("large-state.gz")))
+      expect(LargeState.isEqual(state, LargeState.state)).toBe(true)
+      expect({ digest: LargeState.computeDigest(state) }).toEqual(read("large-state.json"))
+    })
+
+    const shop = read("shop/expected.json") as ShopRecording.Expected
+
+    // The node itself compares the venue with its digest in store.identity.
+    scenario("the shop replays the log in its directory, and has its rows, keys and failed jobs", () =>
+      Effect.flatMap(copyToTemporary(file("shop/data")), (directory) => checkShop(directory, shop))
+    )
+
+    scenario("the shop starts a day later, and its timers and its cron run", () =>
+      Effect.gen(function* () {
+        const directory = yield* copyToTemporary(file("shop/data"))
+        const { rows } = yield* App.waitUntil(
+          App.contents,
+          ({ rows }) =>
+            rows.includes("note 'report of 2026-03-02'") && !rows.some((row) => /^seat .2/.test(row))
+        ).pipe(Effect.provide(App.layer(directory)), startingAt("2026-03-02T01:31:00Z"))
+        expect(shop.contents.rows.filter((row) => !rows.includes(row))).toEqual([
+          "seat A2 ann",
+          "seat B2 ann"
+        ])
+      })
+    )
+
+    scenario("the shop's backup has the same digests, and is restored with rows, keys and failed jobs", () =>
+      Effect.gen(function* () {
+        expect(yield* ShopRecording.computeDigests(file("shop/shop.backup"))).toEqual(shop.digests)
+        yield* checkShop(yield* restore(file("shop/shop.backup"), App.member), shop)
+      })
+    )
+
+    scenario(
+      "the shop's archive is replayed to the digests in its segments, and to the state of the backup",
+      () =>
+        Effect.gen(function* () {
+          const backup = path.join(yield* temporaryDirectory, "exported.backup")
+          const { outputLines } = yield* exportShop(file("shop/archive"), backup, shop.index)
+          expect(outputLines.join("\n")).toMatch(new RegExp(`last checked index\\D+${shop.index}\\b`))
+          expect(yield* ShopRecording.computeDigests(backup)).toEqual(shop.digests)
+        })
+    )
   })
 }
+
+describe("a newer format", () => {
+  const refusal = "has format version 2, but this binary reads only version 1. Use "
+
+  scenario("of a data directory is refused, and its database is not opened", () =>
+    Effect.gen(function* () {
+      const directory = yield* copyToTemporary(path.join(releases, "0.1.0/shop/data"))
+      fs.writeFileSync(path.join(directory, "store.identity"), addChecksum('{"formatVersion":2}'))
+      const database = path.join(directory, "state.0.db")
+      fs.writeFileSync(database, "an unknown layout")
+      const { message } = yield* Effect.flip(Layer.build(App.layer(directory)))
+      expect(message).toContain(`store.identity ${refusal}`)
+      expect(fs.readFileSync(database, "utf8")).toBe("an unknown layout")
+    })
+  )
+
+  scenario("of an archive's segments is refused", () =>
+    Effect.gen(function* () {
+      const archive = yield* copyToTemporary(path.join(releases, "0.1.0/shop/archive"))
+      for (const name of fs.globSync("*/segments/*", { cwd: archive })) {
+        const bytes = fs.readFileSync(path.join(archive, name))
+        bytes.writeUInt32LE(2, 8)
+        fs.writeFileSync(path.join(archive, name), bytes)
+      }
+      const { code, errorLines } = yield* exportShop(archive, `${archive}.backup`, "latest")
+      expect([code, errorLines.join()]).toEqual([1, expect.stringContaining(refusal)])
+    })
+  )
+
+  it("of the copy of a database is refused", () => {
+    const header = Buffer.from(CopyFormat.header(0, 0))
+    header.writeUInt32LE(2, 8)
+    expect(() => CopyFormat.unwrap([header])).toThrow(refusal)
+  })
+})
 
 describe("the recorded state machines", () => {
   it("have each command and query of Effect's cluster", () => {

@@ -18,7 +18,7 @@ import * as Schema from "effect/Schema"
 import * as Fixture from "../../../../packages/kv/test/support/Fixture.ts"
 import * as Context from "effect/Context"
 
-export const nodeId = "n1"
+const nodeId = "n1"
 export const member = { id: nodeId, address: "127.0.0.1:7001" }
 
 /** The node below the methods, whose channel sends a command with a given session and sequence number. */

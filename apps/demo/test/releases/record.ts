@@ -11,8 +11,11 @@ import { Kv } from "@effect-raft/kv/Kv"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as ClientFormats from "./ClientFormats.ts"
+import * as LargeState from "./LargeState.ts"
 import { machines } from "./Machines.ts"
 import * as PeerFormats from "./PeerFormats.ts"
+import { startingAt } from "./RecordingClock.ts"
+import * as ShopRecording from "./ShopRecording.ts"
 import * as Store from "./Store.ts"
 
 const refuse = (reason: string): never => {
@@ -35,6 +38,8 @@ const recorded = (all: Readonly<Record<string, { readonly record: () => unknown 
 write("peers.json", recorded(PeerFormats.formats))
 write("clients.json", recorded(ClientFormats.formats))
 write("machines.json", recorded(machines))
+write("large-state.json", { digest: LargeState.computeDigest(LargeState.state) })
+fs.writeFileSync(path.join(directory, "large-state.gz"), LargeState.record())
 
 const text = (value: string) => new TextEncoder().encode(value)
 
@@ -79,7 +84,15 @@ await Effect.gen(function* () {
     path.join(directory, "all.backup"),
     new Uint8Array(yield* Effect.promise(() => backup.arrayBuffer()))
   )
-}).pipe(Effect.provide(Store.layer(path.join(directory, "data"))), Effect.runPromise)
+}).pipe(
+  Effect.provide(Store.layer(path.join(directory, "data"))),
+  startingAt("2026-03-01T01:30:00Z"),
+  Effect.runPromise
+)
+
+const shop = ShopRecording.record(path.join(directory, "shop"))
+write("shop/expected.json", await Effect.runPromise(shop))
 
 // They name this machine, and every node writes its own.
-for (const name of ["store.lock", "store.owner"]) fs.rmSync(path.join(directory, "data", name))
+for (const data of ["data", "shop/data"])
+  for (const name of ["store.lock", "store.owner"]) fs.rmSync(path.join(directory, data, name))
