@@ -24,7 +24,7 @@ it.live("files are private, and those of failed and crashed writers are removed"
   Effect.gen(function* () {
     const { directory, store } = yield* openDirectory
     yield* store.put("a", Stream.empty)
-    expect(Fs.statSync(`${directory}/a`).mode & 0o777).toBe(0o600)
+    if (process.platform !== "win32") expect(Fs.statSync(`${directory}/a`).mode & 0o777).toBe(0o600)
     for (const name of ["crashed", "running"]) Fs.writeFileSync(`${directory}/.incomplete/${name}`, "")
     Fs.utimesSync(`${directory}/.incomplete/crashed`, 0, 0)
     yield* Effect.flip(store.put("b", Stream.fail("broken")))
@@ -32,29 +32,32 @@ it.live("files are private, and those of failed and crashed writers are removed"
   })
 )
 
-it.effect("calls to a hanging file system time out, and leave I/O threads for the log", () =>
-  Effect.gen(function* () {
-    const { directory, store } = yield* openDirectory
-    // Opening a named pipe blocks until it has a writer.
-    execFileSync("mkfifo", [`${directory}/pipe`])
-    for (let call = 0; call < 8; call++) {
-      const fiber = yield* Effect.forkChild(Effect.flip(Stream.runDrain(store.get("pipe"))), {
-        startImmediately: true
-      })
-      yield* Effect.promise(() => Fs.promises.stat(directory))
-      yield* TestClock.adjust("1 minute")
-      expect((yield* Fiber.join(fiber)).message).toContain("did not answer")
-    }
-    const writer = Fs.openSync(`${directory}/pipe`, "r+")
-    expect(yield* store.list("")).toHaveLength(1)
-    Fs.closeSync(writer)
-  })
+// Windows has no named pipes in directories.
+it.effect.skipIf(process.platform === "win32")(
+  "calls to a hanging file system time out, and leave I/O threads for the log",
+  () =>
+    Effect.gen(function* () {
+      const { directory, store } = yield* openDirectory
+      // Opening a named pipe blocks until it has a writer.
+      execFileSync("mkfifo", [`${directory}/pipe`])
+      for (let call = 0; call < 8; call++) {
+        const fiber = yield* Effect.forkChild(Effect.flip(Stream.runDrain(store.get("pipe"))), {
+          startImmediately: true
+        })
+        yield* Effect.promise(() => Fs.promises.stat(directory))
+        yield* TestClock.adjust("1 minute")
+        expect((yield* Fiber.join(fiber)).message).toContain("did not answer")
+      }
+      const writer = Fs.openSync(`${directory}/pipe`, "r+")
+      expect(yield* store.list("")).toHaveLength(1)
+      Fs.closeSync(writer)
+    })
 )
 
 it.effect.each([
   "secret",
   "file:",
-  "file://secret/a",
+  "file://secret/a%2Fb",
   "s3://id:secret@bucket",
   "s3://bucket?key=secret",
   "s3://bucket/../secret",

@@ -79,7 +79,7 @@ export const toFile = <E>(
     yield* Copies.dropInternalTables(part)
     yield* refuseOverwriting(path)
     yield* Disk.rename(part, path)
-    return yield* Disk.sync(Disk.join(path, ".."))
+    return yield* Disk.syncNames(Disk.join(path, ".."))
   }).pipe(Effect.scoped)
 
 /** SQLite would apply the WAL or the journal of an earlier database of that name to the new one. */

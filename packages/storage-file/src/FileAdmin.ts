@@ -91,4 +91,22 @@ export const moveAside = (directory: string): Effect.Effect<string, StorageError
  * @since 0.1.0
  */
 export const makeDirectory = (directory: string): Effect.Effect<void, StorageError> =>
-  Effect.try({ try: () => StoreDirectory.make(directory), catch: FileErrors.ioFailed("create", directory) })
+  Effect.uninterruptible(
+    Effect.tryPromise({
+      try: () => StoreDirectory.make(directory),
+      catch: FileErrors.ioFailed("create", directory)
+    })
+  )
+
+/**
+ * Makes the names in a directory durable (fsync), such as that of a backup that was renamed into it. It does nothing on
+ * Windows. Fails with `IoFailed`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const syncDirectory = (directory: string): Effect.Effect<void, StorageError> =>
+  Effect.tryPromise({
+    try: () => StoreDirectory.sync(directory),
+    catch: FileErrors.ioFailed("sync", directory)
+  })

@@ -1,4 +1,5 @@
 /** Segments that are removed when a snapshot has replaced them. */
+import { join } from "node:path"
 import {
   snapshotOf,
   sumOf,
@@ -73,7 +74,7 @@ describe("segments", () => {
       const [one, two] = [yield* writtenBy("n1"), yield* writtenBy("n2")]
       one.replace(directory, "00000001.wal", two.bytesOf(directory, "00000001.wal"))
       const { reason } = yield* Effect.flip(withStore(one.layer, () => Effect.void, options))
-      assert.deepInclude(reason, { _tag: "DamagedStore", location: `${directory}/00000002.wal` })
+      assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, "00000002.wal") })
     })
   )
 

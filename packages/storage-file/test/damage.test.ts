@@ -1,4 +1,5 @@
 /** Damage in acknowledged records is detected and changes nothing, in new and in reused segment files. */
+import { join } from "node:path"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { sample } from "../../../tools/vitest/Scale.ts"
@@ -31,7 +32,7 @@ describe.each(segmentKinds)("damage $name", (kind) => {
         if (Result.isSuccess(found)) return
         assert.deepInclude(found.failure.reason, {
           _tag: "DamagedStore",
-          location: `${directory}/${segment}`,
+          location: join(directory, segment),
           offset: boundaries[record]!
         })
         assert.deepStrictEqual(files.bytesOf(directory, segment), damaged)

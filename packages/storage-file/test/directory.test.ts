@@ -16,6 +16,7 @@ import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
+import * as FileAdmin from "../src/FileAdmin.ts"
 import * as FsyncPolicy from "../src/internal/fs/FsyncPolicy.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import { addChecksum } from "../src/internal/fs/StoreDirectory.ts"
@@ -95,7 +96,8 @@ describe("the directory", () => {
     })
   )
 
-  it.effect("and its files can be read only by their owner", () =>
+  // Windows has no file modes.
+  it.effect.skipIf(process.platform === "win32")("and its files can be read only by their owner", () =>
     Effect.gen(function* () {
       const root = yield* temporaryDirectory
       const directory = join(root, "cluster", "n1")
@@ -170,51 +172,57 @@ describe("the directory", () => {
     })
   )
 
-  it.effect("accepts no more writes after its lock file was removed while the node runs", () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const options = { directory, segmentBytes }
-      const failure = yield* withStore(
-        NodeLogFileSystem.layer,
-        (store) =>
-          Effect.gen(function* () {
-            yield* store.write(vote(1, "n1"))
-            rmSync(join(directory, "store.lock"))
-            return yield* Effect.flip(store.write(vote(2, "n1")))
-          }),
-        options
-      )
-      assert.match(failure.message, /write failed on .*\.wal: store\.lock was removed while the node ran/)
-    })
+  // Windows does not let anyone remove a file that SQLite has open.
+  it.effect.skipIf(process.platform === "win32")(
+    "accepts no more writes after its lock file was removed while the node runs",
+    () =>
+      Effect.gen(function* () {
+        const directory = yield* temporaryDirectory
+        const options = { directory, segmentBytes }
+        const failure = yield* withStore(
+          NodeLogFileSystem.layer,
+          (store) =>
+            Effect.gen(function* () {
+              yield* store.write(vote(1, "n1"))
+              rmSync(join(directory, "store.lock"))
+              return yield* Effect.flip(store.write(vote(2, "n1")))
+            }),
+          options
+        )
+        assert.match(failure.message, /write failed on .*\.wal: store\.lock was removed while the node ran/)
+      })
   )
 
-  it.effect("has only one writer if its lock file was removed and a second store opens it", () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const options = { directory, segmentBytes }
-      const failure = yield* withStore(
-        NodeLogFileSystem.layer,
-        (first) =>
-          Effect.gen(function* () {
-            yield* first.write(vote(1, "n1"))
-            rmSync(join(directory, "store.lock"))
-            return yield* withStore(
-              NodeLogFileSystem.layer,
-              (second) =>
-                Effect.andThen(second.write(vote(3, "n1")), Effect.flip(first.write(vote(2, "n1")))),
-              options
-            )
-          }),
-        options
-      )
-      assert.match(failure.message, /another process has taken store\.lock; run only one node/)
-      const term = yield* withStore(
-        NodeLogFileSystem.layer,
-        (store) => Effect.succeed(store.recovered.hardState.currentTerm),
-        options
-      )
-      assert.strictEqual(term, 3)
-    })
+  // Windows does not let anyone remove a file that SQLite has open.
+  it.effect.skipIf(process.platform === "win32")(
+    "has only one writer if its lock file was removed and a second store opens it",
+    () =>
+      Effect.gen(function* () {
+        const directory = yield* temporaryDirectory
+        const options = { directory, segmentBytes }
+        const failure = yield* withStore(
+          NodeLogFileSystem.layer,
+          (first) =>
+            Effect.gen(function* () {
+              yield* first.write(vote(1, "n1"))
+              rmSync(join(directory, "store.lock"))
+              return yield* withStore(
+                NodeLogFileSystem.layer,
+                (second) =>
+                  Effect.andThen(second.write(vote(3, "n1")), Effect.flip(first.write(vote(2, "n1")))),
+                options
+              )
+            }),
+          options
+        )
+        assert.match(failure.message, /another process has taken store\.lock; run only one node/)
+        const term = yield* withStore(
+          NodeLogFileSystem.layer,
+          (store) => Effect.succeed(store.recovered.hardState.currentTerm),
+          options
+        )
+        assert.strictEqual(term, 3)
+      })
   )
 
   it.effect("acknowledges no write if another process takes its lock during the fsync", () =>
@@ -241,11 +249,24 @@ describe("the directory", () => {
     })
   )
 
+  it.effect("is moved aside only while no store has it", () =>
+    Effect.gen(function* () {
+      const directory = join(yield* temporaryDirectory, "n1")
+      const move = FileAdmin.moveAside(directory)
+      const { reason } = yield* withStore(NodeLogFileSystem.layer, () => Effect.orDie(Effect.flip(move)), {
+        directory,
+        segmentBytes
+      })
+      assert.strictEqual(reason._tag, "StoreLocked")
+      assert.include(readdirSync(yield* move), "00000001.wal")
+    })
+  )
+
   it.effect("can be opened through a symbolic link", () =>
     Effect.gen(function* () {
       const root = yield* temporaryDirectory
       mkdirSync(join(root, "there"))
-      symlinkSync(join(root, "there"), join(root, "here"))
+      symlinkSync(join(root, "there"), join(root, "here"), "junction")
       yield* withStore(NodeLogFileSystem.layer, (store) => store.write(vote(3, "n1")), {
         directory: join(root, "here"),
         segmentBytes

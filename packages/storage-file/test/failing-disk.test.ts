@@ -1,4 +1,5 @@
 /** After an error of the disk the store accepts no more writes, and repeats no operation. */
+import { join } from "node:path"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { LogFileSystem } from "../src/internal/fs/LogFileSystem.ts"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
@@ -37,7 +38,7 @@ describe("a store on a failing disk", () => {
       assert.strictEqual(reason._tag, "IoFailed")
       assert.strictEqual(
         message,
-        "write failed on /store/00000001.wal: the disk is full (ENOSPC); free space"
+        `write failed on ${join("/store", "00000001.wal")}: the disk is full (ENOSPC); free space`
       )
       const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
       assert.strictEqual(prefix, 1)
@@ -50,7 +51,7 @@ describe("a store on a failing disk", () => {
       const { message } = yield* failingWrite(files, 1, "EIO")
       assert.strictEqual(
         message,
-        "fsync failed on /store/00000001.wal: the disk reports an error (EIO); check the disk"
+        `fsync failed on ${join("/store", "00000001.wal")}: the disk reports an error (EIO); check the disk`
       )
     })
   )

@@ -120,7 +120,11 @@ describe("segments", () => {
         yield* withStore(files.layer, (store) => store.write(vote(1, "n1")))
         files.replace("/store", "00000001.wal", files.bytesOf("/store", "00000001.wal").slice(0, bytes))
         const { reason } = yield* Effect.flip(withStore(files.layer, () => Effect.void))
-        assert.deepInclude(reason, { _tag: "DamagedStore", location: "/store/00000001.wal", offset: bytes })
+        assert.deepInclude(reason, {
+          _tag: "DamagedStore",
+          location: join("/store", "00000001.wal"),
+          offset: bytes
+        })
       }
     })
   )

@@ -185,7 +185,7 @@ describe("an inspection", () => {
           files.replace(directory, name, damaged)
           const report = yield* inspect(files)
           if (report.verdict._tag !== "Damaged") return assert.fail(`${name}, byte ${at}`)
-          assert.strictEqual(report.verdict.file, `${directory}/${name}`)
+          assert.strictEqual(report.verdict.file, join(directory, name))
           assert.deepStrictEqual(report.owner, owner)
           const refused = yield* Effect.flip(withStore(files.layer, () => Effect.void, options))
           assert.strictEqual(refused.reason._tag, "DamagedStore")

@@ -2,6 +2,7 @@
  * The change from one segment to the next. The next segment is created before it is needed and begun with one write and
  * one fsync, and then the full one is sealed. A crash at any point in between loses nothing.
  */
+import { join } from "node:path"
 import type { LogStore, StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, beginAfter, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
@@ -307,7 +308,7 @@ describe("a log whose next segment was begun", () => {
       const { after, before } = yield* turned
       assert.isTrue(scanOf("00000001.wal", after[0]).isSealed)
       const { reason } = yield* Effect.flip(found(filesOf(after[0], before[1])))
-      assert.deepInclude(reason, { _tag: "DamagedStore", location: `${directory}/00000002.wal` })
+      assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, "00000002.wal") })
     })
   )
 
@@ -359,7 +360,7 @@ describe("a log whose next segment was begun", () => {
               files.failAfter(operation, "EIO")
               yield* writeAll(store, thirty.slice(3, 4))
               const { message } = yield* Effect.flip(writeAll(store, thirty.slice(4, 5)))
-              assert.include(message, "/store/00000001.wal: the disk reports an error (EIO)")
+              assert.include(message, `${join("/store", "00000001.wal")}: the disk reports an error (EIO)`)
             }),
           options
         )

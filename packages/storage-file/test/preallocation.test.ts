@@ -45,26 +45,32 @@ describe("a file of the log on the disk", () => {
     return { directory, size: () => stat().size, blocksBytes: () => stat().blocks * 512 }
   })
 
-  it.live("has its final size from the beginning, and its blocks one chunk ahead of small writes", () =>
-    Effect.gen(function* () {
-      const { blocksBytes, directory, size } = yield* withFile()
-      const file = yield* Effect.acquireRelease(directory.create("log", sizeBytes), (opened) => opened.close)
-      yield* file.sync
-      assert.strictEqual(size(), sizeBytes)
-      assert.isBelow(blocksBytes(), chunkBytes)
-      yield* file.write([new Uint8Array(512).fill(1)], 0)
-      yield* file.sync
-      const afterFirst = blocksBytes()
-      assert.isAtLeast(afterFirst, chunkBytes)
-      assert.isBelow(afterFirst, 2 * chunkBytes)
-      yield* file.write([new Uint8Array(512).fill(2)], 512)
-      yield* file.sync
-      assert.strictEqual(blocksBytes(), afterFirst)
-      yield* file.write([new Uint8Array(512).fill(3)], chunkBytes)
-      yield* file.sync
-      assert.isAtLeast(blocksBytes(), 2 * chunkBytes)
-      assert.strictEqual(size(), sizeBytes)
-    }).pipe(Effect.provide(NodeLogFileSystem.layer))
+  // The file systems of other platforms allocate blocks at other times.
+  it.live.skipIf(process.platform !== "linux")(
+    "has its final size from the beginning, and its blocks one chunk ahead of small writes",
+    () =>
+      Effect.gen(function* () {
+        const { blocksBytes, directory, size } = yield* withFile()
+        const file = yield* Effect.acquireRelease(
+          directory.create("log", sizeBytes),
+          (opened) => opened.close
+        )
+        yield* file.sync
+        assert.strictEqual(size(), sizeBytes)
+        assert.isBelow(blocksBytes(), chunkBytes)
+        yield* file.write([new Uint8Array(512).fill(1)], 0)
+        yield* file.sync
+        const afterFirst = blocksBytes()
+        assert.isAtLeast(afterFirst, chunkBytes)
+        assert.isBelow(afterFirst, 2 * chunkBytes)
+        yield* file.write([new Uint8Array(512).fill(2)], 512)
+        yield* file.sync
+        assert.strictEqual(blocksBytes(), afterFirst)
+        yield* file.write([new Uint8Array(512).fill(3)], chunkBytes)
+        yield* file.sync
+        assert.isAtLeast(blocksBytes(), 2 * chunkBytes)
+        assert.strictEqual(size(), sizeBytes)
+      }).pipe(Effect.provide(NodeLogFileSystem.layer))
   )
 
   it.live("does not overwrite its contents with zeros after it was opened again", () =>

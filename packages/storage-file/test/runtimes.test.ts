@@ -8,8 +8,8 @@ import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { segmentBytes, temporaryDirectory, withStore } from "./support.ts"
 
-const { fdatasyncSync, fsyncSync, rename } = Fs
-const original = { fdatasyncSync, fsyncSync, rename }
+const { fdatasync, fdatasyncSync, rename } = Fs
+const original = { fdatasync, fdatasyncSync, rename }
 
 /** Other functions of `node:fs`, until the scope closes. */
 const replaceFs = (functions: Partial<typeof original>) => {
@@ -59,14 +59,16 @@ describe("a store", () => {
   it.live("that cannot fsync under Node's permission model names the option to remove", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
+      const denied = Object.assign(new Error("fsync API is disabled when Permission Model is enabled."), {
+        code: "ERR_ACCESS_DENIED"
+      })
       const deny = () => {
-        throw Object.assign(new Error("fsync API is disabled when Permission Model is enabled."), {
-          code: "ERR_ACCESS_DENIED"
-        })
+        throw denied
       }
-      yield* replaceFs({ fdatasyncSync: deny, fsyncSync: deny })
+      const denyInPool = (_: number, done: Fs.NoParamCallback) => done(denied)
+      yield* replaceFs({ fdatasyncSync: deny, fdatasync: denyInPool as typeof fdatasync })
       const { message } = yield* Effect.flip(writeOnce(`${directory}/n1`))
-      assert.match(message, /n1: Node's permission model forbids it.*start it without --permission/)
+      assert.match(message, /n1.*: Node's permission model forbids it.*start it without --permission/)
     })
   )
 })

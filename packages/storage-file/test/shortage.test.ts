@@ -3,8 +3,9 @@ import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
 import { setImmediate } from "node:timers/promises"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { LogFileSystem } from "../src/internal/fs/LogFileSystem.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
@@ -29,6 +30,29 @@ const shortage = (code: string) =>
 
 /** Each takes a segment of its own. */
 const batches = [1, 2, 3].map((index) => append(block(index, 1, 1, 14_000)))
+
+it.effect.skipIf(process.platform === "win32")(
+  "the fsync of a directory waits for a descriptor, but is not repeated if it fails",
+  () =>
+    Effect.gen(function* () {
+      const path = yield* temporaryDirectory
+      const directory = yield* LogFileSystem.use((files) => files.openDirectory(path))
+      const failure = (code: string, syscall: string) =>
+        Object.assign(new Error(`${code}: injected`), { code, syscall })
+      const handle = yield* Effect.promise(() => Fs.promises.open(path))
+      handle.sync = () => Promise.reject(failure("ENOMEM", "fsync"))
+      yield* Effect.acquireRelease(
+        Effect.sync(() =>
+          vi
+            .spyOn(Fs.promises, "open")
+            .mockRejectedValueOnce(failure("EMFILE", "open"))
+            .mockResolvedValueOnce(handle)
+        ),
+        (spy) => Effect.sync(() => spy.mockRestore())
+      )
+      assert.include((yield* TestClock.withLive(Effect.flip(directory.sync))).message, "ENOMEM")
+    }).pipe(Effect.provide(NodeLogFileSystem.layer))
+)
 
 const withNodeStore = <A, E>(directory: string, test: Parameters<typeof withStore<A, E>>[1]) =>
   withStore(NodeLogFileSystem.layer, test, { directory, segmentBytes })

@@ -1,4 +1,5 @@
 /** Snapshots with a changed bit: the bit is detected, or changes nothing that is read. */
+import { join } from "node:path"
 import type { LogStore, StorageError } from "@effect-raft/core/RaftStorage"
 import {
   type Snapshot,
@@ -35,7 +36,7 @@ describe("a changed bit", () => {
         if (Result.isSuccess(read)) return assert.fail(`byte ${at} of ${bytes.byteLength}`)
         const { reason } = read.failure
         if (reason._tag !== "DamagedStore") return assert.fail(`byte ${at}: ${read.failure.message}`)
-        assert.strictEqual(reason.location, `${directory}/${name}`)
+        assert.strictEqual(reason.location, join(directory, name))
       }
     })
   )

@@ -1,4 +1,5 @@
 /** Snapshots on a disk that fails while a snapshot is committed, or loses power after that. */
+import { join } from "node:path"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
@@ -92,7 +93,7 @@ describe("a disk that fails while a snapshot is committed", () => {
             const failure = yield* Effect.flip(writer.commit)
             assert.strictEqual(
               failure.message,
-              "fsync failed on /store/take.part: the disk reports an error (EIO); check the disk"
+              `fsync failed on ${join("/store", "take.part")}: the disk reports an error (EIO); check the disk`
             )
             const operations = files.operations()
             assert.strictEqual(yield* Effect.flip(writer.commit), failure)

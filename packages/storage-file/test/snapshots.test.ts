@@ -2,6 +2,7 @@
  * A log that begins after its snapshot. If the snapshot is missing or replaced, the error says what is wrong. Also the
  * number of reads that a snapshot needs.
  */
+import { join } from "node:path"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import {
   expectNewest,
@@ -54,7 +55,7 @@ describe("a store whose log begins after its snapshot", () => {
         files.replace(directory, name, bytes.slice(0, length))
         assert.deepInclude(yield* failureOf(files), {
           _tag: "DamagedStore",
-          location: `${directory}/${name}`
+          location: join(directory, name)
         })
       }
     })

@@ -4,6 +4,7 @@
 import * as NodeCrypto from "node:crypto"
 import * as Backup from "@effect-raft/core/Backup"
 import { type BackupError, BackupHeader } from "@effect-raft/core/Backup"
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FileSystem from "effect/FileSystem"
@@ -96,13 +97,14 @@ export const write = <R>(
         ),
       (_, exit) => (Exit.isSuccess(exit) ? Effect.void : removePart(part))
     )
-    yield* syncParentDirectory(file)
+    yield* FileAdmin.syncDirectory((yield* Path.Path).resolve(file, ".."))
     return report
   }).pipe(
     Effect.scoped,
     Effect.catchTags({
       BackupError: (error) =>
         Effect.fail(fail(`The node sent an invalid backup: ${error.message}. Nothing was written`)),
+      StorageError: ({ message }) => Effect.fail(fail(`${file} may not survive a power failure: ${message}`)),
       PlatformError: (error) => Effect.fail(fail(`${file} cannot be written: ${fileErrorText(error)}`))
     })
   )
@@ -111,15 +113,6 @@ const removePart = (part: string) =>
   FileSystem.FileSystem.use((fs) => fs.remove(part)).pipe(
     Effect.catch(({ message }) => Effect.logWarning(`${part} could not be removed: ${message}`))
   )
-
-/** Makes the name of the file durable. */
-const syncParentDirectory = (file: string) =>
-  Effect.gen(function* () {
-    const fs = yield* FileSystem.FileSystem
-    const path = yield* Path.Path
-    const directory = yield* fs.open(path.dirname(path.resolve(file)), { flag: "r" })
-    yield* directory.sync
-  }).pipe(Effect.scoped)
 
 /** Bytes of a file that are read at a time. */
 const chunkBytes = 256 * 1024

@@ -41,7 +41,8 @@ describe("SqlBackup.toFile", () => {
       const { convert, directory, path } = yield* setUp
       yield* convert(backupOf(snapshot))
       assert.isTrue(NodeFs.readFileSync(path).equals(image))
-      assert.deepStrictEqual([namesIn(directory), NodeFs.statSync(path).mode & 0o777], [["shop.db"], 0o600])
+      assert.deepStrictEqual(namesIn(directory), ["shop.db"])
+      if (process.platform !== "win32") assert.strictEqual(NodeFs.statSync(path).mode & 0o777, 0o600)
     })
   )
 

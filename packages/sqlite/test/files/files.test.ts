@@ -42,7 +42,14 @@ const snapshotOf = (rows: number) => {
 /** The files as a crash of the process would leave them. Another process copies them, so that ours keeps its locks. */
 const afterCrash = Effect.fnUntraced(function* (directory: string) {
   const copy = yield* temporaryDirectory
-  NodeChildProcess.execFileSync("cp", ["-R", `${directory}/.`, copy])
+  // Windows refuses to read the locked bytes of the WAL's index, which SQLite rebuilds after a crash anyway.
+  const copyFiles = `const [, from, to] = process.argv
+    for (const name of fs.readdirSync(from)) {
+      const source = path.join(from, name)
+      const isLocked = ${process.platform === "win32"} && name.endsWith("-shm")
+      fs.writeFileSync(path.join(to, name), isLocked ? Buffer.alloc(fs.statSync(source).size) : fs.readFileSync(source))
+    }`
+  NodeChildProcess.execFileSync(process.execPath, ["-e", copyFiles, directory, copy])
   return copy
 })
 
@@ -64,6 +71,14 @@ describe("the files", () => {
       const copy = Bytes.concat(yield* Stream.runCollect(bytesOf(yield* files.export(Effect.void))))
       assert.isBelow(copy.byteLength, 50_000)
       assert.isFalse(Buffer.from(copy).includes("secret"))
+    })
+  )
+
+  it.effect("are flushed from the drive's cache on macOS", () =>
+    Effect.gen(function* () {
+      const { files } = yield* withRows(0)
+      for (const name of ["fullfsync", "checkpoint_fullfsync"])
+        assert.strictEqual(files.state.db.prepare(`PRAGMA ${name}`).get()?.[name], 1, name)
     })
   )
 
@@ -136,7 +151,8 @@ describe("the files", () => {
     })
   )
 
-  it.effect("can be read only by their owner, copies too", () =>
+  // Windows has no file modes.
+  it.effect.skipIf(process.platform === "win32")("can be read only by their owner, copies too", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(1)
       yield* files.install(bytesOf(yield* files.export(Effect.void)), Uint8Array.of(9))

@@ -6,6 +6,7 @@ import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import { messageOf } from "@effect-raft/core/RaftError"
+import { syncDirectory } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -37,7 +38,7 @@ const withFile = async <A>(
   return use(file).finally(() => file.close())
 }
 
-const fsync = (path: string) => withFile(path, "r", (file) => file.sync())
+const fsync = (path: string) => syncDirectory(Fs, process.platform, path)
 
 const makeDirectory = (path: string) => Fs.mkdir(path, 0o700).catch(allowCode("EEXIST"))
 

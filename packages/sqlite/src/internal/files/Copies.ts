@@ -110,7 +110,7 @@ export const dropInternalTables = Effect.fnUntraced(function* (path: string) {
   const thread = yield* Thread.open(path)
   yield* thread.exec(`${asScratch}; DROP TABLE IF EXISTS ${scrubTable}`)
   yield* thread.exec(String((yield* thread.get(selectDropScript))?.["script"]))
-  yield* Disk.sync(path)
+  yield* Disk.syncFile(path)
 }, Effect.scoped)
 
 /** Stores a snapshot durably as a database with one commit, in a single file that can be renamed. */
@@ -128,5 +128,5 @@ export const receive = Effect.fnUntraced(function* (
       yield* thread.exec("PRAGMA journal_mode = WAL")
     })
   )
-  yield* Disk.sync(path)
+  yield* Disk.syncFile(path)
 })

@@ -6,6 +6,7 @@
  * locks on it. The WAL has no locks.
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
+import { syncDirectory } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type { FileHandle } from "node:fs/promises"
 import { toStorageError } from "./FileErrors.ts"
@@ -54,7 +55,11 @@ export const open = (path: string, flags: "r" | "r+" | "wx") =>
 /** SQLite would let everyone read a file that it creates. A WAL gets the mode of its database. */
 export const create = (path: string) => Effect.scoped(Effect.asVoid(open(path, "wx")))
 
-export const sync = (path: string) => Effect.scoped(Effect.flatMap(open(path, "r"), (file) => file.sync))
+/** Windows fsyncs only a file that is open for writing. */
+export const syncFile = (path: string) => Effect.scoped(Effect.flatMap(open(path, "r+"), (file) => file.sync))
+
+export const syncNames = (directory: string) =>
+  io("fsync", directory, () => syncDirectory(fs(), process.platform, directory))
 
 export const list = (directory: string) => io("list", directory, () => fs().readdir(directory))
 

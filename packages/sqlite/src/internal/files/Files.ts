@@ -42,7 +42,7 @@ const removeLeftovers = Effect.fnUntraced(function* (directory: string) {
   if (found.length === 0 && orphan !== undefined)
     return yield* damaged(Disk.join(directory, orphan.slice(0, -4)), "it is missing, but its WAL is there")
   // The crash may have come between the rename of the highest generation and its fsync.
-  yield* Disk.sync(directory)
+  yield* Disk.syncNames(directory)
   for (const name of names) {
     if (found.length === 0 || !name.startsWith(nameOf(highest)))
       yield* Disk.remove(Disk.join(directory, name))
@@ -60,7 +60,7 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
     const generation = yield* Generation.open(path, limits).pipe(
       Scope.provide(scope),
       // The name of the WAL must be durable before a `flush` can rely on it.
-      Effect.tap(() => Disk.sync(directory)),
+      Effect.tap(() => Disk.syncNames(directory)),
       Effect.onError(() => Scope.close(scope, Exit.void))
     )
     return { ...generation, path, scope }
@@ -124,7 +124,7 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
     const path = Disk.join(directory, nameOf(++highest))
     yield* Disk.rename(received, path)
     const next = yield* Effect.onError(openGeneration(highest), () =>
-      Disk.orWarn(Effect.andThen(Disk.removeDatabase(path), Disk.sync(directory)))
+      Disk.orWarn(Effect.andThen(Disk.removeDatabase(path), Disk.syncNames(directory)))
     )
     if (installed !== undefined) Queue.offerUnsafe(replaced, installed)
     installed = next

@@ -26,8 +26,12 @@ export interface WalLimits {
 /** 16 MiB and 1 GiB. */
 export const defaultLimits: WalLimits = { checkpointFrames: 4096, maxFramesDuringCopy: 262_144 }
 
-/** NORMAL fsyncs only around checkpoints. With OFF, a power failure could damage the file. */
-const settings = "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0"
+/**
+ * NORMAL fsyncs only around checkpoints. With OFF, a power failure could damage the file. So it could on macOS without
+ * F_FULLFSYNC, which Node uses by itself and SQLite only if asked: a plain fsync there leaves the data in the drive's cache.
+ */
+const settings = `PRAGMA fullfsync = ON; PRAGMA checkpoint_fullfsync = ON;
+  PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0`
 const cacheKibibytes = 16 * 1024
 /** Free pages are used again, so 4 MiB of them are kept. Moving as many takes some milliseconds. */
 const [keptFreePages, pagesPerShrink] = [1024, 1024]
@@ -38,7 +42,7 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
   // The first connection recovers the WAL and the last one to close makes a checkpoint, so both are the thread's.
   const thread = yield* Thread.open(path)
   // Auto-vacuum can only be chosen for an empty file, and then stays.
-  if (yield* Disk.isEmpty(path)) yield* thread.exec("PRAGMA auto_vacuum = INCREMENTAL")
+  if (yield* Disk.isEmpty(path)) yield* thread.exec("PRAGMA fullfsync = ON; PRAGMA auto_vacuum = INCREMENTAL")
   yield* thread.exec(`${settings}; PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = ${4 * Disk.stepBytes};
     SELECT 1 FROM sqlite_schema LIMIT 1`)
   const db = yield* Effect.acquireRelease(

@@ -18,7 +18,9 @@ export const moveAside = Effect.fnUntraced(function* (path: string) {
       return yield* new StorageError({
         reason: new NotAStore({ location: each, found: StoreDirectory.shorten(foreign) })
       })
-    yield* (yield* files.openDirectory(each)).lock
+    // Windows cannot rename a directory with an open file, so the lock is not kept. A node that takes it meanwhile stops at
+    // its next write, because its lock file is gone.
+    yield* Effect.scoped((yield* files.openDirectory(each)).lock)
   }
   yield* Effect.try({
     try: () => {
@@ -30,4 +32,4 @@ export const moveAside = Effect.fnUntraced(function* (path: string) {
     catch: FileErrors.ioFailed("move", path)
   })
   return copies[0]!
-}, Effect.scoped)
+})

@@ -18,8 +18,7 @@ import {
   type LogDirectory,
   type LogFile,
   LogFileSystem,
-  type ReadableDirectory,
-  type ReadableFile
+  type ReadableDirectory
 } from "./LogFileSystem.ts"
 import * as StoreDirectory from "./StoreDirectory.ts"
 
@@ -28,7 +27,9 @@ const attempt = <A>(operation: string, location: string, call: () => A) =>
 
 /** As {@link attempt}, for calls that need a file descriptor. */
 const attemptToOpen = <A>(operation: string, location: string, call: () => A) =>
-  Effect.mapError(retry(location, call), ({ cause }) => ioFailed(operation, location)(cause))
+  Effect.mapError(retry(location, Effect.try({ try: call, catch: toOpenFailed })), ({ cause }) =>
+    ioFailed(operation, location)(cause)
+  )
 
 /**
  * A call that runs in the thread pool. After an interruption it continues there, which does no harm for an fsync or a read. Without
@@ -54,15 +55,19 @@ const renaming = (
 
 const openDirectory = Effect.fnUntraced(function* (path: string) {
   const directory = resolve(path)
-  yield* attempt("make the directory", directory, () => StoreDirectory.make(directory))
+  yield* Effect.uninterruptible(
+    Effect.tryPromise({
+      try: () => StoreDirectory.make(directory),
+      catch: ioFailed("make the directory", directory)
+    })
+  )
   return toLogDirectory(directory, { held: undefined })
 })
 
 const syncDirectoryInPool = (path: string) =>
-  Effect.acquireUseRelease(
-    openFile(path, "r"),
-    ({ descriptor }) => inPool<void>("sync", path, (done) => Fs.fsync(descriptor, (cause) => done(cause))),
-    ({ file }) => file.close
+  Effect.mapError(
+    retry(path, Effect.tryPromise({ try: () => StoreDirectory.sync(path), catch: toOpenFailed })),
+    ({ cause }) => ioFailed("sync", path)(cause)
   )
 
 const toReadableDirectory = (directory: string): ReadableDirectory => {
@@ -71,7 +76,7 @@ const toReadableDirectory = (directory: string): ReadableDirectory => {
     path: directory,
     list: attemptToOpen("list", directory, () => Fs.readdirSync(directory)),
     read: (name) => inPool<Uint8Array>("read", at(name), (done) => Fs.readFile(at(name), done)),
-    openToRead: (name) => Effect.map(openFile(at(name), "r"), ({ file }): ReadableFile => file)
+    openToRead: (name) => openFile(at(name), "r")
   }
 }
 
@@ -103,7 +108,7 @@ const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
             expectLock
           })
       ),
-    open: (name) => Effect.map(openFile(at(name), "r+", expectLock), ({ file }) => file),
+    open: (name) => openFile(at(name), "r+", expectLock),
     rename: (from, to) =>
       changingNames(
         "rename",
@@ -140,12 +145,11 @@ const unknownBytes = Number.POSITIVE_INFINITY
 const openFile = (path: string, flags: string, expectLock: () => void = () => undefined) =>
   attemptToOpen("open", path, () => {
     const descriptor = Fs.openSync(path, flags)
-    const file = toLogFile(path, descriptor, {
+    return toLogFile(path, descriptor, {
       allocated: allocatedRangeOf(Fs.fstatSync(descriptor)),
       unsyncedBytes: unknownBytes,
       expectLock
     })
-    return { descriptor, file }
   })
 
 const unitOfBlocksBytes = 512
@@ -324,7 +328,8 @@ export const zerosAfter = (
 
 const codes: ReadonlyArray<string | undefined> = ["EMFILE", "ENFILE", "ENOMEM"]
 
-const isShortage = (cause: unknown): boolean => codes.includes(codeOf(cause))
+const isShortage = (cause: unknown): boolean =>
+  codes.includes(codeOf(cause)) && (cause as NodeJS.ErrnoException).syscall !== "fsync"
 
 /** It retries for a minute. */
 export const backoffMillis = 100
@@ -333,11 +338,13 @@ export const maxRetries = 600
 /** A file could not be opened. */
 class OpenFailed extends Data.TaggedError("OpenFailed")<{ readonly cause: unknown }> {}
 
-/** Opens the file at `path`, and retries while there are too many open files. Only the pauses can be interrupted. */
-const retry = <A>(path: string, open: () => A): Effect.Effect<A, OpenFailed> => {
+const toOpenFailed = (cause: unknown) => new OpenFailed({ cause })
+
+/** Opens the file at `path`, and retries while there are too many open files. The pauses can always be interrupted. */
+const retry = <A>(path: string, open: Effect.Effect<A, OpenFailed>): Effect.Effect<A, OpenFailed> => {
   const attempt = (retries: number): Effect.Effect<A, OpenFailed> =>
     Effect.catchIf(
-      Effect.try({ try: open, catch: (cause) => new OpenFailed({ cause }) }),
+      open,
       ({ cause }) => isShortage(cause) && retries < maxRetries,
       ({ cause }) =>
         Effect.andThen(

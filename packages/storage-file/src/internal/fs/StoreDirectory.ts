@@ -12,6 +12,7 @@ import {
   UnsupportedFormat
 } from "@effect-raft/core/RaftStorage"
 import { StoredIdentity } from "@effect-raft/core/Identity"
+import { syncDirectory } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SegmentHeader from "../log/SegmentHeader.ts"
@@ -142,18 +143,19 @@ export const write = (directory: LogDirectory, identity: StoredIdentity): Effect
  * Creates the directory with its parents, durably and readable only for this user. Node's own recursive form does not return on
  * file systems without new directories, such as /proc.
  */
-export const make = (directory: string): void => {
+export const make = async (directory: string): Promise<void> => {
   const found = Fs.statSync(directory, { throwIfNoEntry: false })
   // An earlier process may have made it, and ended before its name was durable.
   if (found?.isDirectory() === true) return syncIfAllowed(dirname(directory))
-  if (found === undefined) make(dirname(directory))
+  // A drive that does not exist is its own parent.
+  if (found === undefined && dirname(directory) !== directory) await make(dirname(directory))
   try {
     Fs.mkdirSync(directory, { mode: 0o700 })
   } catch (cause) {
     // Another node may have made it just now.
     if (Fs.statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) throw inWords(cause)
   }
-  sync(dirname(directory))
+  return sync(dirname(directory))
 }
 
 /** The parent exists, so the system's message would be wrong. */
@@ -163,22 +165,16 @@ const inWords = (cause: unknown): unknown =>
     : cause
 
 /** If this user may not read the parent, another one has made the directory. */
-const syncIfAllowed = (directory: string): void => {
+const syncIfAllowed = async (directory: string): Promise<void> => {
   try {
-    sync(directory)
+    await sync(directory)
   } catch (cause) {
     if (!["EACCES", "EPERM"].includes(FileErrors.codeOf(cause) ?? "")) throw cause
   }
 }
 
-const sync = (directory: string): void => {
-  const descriptor = Fs.openSync(directory, "r")
-  try {
-    Fs.fsyncSync(descriptor)
-  } finally {
-    Fs.closeSync(descriptor)
-  }
-}
+export const sync = (directory: string): Promise<void> =>
+  syncDirectory(Fs.promises, process.platform, directory)
 
 /** An owner as text. */
 export const describe = ({ clusterName, groupId, nodeId }: StoreOwner): string =>
