@@ -1,5 +1,6 @@
 /** The plan of a local cluster: made once and stored in the directory; other flags are refused. */
 import * as Net from "node:net"
+import { join } from "node:path"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { expect, layer } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -53,7 +54,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the plan of a director
       yield* ClusterPlan.keep(yield* ClusterPlan.resolve({ directory }, from20000))
       const error = yield* Effect.flip(ClusterPlan.resolve({ directory, ...wish }, from20000))
       expect(error.message).toContain(
-        `${flag} ${Object.values(wish)[0]} contradicts ${directory}/cluster.json`
+        `${flag} ${Object.values(wish)[0]} contradicts ${join(directory, "cluster.json")}`
       )
       expect(error.exitCode).toBe(2)
     })
@@ -79,7 +80,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the plan of a director
       const directory = yield* temporaryDirectory
       yield* fs.writeFileString(`${directory}/cluster.json`, "{")
       const error = yield* Effect.flip(ClusterPlan.resolve({ directory }, from20000))
-      expect(error.message).toContain(`${directory}/cluster.json is not the plan of a cluster`)
+      expect(error.message).toContain(`${join(directory, "cluster.json")} is not the plan of a cluster`)
       expect(yield* fs.readFileString(`${directory}/cluster.json`)).toBe("{")
     })
   )

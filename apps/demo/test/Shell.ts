@@ -47,7 +47,7 @@ etcdctl() { command etcdctl --command-timeout=30s --dial-timeout=30s "$@"; }
 /** curl exits with 22 after a status from 400 on. */
 const curlrc = "silent\nshow-error\nfail\n"
 
-/** The address that stands for 10.0.0.n. */
+/** The address that stands for 10.0.0.n. macOS needs an alias for each, see .github/workflows/ci.yml. */
 const hostOf = (n: number | string) => `127.10.0.${n}`
 
 /** What `...` stands for after `serve`. */

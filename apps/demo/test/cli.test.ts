@@ -7,6 +7,9 @@ import * as NodeVersion from "../src/NodeVersion.ts"
 import * as ExitCode from "../src/client/ExitCode.ts"
 import * as InProcess from "./InProcess.ts"
 
+/** Windows has no such device, so a large file stands in for it. */
+const endlessFile = process.platform === "win32" ? process.execPath : "/dev/zero"
+
 const node = [
   "serve",
   "--node-id",
@@ -62,8 +65,8 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     ],
     [
       "an endless file",
-      ["put", "k", "--file", "/dev/zero", "-e", "http://127.0.0.1:1"],
-      "--file /dev/zero has more than 1634003 bytes"
+      ["put", "k", "--file", endlessFile, "-e", "http://127.0.0.1:1"],
+      `--file ${endlessFile} has more than 1634003 bytes`
     ],
     [
       "a key that is not UTF-8, as Node passes it on",

@@ -7,12 +7,15 @@
  * - `<!-- fragment -->`: not checked
  */
 import { globSync, readFileSync } from "node:fs"
-import { posix, resolve } from "node:path"
+import { posix, resolve, sep } from "node:path"
 import { assert, it } from "@effect/vitest"
 
 const root = resolve(import.meta.dirname, "../../..")
 const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
-const find = (...patterns: ReadonlyArray<string>) => globSync(patterns, { cwd: root }).toSorted()
+const find = (...patterns: ReadonlyArray<string>) =>
+  globSync(patterns, { cwd: root })
+    .map((file) => file.replaceAll(sep, "/"))
+    .toSorted()
 const withoutIndent = (text: string) => text.replaceAll(/^ +/gm, "")
 
 const regions = find("packages/*/test/**/guide*.test.ts").flatMap((test) =>

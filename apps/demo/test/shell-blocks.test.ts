@@ -3,7 +3,7 @@
  * blocks use only commands, flags and scripts that exist.
  */
 import { globSync, readFileSync } from "node:fs"
-import { resolve } from "node:path"
+import { resolve, sep } from "node:path"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,7 +13,9 @@ import { blocksOf, linesOf, root } from "./ShellBlocks.ts"
 
 const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
 const find = (...patterns: ReadonlyArray<string>) =>
-  globSync(patterns, { cwd: root, exclude: ["**/node_modules", "**/dist"] }).toSorted()
+  globSync(patterns, { cwd: root, exclude: ["**/node_modules", "**/dist"] })
+    .map((file) => file.replaceAll(sep, "/"))
+    .toSorted()
 
 const pages = find("*.md", "{docs,deploy}/**/*.md", "{apps,packages,tools}/*/{,test/*/}*.md")
 

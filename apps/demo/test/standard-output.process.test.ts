@@ -10,7 +10,10 @@ import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
-const onFullDisk = { shell: 'exec "$@" > /dev/full' }
+/** Only Linux has a device that is always full. Elsewhere the output is open only for reading, so each write fails too. */
+const [redirect, errorCode] =
+  process.platform === "linux" ? ["> /dev/full", "ENOSPC"] : ["1< /dev/null", "EBADF"]
+const onFullDisk = { shell: `exec "$@" ${redirect}` }
 const error = /^effect-raft: standard output cannot be written: .*$/gm
 
 describe("a command whose output cannot be written", () => {
@@ -29,7 +32,7 @@ describe("a command whose output cannot be written", () => {
           expect([command, code, stderr.match(error)]).toEqual([
             command,
             1,
-            [expect.stringContaining("ENOSPC")]
+            [expect.stringContaining(errorCode)]
           ])
         }
 
@@ -138,7 +141,7 @@ describe("a process that runs until it is stopped", () => {
     Effect.gen(function* () {
       const [place] = yield* Serving.places(1)
       const node = yield* Command.start(["serve", ...place!.flags], "", {
-        shell: 'exec "$@" > /dev/full 2>&1'
+        shell: `${onFullDisk.shell} 2>&1`
       })
       yield* answers(place!.url)
       node.kill("SIGTERM")

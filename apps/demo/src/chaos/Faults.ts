@@ -12,6 +12,7 @@ import { type CommandFailed, fail } from "../client/ExitCode.ts"
 import * as Operator from "../client/Operator.ts"
 import * as TlsFlags from "../client/TlsFlags.ts"
 import type { Member } from "../cluster/Cluster.ts"
+import { hasSignals } from "../cluster/NodeProcess.ts"
 import * as StatusBoard from "../cluster/StatusBoard.ts"
 
 type Members = ReadonlyArray<Member>
@@ -115,7 +116,10 @@ export const faults = {
 
 export type Name = keyof typeof faults
 
-export const names = Object.keys(faults) as ReadonlyArray<Name>
+/** The faults that this platform can cause. */
+export const names = Object.keys(faults).filter(
+  (name) => hasSignals || name !== "pause"
+) as ReadonlyArray<Name>
 
 // --- what they have in common ----------------------------------------------------------------------------
 

@@ -2,8 +2,9 @@
  * The process of a node: `effect-raft serve`, or the program of `up --program`.
  *
  * Its standard input is a pipe from this process, and the node stops when the pipe is closed. So no node continues when this
- * process has exited, even after a SIGKILL. A paused node could not notice that, so a guard continues it then. Another guard stops
- * a program, which does not watch its input.
+ * process has exited, even after a SIGKILL. A paused node could not notice that, so a guard continues it then.
+ *
+ * Windows has no signals, and can only terminate a process. There, closing the pipe takes the place of SIGTERM.
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import type * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -12,6 +13,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as FileSystem from "effect/FileSystem"
+import * as Option from "effect/Option"
 import type * as PlatformError from "effect/PlatformError"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
@@ -44,6 +46,9 @@ export interface NodeProcess {
   readonly resume: Effect.Effect<void>
 }
 
+/** Without signals, a process cannot be paused. */
+export const hasSignals = process.platform !== "win32"
+
 /** The time limit for an orderly stop. */
 const stopMillis = 5_000
 
@@ -72,9 +77,10 @@ export interface StartOptions {
 /** Starts the node. It is stopped when the scope closes. */
 export const start = Effect.fnUntraced(function* (options: StartOptions) {
   const { command } = options
+  const inputClosed = yield* Deferred.make<void>()
   const { handle, output, ready } = yield* "file" in command
-    ? startProgram(options, command)
-    : startServe(options, command)
+    ? startProgram(options, command, Deferred.await(inputClosed))
+    : startServe(options, command, Deferred.await(inputClosed))
   const log = yield* keepLog(output, options.node).pipe(
     Effect.annotateLogs({ fiber: `log of ${options.node.id}` }),
     Effect.forkScoped
@@ -84,28 +90,46 @@ export const start = Effect.fnUntraced(function* (options: StartOptions) {
   let guarded: Scope.Closeable | undefined
   const pause = Effect.gen(function* () {
     guarded = yield* Scope.fork(scope)
-    yield* Effect.provideContext(Scope.provide(guard(handle.pid, "CONT"), guarded), context)
+    yield* Effect.provideContext(Scope.provide(guard(handle.pid), guarded), context)
     yield* signal(handle.pid, "SIGSTOP")
   })
   const resume = Effect.andThen(
     signal(handle.pid, "SIGCONT"),
     Effect.suspend(() => (guarded === undefined ? Effect.void : Scope.close(guarded, Exit.void)))
   )
-  // A paused process would not stop.
-  yield* Effect.addFinalizer(() => resume)
+  const closeInput = Deferred.succeed(inputClosed, undefined).pipe(
+    Effect.andThen(exitOf(handle)),
+    Effect.timeoutOption(stopMillis)
+  )
+  /** On Windows a terminated process has the exit code 1, like one that has failed. */
+  let wasTerminated = false
+  const kill = Effect.fnUntraced(function* (killSignal: "SIGTERM" | "SIGKILL") {
+    if (!hasSignals && killSignal === "SIGTERM" && Option.isSome(yield* closeInput)) return
+    wasTerminated = !hasSignals
+    yield* resume
+    yield* Effect.ignore(handle.kill({ killSignal, forceKillAfter: stopMillis }))
+  })
+  // The spawner's own finalizer follows with SIGTERM, at which a paused process would not stop.
+  yield* Effect.addFinalizer(() => (hasSignals ? resume : closeInput))
   return {
     pid: handle.pid,
     ready,
-    ended: Effect.all({ by: exitOf(handle), lastOutput: Fiber.join(log) }),
-    kill: (killSignal) =>
-      Effect.andThen(resume, Effect.ignore(handle.kill({ killSignal, forceKillAfter: stopMillis }))),
+    ended: Effect.all({
+      by: Effect.map(exitOf(handle), (by) => (wasTerminated ? "SIGKILL" : by)),
+      lastOutput: Fiber.join(log)
+    }),
+    kill,
     pause,
     resume
   } satisfies NodeProcess
 })
 
-const startServe = Effect.fnUntraced(function* (options: StartOptions, flags: ReadonlyArray<string>) {
-  const handle = yield* commandOf(options, flags)
+const startServe = Effect.fnUntraced(function* (
+  options: StartOptions,
+  flags: ReadonlyArray<string>,
+  inputClosed: Effect.Effect<void>
+) {
+  const handle = yield* commandOf(options, flags, inputClosed)
   const ready = yield* Deferred.make<void>()
   // It reads to the end, because a full pipe would block the node.
   yield* linesOf(handle.stdout).pipe(
@@ -118,10 +142,20 @@ const startServe = Effect.fnUntraced(function* (options: StartOptions, flags: Re
   return { handle, output: handle.stderr, ready: Deferred.await(ready) }
 })
 
+/**
+ * A module that is loaded before a program, and makes the end of its standard input act as SIGTERM. It leaves alone the
+ * threads and forks of the program, which inherit the flag that loads it.
+ */
+const stopWithInput = `data:text/javascript,${encodeURIComponent(`
+import { isMainThread } from "node:worker_threads"
+if (isMainThread && process.send === undefined)
+  process.stdin.on("close", () => process.emit("SIGTERM", "SIGTERM") || process.exit()).resume().unref()`)}`
+
 /** A program has no etcd API, so that port is for its web server. It is ready when its admin API answers. */
 const startProgram = Effect.fnUntraced(function* (
   { cluster, join, node }: StartOptions,
-  { config, file }: Program
+  { config, file }: Program,
+  inputClosed: Effect.Effect<void>
 ) {
   const members = Object.fromEntries(cluster.nodes.map(({ id, peer }) => [id, Host.formatHostPort(peer)]))
   const options: NodeRaft.Options = {
@@ -133,17 +167,16 @@ const startProgram = Effect.fnUntraced(function* (
     clients: Host.formatHostPort(node.clients),
     config
   }
-  const handle = yield* ChildProcess.make(process.execPath, [file], {
+  const handle = yield* ChildProcess.make(process.execPath, ["--import", stopWithInput, file], {
     env: {
       RAFT_OPTIONS: JSON.stringify(options),
       PORT: `${node.etcd.port}`,
       SERVERS: cluster.nodes.map(({ etcd }) => Ports.urlOf(etcd)).join(",")
     },
     extendEnv: true,
-    stdin: "ignore",
+    stdin: Stream.drain(Stream.fromEffect(inputClosed)),
     forceKillAfter: stopMillis
   })
-  yield* guard(handle.pid, "TERM")
   // `serve` imports this module, and should not load a client.
   const ready = Effect.flatMap(
     Effect.promise(() => import("../client/Operator.ts")),
@@ -156,13 +189,17 @@ const startProgram = Effect.fnUntraced(function* (
   return { handle, output: handle.all, ready: Effect.asVoid(ready) }
 })
 
-/** Sends a signal to a process when this one has ended: then the standard input of the shell ends. */
-const guard = (pid: number, name: "CONT" | "TERM") =>
-  ChildProcess.make("sh", ["-c", `read -r _; kill -${name} "$0"`, `${pid}`], {
-    stdin: Stream.never,
-    stdout: "ignore",
-    stderr: "ignore"
-  }).pipe(
+/** Continues a paused process when this one has ended: then the standard input of the guard ends. */
+const guard = (pid: number) =>
+  ChildProcess.make(
+    process.execPath,
+    ["-e", `process.stdin.on("close", () => process.kill(${pid}, "SIGCONT")).resume()`],
+    {
+      stdin: Stream.never,
+      stdout: "ignore",
+      stderr: "ignore"
+    }
+  ).pipe(
     Effect.catch(({ message }) =>
       Effect.logWarning(`If this process is killed, the process ${pid} remains: ${message}`)
     )
@@ -173,7 +210,11 @@ const signal = (pid: number, name: "SIGSTOP" | "SIGCONT") =>
   Effect.ignore(Effect.try(() => process.kill(pid, name)))
 
 // The node runs the binary and the version of Node that this process runs.
-const commandOf = ({ cluster, cut, join = false, node }: StartOptions, flags: ReadonlyArray<string>) =>
+const commandOf = (
+  { cluster, cut, join = false, node }: StartOptions,
+  flags: ReadonlyArray<string>,
+  inputClosed: Effect.Effect<void>
+) =>
   ChildProcess.make(
     process.execPath,
     [
@@ -195,7 +236,9 @@ const commandOf = ({ cluster, cut, join = false, node }: StartOptions, flags: Re
     {
       env: environmentWith(process.env),
       extendEnv: true,
-      stdin: Stream.encodeText(Stream.map(cut, (nodes) => `${JSON.stringify(nodes)}\n`)),
+      stdin: Stream.encodeText(
+        Stream.map(Stream.interruptWhen(cut, inputClosed), (nodes) => `${JSON.stringify(nodes)}\n`)
+      ),
       stdout: "pipe",
       stderr: "pipe",
       forceKillAfter: stopMillis

@@ -11,6 +11,7 @@ import * as Operator from "../client/Operator.ts"
 import * as TlsFlags from "../client/TlsFlags.ts"
 import type { Cluster, Member } from "../cluster/Cluster.ts"
 import * as ClusterPlan from "../cluster/ClusterPlan.ts"
+import { hasSignals } from "../cluster/NodeProcess.ts"
 
 /** How long a new node may take to become a member. */
 const joinMillis = 30_000
@@ -124,6 +125,7 @@ export const make = (cluster: Cluster) => {
           return Effect.andThen(member.start, member.ready)
         })
       case "Pause":
+        if (!hasSignals) return Effect.fail(fail("On Windows, a node cannot be paused. Kill it instead"))
         return when(["running"], fault.node, ({ pause }) => pause)
       case "Continue":
         return when(["paused"], fault.node, ({ resume }) => resume)

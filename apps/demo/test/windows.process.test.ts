@@ -1,0 +1,49 @@
+/** `demo` and `up` with the refusals of Windows, and without `sh` or any other program on the PATH. */
+import { readdirSync } from "node:fs"
+import { describe, expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
+import * as Ports from "../src/cluster/Ports.ts"
+import { compileCache, run, scenario, start, temporaryDirectory } from "./Command.ts"
+
+const onWindows = {
+  shell: 'PATH=/nowhere exec "$@"',
+  env: {
+    NODE_COMPILE_CACHE: compileCache,
+    NODE_OPTIONS: `--import ${new URL("../../../tools/vitest/SimulatedWindows.ts", import.meta.url).href}`
+  }
+}
+
+// The simulation reads /proc.
+describe.runIf(process.platform === "linux")("on a simulated Windows", () => {
+  scenario("the demo kills its leader, and stops the other nodes in order", () =>
+    Effect.gen(function* () {
+      const { code, stdout } = yield* run(["demo"], "a=1\n", onWindows)
+      expect([code, stdout]).toEqual([0, expect.stringContaining("all checks passed")])
+    })
+  )
+
+  scenario("up runs the shop, refuses to pause it, and stops it in order", () =>
+    Effect.gen(function* () {
+      const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 1)))
+      const directory = yield* temporaryDirectory
+      const program = `${import.meta.dirname}/../examples/shop/src/node.ts`
+      const place = ["--nodes", "1", "--directory", directory, "--base-port", `${base}`]
+      const up = yield* start(["up", "--program", program, ...place], "", onWindows)
+      yield* up.waitForOutput(/^n1 .* Leader /m)
+      const answer = yield* Effect.promise(() =>
+        fetch(`http://127.0.0.1:${base + 100}/faults`, {
+          method: "POST",
+          headers: { "content-type": "application/json" },
+          body: JSON.stringify({ _tag: "Pause", node: "n1" })
+        }).then((response) => response.text())
+      )
+      expect(answer).toContain("On Windows, a node cannot be paused")
+      expect(readdirSync(`${directory}/n1`)).toContain("state.0.db-wal")
+      up.kill("SIGINT")
+      expect(yield* up.ended).toBe(0)
+      // SQLite removes its WAL when it is closed.
+      expect(readdirSync(`${directory}/n1`)).not.toContain("state.0.db-wal")
+    })
+  )
+})
