@@ -36,3 +36,39 @@ jobs:
         with:
           init-shell: none
       - run: .ci/run
+
+  # The README's commands and the template. docs/compatibility.md says what differs on these systems.
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: echo "a=1" | npx -y pnpm@12 demo
+      - run: npx -y pnpm@12 test
+      - run: npx -y pnpm@12 packages
+      - run: npx -y pnpm@12 effect-raft init ../shop
+      - run: npm install && npm test && npm run build
+        working-directory: ../shop
+      - name: The template's development server reaches its node
+        working-directory: ../shop
+        shell: bash
+        run: |
+          PORT=3900 npm run dev &
+          curl --fail --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:3900/servers
+      # They need a POSIX shell and signals. The guides' hosts are 127.10.0.N there, and macOS has only 127.0.0.1 by itself.
+      - name: Process tests
+        if: runner.os == 'macOS'
+        run: |
+          for n in 1 2 3 4 5 6 7 8 9; do sudo ifconfig lo0 alias "127.10.0.$n" up; done
+          brew install bash openssl@3
+          npx -y pnpm@12 test:processes

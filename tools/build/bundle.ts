@@ -33,7 +33,10 @@ const { output } = await build({
   plugins: [
     {
       name: "dashboard",
-      load: (id) => (id.endsWith("dashboard/src/internal/Page.ts") ? dashboardModule() : null)
+      load: (id) =>
+        path.normalize(id).endsWith(path.normalize("dashboard/src/internal/Page.ts"))
+          ? dashboardModule()
+          : null
     }
   ],
   // Effect reads it, but only Vite sets it, and CommonJS has no `import.meta`.
