@@ -60,6 +60,19 @@ export default defineConfig({
           maxWorkers: 1
         }
       },
+      // Tests on real files once more, on Linux.
+      {
+        extends: true,
+        test: {
+          name: "simulated-windows",
+          setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"],
+          include: [
+            "packages/storage-file/test/directory.test.ts",
+            "packages/sqlite/test/files/{files,backup}.test.ts",
+            "packages/archive/test/stores.test.ts"
+          ]
+        }
+      },
       { extends: true, test: { name: "hunt", include: ["**/*.hunt.ts"] } }
     ]
   }

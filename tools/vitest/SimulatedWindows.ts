@@ -1,5 +1,5 @@
 /**
- * Load this with `--import` on Linux to get the known refusals of Windows. It is no substitute for a run there: paths and the
+ * Load this first, on Linux, to get the known refusals of Windows. It is no substitute for a run there: paths and the
  * files that SQLite opens itself stay as they are.
  */
 import { ChildProcess } from "node:child_process"

@@ -1,5 +1,5 @@
 /** `demo` and `up` with the refusals of Windows, and without `sh` or any other program on the PATH. */
-import { readdirSync } from "node:fs"
+import { readdirSync, writeFileSync } from "node:fs"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
@@ -27,7 +27,10 @@ describe.runIf(process.platform === "linux")("on a simulated Windows", () => {
     Effect.gen(function* () {
       const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 1)))
       const directory = yield* temporaryDirectory
-      const program = `${import.meta.dirname}/../examples/shop/src/node.ts`
+      // A node from the sources builds its dashboard in another process, whose bundler must load its binary for Linux.
+      const program = `${yield* temporaryDirectory}/shop.mjs`
+      const shop = new URL("../examples/shop/src/node.ts", import.meta.url).href
+      writeFileSync(program, `delete process.env.NODE_OPTIONS; await import("${shop}")`)
       const place = ["--nodes", "1", "--directory", directory, "--base-port", `${base}`]
       const up = yield* start(["up", "--program", program, ...place], "", onWindows)
       yield* up.waitForOutput(/^n1 .* Leader /m)
