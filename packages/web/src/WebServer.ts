@@ -5,7 +5,7 @@
  * @since 0.1.0
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { Drains } from "@effect-raft/core/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import type * as Duration from "effect/Duration"
@@ -66,6 +66,17 @@ const closeAfterResponse = HttpEffect.appendPreResponseHandler((_, response) =>
   Effect.succeed(HttpServerResponse.setHeader(response, "connection", "close"))
 )
 
+/** A `ServeError` has no message, only a stack. */
+const toInvalidAddress = ({ cause }: ServeError) => {
+  const { code, message } = cause as NodeJS.ErrnoException
+  const isPort = code === "EADDRINUSE" || code === "EACCES"
+  const expected = isPort ? "a free port that this user may open" : "an address of this machine"
+  return new InvalidOptions({
+    option: isPort ? "port" : "host",
+    detail: `the web server cannot start (${message}); expected ${expected}`
+  })
+}
+
 const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   const delayMillis = yield* validateMillis("drainDelay", options.drainDelay ?? "5 seconds", 0, dayMillis)
   const timeoutMillis = yield* validateMillis(
@@ -99,7 +110,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
       maxPayload: 2 * (yield* maxBodyBytes),
       WebSocket: yield* SlicedEvents.install(server)
     }
-  })
+  }).pipe(Effect.mapError(toInvalidAddress))
 
   let isDraining = false
   let requests = 0
@@ -163,6 +174,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * on for `drainDelay`. Then it stops listening, ends sockets and live queries, and finishes its requests. Only then does the
  * node stop.
  *
+ * Fails with `InvalidOptions` if it cannot listen.
+ *
  * A socket is closed at a frame of more than twice `HttpIncomingMessage.MaxBodySize`, by default 2 MiB, or with 16 MiB unsent.
  * Pipelined requests run one at a time, and more than 16 that wait close their connection.
  *
@@ -173,6 +186,6 @@ export const layer = <R = never>(
   options: Options<R>
 ): Layer.Layer<
   HttpServer.HttpServer | Layer.Success<typeof NodeHttpServer.layerHttpServices>,
-  InvalidOptions | ServeError,
+  InvalidOptions,
   R
 > => Layer.merge(Layer.effect(HttpServer.HttpServer, make(options)), NodeHttpServer.layerHttpServices)

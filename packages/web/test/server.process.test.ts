@@ -1,7 +1,8 @@
 /** HTTP and the socket as an attacker with an account would use them, and the drain. */
 import * as Caller from "@effect-raft/core/Caller"
 import { expect, it } from "@effect/vitest"
-import { Effect, Fiber, Latch } from "effect"
+import { Effect, Fiber, Latch, Layer } from "effect"
+import * as WebServer from "../src/WebServer.ts"
 import { serve } from "./Served.ts"
 
 const [ann, bob] = [{ user: "ann" }, { user: "bob" }]
@@ -171,5 +172,15 @@ it.effect("a server that stops turns unready, serves on, ends its streams, and f
     yield* released.open
     expect(yield* Fiber.join(slow)).toEqual({ status: 200, body: 1 })
     yield* Fiber.join(stopping)
+  })
+)
+
+it.effect("a server that cannot listen names the option and the cause", () =>
+  Effect.gen(function* () {
+    const port = Number(new URL((yield* serve({})).url).port)
+    const start = (host: string) => Effect.flip(Layer.build(WebServer.layer({ host, port })))
+    expect((yield* start("127.0.0.1")).message).toMatch(/^port: .*already in use 127.0.0.1/)
+    // This address is reserved for documentation.
+    expect((yield* start("192.0.2.1")).message).toMatch(/^host: .*an address of this machine/)
   })
 )
