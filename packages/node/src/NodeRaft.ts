@@ -324,6 +324,7 @@ export const launch = <A, E, R>(
       running = node
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))
+      yield* Effect.forkChild(Effect.ignore(Launch.warnIfNotAdded(node.status)))
       return yield* Effect.onInterrupt(node.failure, () =>
         Effect.andThen(
           Effect.all([node.drainJobs, ...drains], { concurrency: "unbounded" }),

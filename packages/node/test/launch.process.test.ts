@@ -8,6 +8,8 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
+import * as TestClock from "effect/testing/TestClock"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
@@ -87,5 +89,22 @@ it.live("only an interruption from outside changes the exit code", () =>
     assert.lengthOf(listeners(), 0)
     yield* Effect.timeoutOption(launch(Effect.never), "20 millis")
     assert.lengthOf(listeners(), 1)
+  })
+)
+
+it.effect.each([true, false])("only a node that joins warns that nobody has added it: %s", (isJoining) =>
+  Effect.gen(function* () {
+    const lines: Array<string> = []
+    const logger = Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])
+    const { n1, n2 } = yield* addresses
+    const place = isJoining ? { join: true, address: n1 } : { members: { n1, n2 } }
+    const node = yield* Layer.build(
+      NodeRaft.layer(Total, { nodeId: "n1", directory: yield* temporaryDirectory, ...place })
+    )
+    yield* Effect.forkChild(Effect.provide(NodeRaft.launch(Layer.succeedContext(node)), logger), {
+      startImmediately: true
+    })
+    yield* Effect.replicateEffect(TestClock.adjust("6 seconds"), 3)
+    assert.strictEqual(lines.join().includes("n1 has no data, and waits to be added"), isJoining)
   })
 )
