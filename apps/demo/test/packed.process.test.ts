@@ -153,9 +153,9 @@ scenario(
           shell: 'cd "$DIRECTORY" && exec "$@"',
           env: { DIRECTORY: directory, HOME: home }
         })
-      // As a bundle, with the command of the guide, and away from the packages.
-      const guide = NodeFs.readFileSync(NodePath.join(root, "docs/guides/shipping.md"), "utf8")
-      const bundle = /^npx (rolldown .*)/m.exec(guide)![1]!.replace("src/node.ts", "readme-dashboard.ts")
+      // As a bundle, with the command of the template, and away from the packages.
+      const scripts = NodeFs.readFileSync(NodePath.join(root, "apps/demo/examples/shop/package.json"), "utf8")
+      const bundle = /rolldown src[^"]*/.exec(scripts)![0].replace("src/node.ts", "readme-dashboard.ts")
       yield* there(`${root}/node_modules/.bin/${bundle} && mv bundle ..`)
       const dashboard = yield* startThere("../bundle/main.mjs")
       const page = yield* Http.request("GET", `http://${address(101)}/`).pipe(

@@ -7,41 +7,13 @@ import * as Console from "effect/Console"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Stream from "effect/Stream"
-import { afterAll, vi } from "vitest"
 import * as StoreContract from "../../../../packages/archive/test/StoreContract.ts"
-import * as Ports from "../../src/cluster/Ports.ts"
 import * as Command from "../Command.ts"
 import * as Examples from "../Examples.ts"
 import * as Shell from "../Shell.ts"
 import * as ArchivedShop from "../archive/ArchivedShop.ts"
 import { Shop } from "../rollout/Shop.ts"
-import * as Programs from "./Programs.ts"
-
-afterAll(() => void vi.unstubAllEnvs())
-
-const startServer = Effect.gen(function* () {
-  // The server makes these its administrator, whose first upload creates the bucket.
-  vi.stubEnv("AWS_ACCESS_KEY_ID", "test-id")
-  vi.stubEnv("AWS_SECRET_ACCESS_KEY", "test-secret")
-  const directory = yield* Command.temporaryDirectory
-  const ports = ["s3", "master", "volume", "filer"].flatMap((part) => [`${part}.port`, `${part}.port.grpc`])
-  const base = yield* Ports.freeBase((from) => ports.map((_, at) => from + at))
-  const server = yield* Programs.start("weed", [
-    ...["-logtostderr", "server", "-s3", `-dir=${directory}`, "-ip=127.0.0.1", "-ip.bind=127.0.0.1"],
-    ...["-master.telemetry=false", "-master.peers=none", "-s3.port.iceberg=0"],
-    ...["-master.volumeSizeLimitMB=64", "-volume.max=32"],
-    ...["s3", "filer"].map((part) => `-${part}.localSocket=${directory}/${part}.sock`),
-    ...ports.map((flag, at) => `-${flag}=${base + at}`)
-  ])
-  const toUrl = (prefix: string) => `s3://archive/${prefix}?endpoint=http://127.0.0.1:${base}`
-  const store = yield* ObjectStore.open(toUrl("ready"))
-  yield* Effect.raceFirst(
-    Programs.eventually(store.put("ready", Stream.succeed(new Uint8Array(4096)))),
-    Effect.flatMap(server.ended, () => Effect.fail(server.stderr()))
-  )
-  return { server, toUrl }
-})
+import * as S3 from "./S3.ts"
 
 /** A bucket keeps the contract of a store, and a wrong key stops `serve` without being printed. */
 const checkStore = Effect.fnUntraced(function* (toUrl: (prefix: string) => string) {
@@ -60,7 +32,7 @@ Command.scenario(
   "after killed leaders, an outage of S3 and the loss of all disks, only the last writes are missing",
   () =>
     Effect.gen(function* () {
-      const { server, toUrl } = yield* startServer
+      const { server, toUrl } = yield* S3.start
       yield* checkStore(toUrl)
       const { address, directory, untilReady, url } = yield* Examples.install([])
       const numbers = [1, 2, 3]

@@ -1,4 +1,4 @@
-/** A node of the shop with its web server. The arguments: the server's port, the node's options as JSON, and milliseconds to drain. */
+/** A node of the shop with its web server. The arguments: the server's port, and the node's options as JSON. */
 import * as Caller from "@effect-raft/core/Caller"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
@@ -18,7 +18,7 @@ const contract: {} = {
   queries: Record.filter(queries, (_, name) => names.has(name))
 }
 const routes = MachineWeb.layer("shop", contract, Shop, { caller: () => Effect.succeed(Caller.web(null)) })
-const server = WebServer.layer({ port: Number(process.argv[2]), drainDelay: Number(process.argv[4] ?? 0) })
+const server = WebServer.layer({ port: Number(process.argv[2]), drainDelay: 0 })
 const app = Layer.provide(HttpRouter.serve(routes, { disableLogger: true }), server)
 
 const node = NodeRaft.layer(Shop, JSON.parse(process.argv[3]!) as NodeRaft.Options)

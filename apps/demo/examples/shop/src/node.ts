@@ -1,15 +1,32 @@
 /** One node of a cluster. `npm run cluster` starts three, and gives each its options as JSON in RAFT_OPTIONS. */
+import * as Archive from "@effect-raft/archive/Archive"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Schema from "effect/Schema"
 import { App } from "./App.ts"
 import { Shop } from "./Shop.ts"
 
-const options = Config.schema(Schema.fromJsonString(Schema.Unknown), "RAFT_OPTIONS")
+// The node validates its options. The parser's error has the line of a missing comma.
+const options = Effect.try({
+  try: () => JSON.parse(process.env["RAFT_OPTIONS"] ?? "") as NodeRaft.Options,
+  catch: (error) =>
+    new InvalidOptions({
+      option: "RAFT_OPTIONS",
+      detail: `set this variable to the node's options as JSON, as in deploy.md (${String(error)})`
+    })
+})
+const node = Layer.unwrap(Effect.map(options, (json) => NodeRaft.layer(Shop, json)))
 
-// The node validates its options.
-const node = Layer.unwrap(Effect.map(options, (json) => NodeRaft.layer(Shop, json as NodeRaft.Options)))
-NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(App, node)))
+const archive = Layer.unwrap(
+  Effect.gen(function* () {
+    const url = yield* Config.String("ARCHIVE").pipe(Config.withDefault(undefined))
+    const retention = yield* Config.Duration("ARCHIVE_RETENTION").pipe(Config.withDefault(undefined))
+    return url === undefined ? Layer.empty : Archive.layer({ url, retention })
+  })
+)
+
+// The archive stops after the application, so that it gets the last writes.
+NodeRuntime.runMain(NodeRaft.launch(App.pipe(Layer.provide(archive), Layer.provideMerge(node))))
