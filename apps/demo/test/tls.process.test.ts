@@ -78,7 +78,9 @@ describe("a cluster with certificates", () => {
         const lost = ["get", "k", "--endpoint", node.url, "--timeout", "2000", ...trusting]
         const untrusted = yield* InProcess.run(lost)
         expect(untrusted.code).toBe(3)
-        expect(errors(untrusted)).toMatch(/https:.*: self-signed certificate in certificate chain$/)
+        expect(errors(untrusted)).toMatch(
+          /https:.*: self-signed certificate in certificate chain\. .*--tls-ca/
+        )
       })
   )
 

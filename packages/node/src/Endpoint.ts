@@ -228,6 +228,14 @@ const isUndeclared = (error: unknown): error is Undeclared =>
 
 const notThisApi = "is this the HTTP API of a node of this version?"
 
+const withTlsHint = (url: string, detail: string): string => {
+  if (url.startsWith("http:") && /other side closed|ECONNRESET|socket hang up/.test(detail))
+    return `${detail}. If the node uses TLS, write https: instead of http:`
+  if (/self-signed certificate|unable to verify/.test(detail))
+    return `${detail}. Name this cluster's authority and your certificate (--tls-ca, --tls-cert, --tls-key)`
+  return detail
+}
+
 const explain = (url: string, error: Undeclared) => {
   if (error._tag === "SchemaError")
     return new RequestFailed({ url, kind: "NoAnswer", detail: `unexpected answer; ${notThisApi}` })
@@ -236,13 +244,7 @@ const explain = (url: string, error: Undeclared) => {
     const { reason } = error
     const cause = "cause" in reason ? reason.cause : undefined
     const kind = reason._tag !== "TransportError" || isConnectFailure(cause) ? "NotSent" : "NoAnswer"
-    const detail = describe(cause) || error.message
-    const mayNeedTls = url.startsWith("http:") && /other side closed|ECONNRESET|socket hang up/.test(detail)
-    return new RequestFailed({
-      url,
-      kind,
-      detail: mayNeedTls ? `${detail}. If the node uses TLS, write https: instead of http:` : detail
-    })
+    return new RequestFailed({ url, kind, detail: withTlsHint(url, describe(cause) || error.message) })
   }
   // Nodes and some proxies send a reason.
   return response.json.pipe(
