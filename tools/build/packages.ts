@@ -56,6 +56,20 @@ const quietly = (command: string): void => {
   process.exit(1)
 }
 
+/** Only relative paths work everywhere: GNU tar takes `C:` for a host. The variable keeps the `._` files of macOS out. */
+const tar = (cwd: string, ...args: ReadonlyArray<string>) =>
+  execFileSync("tar", args, { cwd, env: { ...process.env, COPYFILE_DISABLE: "1" } })
+
+/** Names each file, because npm's registry refuses an archive with an entry for a directory (415, "invalid path"). */
+const repack = (unpacked: string, archive: string): void => {
+  const files = fs
+    .readdirSync(path.join(unpacked, "package"), { recursive: true, encoding: "utf8" })
+    .map((name) => `package/${name.replaceAll(path.sep, "/")}`)
+    .filter((name) => fs.statSync(path.join(unpacked, name)).isFile())
+  fs.writeFileSync(path.join(unpacked, "files.txt"), `${files.toSorted().join("\n")}\n`)
+  tar(unpacked, "-czf", archive, "-T", "files.txt")
+}
+
 console.log("Building and packing...")
 // The install line would also match the archives of an earlier version.
 fs.rmSync(packed, { recursive: true, force: true })
@@ -71,7 +85,8 @@ const packages = new Map<string, { readonly archive: string; readonly needs: Rea
 for (const archive of archives) {
   const file = path.join(packed, archive)
   const unpacked = fs.mkdtempSync(path.join(os.tmpdir(), "effect-raft-packages-"))
-  execFileSync("tar", ["-xzf", file, "-C", unpacked])
+  fs.copyFileSync(file, path.join(unpacked, archive))
+  tar(unpacked, "-xzf", archive)
   const directory = path.join(unpacked, "package")
   const manifest = manifestIn(directory)
   const { name } = manifest
@@ -91,7 +106,8 @@ for (const archive of archives) {
   } else {
     copy(`${source}/README.md`, path.join(directory, "README.md"), online ?? "../../effect-raft/")
   }
-  execFileSync("tar", ["-czf", file, "-C", unpacked, "package"])
+  repack(unpacked, archive)
+  fs.copyFileSync(path.join(unpacked, archive), file)
   fs.rmSync(unpacked, { recursive: true })
 }
 

@@ -179,6 +179,14 @@ scenario(
   600_000
 )
 
+scenario("the archives have only regular files, as npm's registry demands and verdaccio does not", () =>
+  Effect.gen(function* () {
+    const listing = yield* shell(packed, "xargs -n 1 tar -tvzf <order.txt")
+    expect(listing).toMatch(/^-rwx.* package\/bundle\/effect-raft$/m)
+    expect(listing.match(/^[^-\n].*/gm)).toBeNull()
+  })
+)
+
 const lockCommands = [
   ["npm install --package-lock-only", "package-lock.json"],
   // By default pnpm would avoid the broken release only because it is new.
