@@ -9,6 +9,8 @@ import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import { toStorageError } from "../src/internal/files/FileErrors.ts"
+import type { Database } from "../src/internal/sql/Database.ts"
 import * as SqlMachine from "../src/SqlMachine.ts"
 
 class TooLow extends Schema.TaggedError<TooLow>()("TooLow", {}) {}
@@ -200,3 +202,20 @@ describe.each([
     }).pipe(Effect.provide(Digest.layerWebCrypto))
   )
 })
+
+it.effect("a denied retry whose key's row is damaged fails with StorageFailure", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(InSql, { size: 1 })
+    const leader = yield* cluster.awaitLeader()
+    const add = cluster
+      .at(InSql, leader)
+      .Add({ by: 100, width: 0 }, { idempotencyKey: "a", exactlyOnce: false })
+      .pipe(Effect.provideService(Caller.Current, ann))
+    yield* cluster.drive(add)
+    const database = cluster.stateOf(InSql, leader) as unknown as Database
+    database.onFault = toStorageError("SQLite", "state.0.db")
+    database.db.exec("UPDATE raft_rows_keys SET value = x'00'")
+    const { message } = yield* cluster.drive(Effect.flip(add))
+    expect(message).toMatch(/^The node stopped because its storage failed: .*raft_rows_keys/)
+  })
+)

@@ -1,10 +1,11 @@
 /** Decides what a caller may do, by the `allow` rules and the roles in a state machine's definition. */
 import type { Caller } from "../../Caller.ts"
 import * as CertificateRole from "../../CertificateRole.ts"
-import { AccessDenied, Forbidden, type VersionNotActive } from "../../RaftError.ts"
+import { AccessDenied, Forbidden, StorageFailure, type VersionNotActive } from "../../RaftError.ts"
 import { anonymousOperator, type Sender } from "../model/CallerHeader.ts"
 import { sessionCall, type Tagged } from "../model/Handler.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
+import { StorageError } from "../ports/RaftStorage.ts"
 import { isBuiltIn, type Machine } from "./Machine.ts"
 import * as Versions from "./Versions.ts"
 
@@ -97,13 +98,19 @@ export const checkProposal = (
   caller: Sender,
   call: () => Tagged,
   isRetry?: () => boolean
-): AccessDenied | Forbidden | VersionNotActive | undefined => {
+): AccessDenied | Forbidden | StorageFailure | VersionNotActive | undefined => {
   const { role } = caller
   if (role !== undefined) {
     const needed = Versions.findCommand(machine, call()._tag)?.role ?? "writer"
     if (!CertificateRole.includes(role, needed)) return new Forbidden({ role, needed })
   }
-  const admitted = admit(machine, applied.current, caller, call)
-  if (!(admitted instanceof Error)) return undefined
-  return isRetry?.() === true ? checkForwarding(machine, applied.current, caller) : admitted
+  try {
+    const admitted = admit(machine, applied.current, caller, call)
+    if (!(admitted instanceof Error)) return undefined
+    return isRetry?.() === true ? checkForwarding(machine, applied.current, caller) : admitted
+  } catch (cause) {
+    // The rules and the keys of a machine on disk read its files, which may be damaged. The node stops then.
+    if (cause instanceof StorageError) return new StorageFailure({ detail: cause.message })
+    throw cause
+  }
 }
