@@ -1,7 +1,12 @@
-/** Once a cluster has data, only append to this list. */
+/**
+ * Once a cluster has data, only append to this list.
+ * Without AUTOINCREMENT, SQLite reuses the ids of deleted rows, which jobs and backups still refer to.
+ */
 export const migrations = [
   `CREATE TABLE sessions (guest TEXT PRIMARY KEY) STRICT;
    CREATE TABLE seats (seat TEXT PRIMARY KEY, guest TEXT NOT NULL, status TEXT NOT NULL) STRICT;
-   CREATE TABLE orders (id INTEGER PRIMARY KEY, seat TEXT NOT NULL, guest TEXT NOT NULL, status TEXT NOT NULL) STRICT;
+   CREATE TABLE orders (
+     id INTEGER PRIMARY KEY AUTOINCREMENT, seat TEXT NOT NULL, guest TEXT NOT NULL, status TEXT NOT NULL
+   ) STRICT;
    CREATE INDEX orders_guest ON orders (guest)`
 ]
