@@ -52,6 +52,22 @@ scenario("sql writes rows, and prints them as an escaped table or as JSON", () =
   })
 )
 
+scenario("sql --lines takes more than one request holds, and stops at the first line that fails", () =>
+  Effect.gen(function* () {
+    const { sql, url } = yield* start
+    const inserts = (...ids: ReadonlyArray<number>) =>
+      ids.map((id) => `INSERT INTO notes VALUES (${id}, '${"a".repeat(40_000)}');\r\n`).join("")
+    expect((yield* run(["sql", "--write", "--lines", "-e", url], inserts(1, 2))).stdout).toBe(
+      "2 rows changed\n"
+    )
+    expect(yield* sql("--write", "--lines", `\n${inserts(3, 1, 4)}`)).toEqual([
+      1,
+      expect.stringMatching(/Stopped at line 3;.*notes\.id/)
+    ])
+    expect(yield* sql("SELECT id FROM notes")).toEqual([0, "id\n1\n2\n3"])
+  })
+)
+
 scenario("sql explains a mistake, which changes nothing", () =>
   Effect.gen(function* () {
     const { sql } = yield* start
@@ -71,6 +87,7 @@ scenario("sql explains a mistake, which changes nothing", () =>
       [["--json", "SELECT 1 a, 2 a"], 2, "rename one"],
       [["--schema", "SELECT 1"], 2, "takes no statement"],
       [["--machine", "other", "SELECT 1"], 2, "no SQL machine named other"],
+      [["--lines", insert], 2, "--lines needs --write"],
       [[], 2, "Give a statement"]
     ] as const)
       expect.soft(yield* sql(...args)).toEqual([code, expect.stringContaining(message)])

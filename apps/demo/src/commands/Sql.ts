@@ -1,4 +1,5 @@
 /** `effect-raft sql`: runs an operator's statement on a SQL machine, by calling its built-in methods through the admin API. */
+import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -9,12 +10,14 @@ import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as StandardOutput from "../StandardOutput.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
-import { fail, fileErrorText, misuse } from "../client/ExitCode.ts"
+import { CommandFailed, fail, failed, fileErrorText, misuse, unavailable } from "../client/ExitCode.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
 
 /** The limit of the admin API for a request. */
 const maxStatementBytes = 64 * 1024
+/** The input of --lines is read completely before its first statement runs. */
+const maxLinesBytes = 64 * 1024 * 1024
 /** Each row of a table is padded to the widest one, so one large value would multiply. */
 const maxCellLength = 200
 
@@ -23,13 +26,13 @@ const Rows = Schema.Struct({
   rows: Schema.Array(Schema.Array(Schema.Union([Schema.Null, Schema.String, Schema.Finite])))
 })
 
-const readStdin = Effect.gen(function* () {
+const readStdin = Effect.fnUntraced(function* (maxBytes: number) {
   const { stdin, stdinIsTerminal } = yield* Stdio.Stdio
   if (yield* stdinIsTerminal) return ""
   return yield* stdin.pipe(
     Stream.mapError((error) => misuse(`Standard input cannot be read: ${fileErrorText(error)}`)),
-    Stream.limitBytes(maxStatementBytes, () =>
-      Stream.fail(misuse(`The statement has more than ${maxStatementBytes} bytes; split it`))
+    Stream.limitBytes(maxBytes, () =>
+      Stream.fail(misuse(`Standard input has more than ${maxBytes} bytes; split it`))
     ),
     Stream.decodeText,
     Stream.mkString
@@ -62,6 +65,45 @@ const printRows = ({ columns, rows }: typeof Rows.Type, asJson: boolean) => {
 const printSchema = (statements: ReadonlyArray<string>) =>
   StandardOutput.printLine(statements.map((text) => `${text.replaceAll(/[^\n\t]+/g, escape)};`).join("\n"))
 
+interface Target {
+  readonly admin: Admin.Admin
+  readonly machine: string | undefined
+}
+
+const call = Effect.fnUntraced(function* <A>(
+  { admin, machine }: Target,
+  name: string,
+  payload: Schema.JsonObject,
+  success: Schema.Codec<A>
+) {
+  const { isError, value } = yield* Effect.mapError(admin.call({ name, machine, payload }), (error) =>
+    Operator.failureOf(error, 'effect-raft sql "SELECT …"')
+  )
+  if (!isError && Schema.is(success)(value)) return value
+  const text = escape(typeof value === "string" ? value : JSON.stringify(value))
+  return yield* fail(isError ? `The statement failed: ${text}` : `Unexpected answer: ${text.slice(0, 200)}`)
+})
+
+const writeStatement = (target: Target, statement: string) =>
+  call(target, "~SqlWrite", { statement }, Schema.Int)
+
+const writeLines = Effect.fnUntraced(function* (target: Target, text: string) {
+  let changedRows = 0
+  for (const [index, line] of text.split("\n").entries()) {
+    if (line.trim() === "") continue
+    changedRows += yield* Effect.mapError(
+      writeStatement(target, line),
+      ({ exitCode, message }) =>
+        new CommandFailed({
+          message: `Stopped at line ${index + 1}; any earlier lines are applied. ${message}`,
+          // The code `unavailable` would promise that the whole input can be run again.
+          exitCode: exitCode === unavailable && changedRows > 0 ? failed : exitCode
+        })
+    )
+  }
+  return changedRows
+})
+
 const makeSwitch = (name: string, description: string) =>
   Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
 
@@ -80,37 +122,31 @@ export const sql = Command.make(
       Flag.map(Option.getOrUndefined<string>)
     ),
     write: makeSwitch("write", "Allow the statement to change rows, and print how many it has changed"),
+    lines: makeSwitch("lines", "With --write: run each line as a transaction of its own, until one fails"),
     schema: makeSwitch("schema", "Print the current schema instead of running a statement"),
     json: makeSwitch("json", `Print JSON. A table shows only ${maxCellLength} characters of a value`)
   },
-  Effect.fnUntraced(function* ({ argument, json, machine, nodes, schema, write }) {
-    const call = Effect.fnUntraced(function* <A>(
-      name: string,
-      payload: Schema.JsonObject,
-      success: Schema.Codec<A>
-    ) {
-      const { isError, value } = yield* Operator.use(
-        nodes,
-        (admin) => admin.call({ name, machine, payload }),
-        'effect-raft sql "SELECT …"'
-      )
-      if (!isError && Schema.is(success)(value)) return value
-      const text = escape(typeof value === "string" ? value : JSON.stringify(value))
-      return yield* fail(
-        isError ? `The statement failed: ${text}` : `Unexpected answer: ${text.slice(0, 200)}`
-      )
-    })
-
+  Effect.fnUntraced(function* ({ argument, json, lines, machine, nodes, schema, write }) {
+    if (lines && !write) return yield* misuse("--lines needs --write")
     if (schema) {
       if (write || argument !== "-") return yield* misuse("--schema takes no statement and no --write")
-      const statements = yield* call("~SqlSchema", {}, Schema.Array(Schema.String))
+      const statements = yield* Operator.use(nodes, (admin) =>
+        call({ admin, machine }, "~SqlSchema", {}, Schema.Array(Schema.String))
+      )
       return yield* json ? printJson(statements) : printSchema(statements)
     }
-    const statement = argument === "-" ? yield* readStdin : argument
+    const statement =
+      argument === "-" ? yield* readStdin(lines ? maxLinesBytes : maxStatementBytes) : argument
     if (statement.trim() === "")
       return yield* misuse("Give a statement as the argument or on standard input, or --schema")
-    if (!write) return yield* printRows(yield* call("~SqlRead", { statement }, Rows), json)
-    const changedRows = yield* call("~SqlWrite", { statement }, Schema.Int)
+    if (!write) {
+      const rows = yield* Operator.use(nodes, (admin) =>
+        call({ admin, machine }, "~SqlRead", { statement }, Rows)
+      )
+      return yield* printRows(rows, json)
+    }
+    const run = lines ? writeLines : writeStatement
+    const changedRows = yield* Operator.use(nodes, (admin) => run({ admin, machine }, statement))
     return yield* json
       ? printJson({ changedRows })
       : StandardOutput.printLine(`${changedRows} ${changedRows === 1 ? "row" : "rows"} changed`)
