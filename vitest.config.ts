@@ -33,7 +33,13 @@ export default defineConfig({
           // See tools/vitest/Scale.ts. The other projects run at scale 1 by default.
           env: { TEST_SCALE: process.env["TEST_SCALE"] ?? "0.15" },
           include: ["**/*.test.ts"],
-          exclude: [...configDefaults.exclude, ...processTests, browserTests, clientTests]
+          exclude: [
+            ...configDefaults.exclude,
+            "apps/demo/bundle/**",
+            ...processTests,
+            browserTests,
+            clientTests
+          ]
         }
       },
       {
