@@ -14,6 +14,7 @@ import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as References from "effect/References"
 import * as Stream from "effect/Stream"
 import type { Entry } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
@@ -78,6 +79,8 @@ export const make = (revision: number): KvImport => {
 const backupOf = Effect.fnUntraced(function* (store: KvStore, revision: number) {
   const layer = KvMachine.layer({ nodeId: "import", members: { import: "import" }, exactlyOnce: false }).pipe(
     Layer.provide([RaftStorage.layerMemory, RaftTransport.layerMemory]),
+    // A node's warnings are about its cluster, such as that a slow step may cause an election.
+    Layer.provide(Layer.succeed(References.MinimumLogLevel, "Error")),
     Layer.fresh
   )
   const context = yield* Layer.build(layer)
