@@ -187,6 +187,8 @@ describe("a function of the machine", () => {
         text,
         "CREATE INDEX i ON words (reverse(text))",
         "ALTER TABLE words ADD b AS (reverse(text))",
+        "CREATE TABLE other (a DEFAULT (reverse('ab')))",
+        "ALTER TABLE words ADD b DEFAULT (reverse('ab'))",
         "ALTER TABLE words ADD b CHECK (reverse(b))"
       ])
         expect(() => database.migrate([script], entry)).toThrow("reverse")

@@ -14,10 +14,8 @@ const valueOf = (expression: string, at = entry) =>
 const rowsOf = (database: Database) => database.all`SELECT a FROM t ORDER BY id`.map(({ a }) => a)
 
 describe("refused with the alternative", () => {
-  const database = inMemory([
-    `${table} CREATE VIRTUAL TABLE f USING fts5(a); CREATE TABLE d (a DEFAULT (changes()))`
-  ])
-  database.db.exec("CREATE TABLE raft_position (a)")
+  const database = inMemory([`${table} CREATE VIRTUAL TABLE f USING fts5(a)`])
+  database.db.exec("CREATE TABLE raft_position (a); CREATE TABLE d (a DEFAULT (changes()))")
   it.each([
     ["INSERT OR /* a comment */ ROLLBACK INTO t (a) VALUES (1)", "use ABORT"],
     ["update or rollback t set a = 1", "use ABORT"],
@@ -62,6 +60,7 @@ describe("refused with the alternative", () => {
     ["CREATE TABLE x (a UNIQUE ON CONFLICT ROLLBACK)", "use ABORT"],
     ["CREATE TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; SELECT RAISE(ROLLBACK, 'no'); END", "use ABORT"],
     ["CREATE TEMP TABLE x (a)", "WITH clause"],
+    ["CREATE TABLE x (a DEFAULT (1), b DEFAULT (1 + changes()))", "sql.run"],
     ["CREATE TABLE temp.x (a)", "WITH clause"],
     ["CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END", "WITH clause"],
     ["UPDATE t SET a = datetime(id, 'unixepoch', 'localtime')", "use an offset"],

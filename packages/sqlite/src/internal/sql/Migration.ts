@@ -112,6 +112,7 @@ const runStatement = (
     return isDrop && action === c.SQLITE_READ && children.includes(table!)
   })
   try {
+    checkDefaults(connection, script, masked)
     const prepared = connection.prepare(script, masked)
     text = prepared.text
     // The authorizer cannot tell these reads from SQLite's own.
@@ -130,6 +131,18 @@ const runStatement = (
     throw new Error(`${messageOf(cause)} (in: ${start})`, { cause })
   } finally {
     connection.intercept(undefined)
+  }
+}
+
+/**
+ * Only newer versions of SQLite report the functions in a DEFAULT to the authorizer, and all accept an unknown one. So the outcome
+ * would depend on a node's SQLite, and on whether a handler has defined the function there. A SELECT is checked alike on all nodes.
+ */
+const checkDefaults = (connection: Connection, script: string, masked: string): void => {
+  const definition = /^[\s;]*(?:CREATE|ALTER)\s+TABLE\b[^;]*/i.exec(masked)?.[0] ?? ""
+  for (const { index } of definition.matchAll(/\bDEFAULT\s*\(/gi)) {
+    const select = `SELECT ${script.slice(index + "DEFAULT".length, Rules.closingAfter(definition, index) + 1)}`
+    connection.prepare(select, Rules.mask(select))
   }
 }
 
