@@ -3,7 +3,7 @@ packages:
   - apps/*
   - tools/*
 
-nodeVersion: 26.10.0
+nodeVersion: 26.15.1
 
 # The hunt for planted bugs, a test of core, runs core on the log in files, which is built on core.
 ignoreWorkspaceCycles: true

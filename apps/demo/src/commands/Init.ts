@@ -24,7 +24,7 @@ const template = beside(isBundle ? "template" : "../../examples/shop")
 const indirect = { "@effect-raft/storage-file": "*", "@effect-raft/transport-tcp": "*" }
 
 /** The version that the repository itself runs on. */
-const nodeVersion = "26.10.0"
+const nodeVersion = "26.15.1"
 
 const Versions = Schema.Record(Schema.String, Schema.String)
 const decodeManifest = Schema.decodeUnknownEffect(

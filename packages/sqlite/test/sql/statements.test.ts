@@ -77,8 +77,9 @@ describe("refused with the alternative", () => {
     ["INSERT INTO t (id) VALUES (9223372036854775807)", "smaller ids"],
     ["CREATE TABLE x (_rowid_)", "column of x"],
     [`CREATE TABLE x (${Array.from({ length: 1001 }, (_, n) => `c${n}`).join()})`, "split it"],
-    ["ALTER TABLE t RENAME rollback TO _ROWID_", "column of t"],
-    ["ALTER TABLE t ADD _rowid_ AS (1)", "column of t"],
+    // Since version 3.54, SQLite refuses these two itself.
+    ["ALTER TABLE t RENAME rollback TO _ROWID_", /column of t|rowid alias/],
+    ["ALTER TABLE t ADD _rowid_ AS (1)", /column of t|rowid alias/],
     ["CREATE VIRTUAL TABLE x USING fts5(_rowid_)", "column of x"],
     ["COMMIT", "a transaction already"],
     ["SELEC 1", 'invalid statement "SELEC"']
