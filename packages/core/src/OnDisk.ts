@@ -178,10 +178,26 @@ export interface Migrations<State> {
    */
   compareSchema(state: State, count: number): ReadonlyArray<string>
   /**
-   * Runs a migration, completely or not at all. Throws `CommandDefect` if it fails on every node alike, which is recorded. Any
-   * other exception stops this node; throw a `StorageError` if the disk is full.
+   * Runs the scripts of consecutive migrations, all of them or none. Returns the failure if one fails on every node alike, which
+   * must not depend on the scripts after it. An exception stops this node; throw a `StorageError` if the disk is full.
    */
-  run(state: State, sql: string, entry: Pick<ApplyMeta, "index" | "timestampMillis">): void
+  run(
+    state: State,
+    scripts: ReadonlyArray<string>,
+    entry: Pick<ApplyMeta, "index" | "timestampMillis">
+  ): MigrationFailure | undefined
+}
+
+/**
+ * Which of several migrations has failed, and why.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface MigrationFailure {
+  /** Its index among the scripts. */
+  readonly at: number
+  readonly error: string
 }
 
 /**

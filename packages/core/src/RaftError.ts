@@ -595,7 +595,7 @@ export class MigrationPending extends Schema.TaggedError<MigrationPending>()("Mi
 }
 
 /**
- * The node stopped because one of its migrations has failed. That has changed nothing.
+ * The node stopped because one of its new migrations has failed, or they are too large. None of them is applied.
  *
  * @category errors
  * @since 0.1.0
@@ -604,12 +604,21 @@ export class MigrationFailed extends Schema.TaggedError<MigrationFailed>()("Migr
   machine: Schema.String,
   /** Its position and name, such as "migration 3 (0002_prices)". */
   migration: Schema.String,
-  detail: Schema.String
+  detail: Schema.String,
+  /** Present if the new migrations are too large for one release: the position of the last one that fits. */
+  lastThatFits: Schema.optionalKey(Schema.Natural)
 }) {
   override get message() {
+    if (this.lastThatFits !== undefined)
+      return (
+        `${this.machine}: ${this.migration} were not run, because ${this.detail}. ` +
+        `1. Deploy a release whose list ends with migration ${this.lastThatFits}. 2. Deploy this release again`
+      )
     return (
-      `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}. Correct it, or start the previous release. ` +
-      `If the data was the cause, correct that, run "effect-raft machine retry-migration ${this.machine}", and start this release again`
+      `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}. ` +
+      "1. Start the previous release on this node. " +
+      `2. Correct the migration; or correct the data, and run "effect-raft machine retry-migration ${this.machine}". ` +
+      "3. Deploy the new release again"
     )
   }
 }

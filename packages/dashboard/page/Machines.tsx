@@ -156,10 +156,9 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
           `The upgrade to version ${failedUpgrade.version} has failed, and has changed nothing.`,
           failedUpgrade.error
         )}
-      {migrations &&
-        failedMigration &&
+      {failedMigration &&
         alarm(
-          `Migration ${failedMigration.name ?? migrations.applied + 1} has failed, and has changed nothing.`,
+          `Migration ${failedMigration.name ?? failedMigration.position} has failed, and has changed nothing.`,
           failedMigration.error
         )}
       {schedule.paused !== undefined &&

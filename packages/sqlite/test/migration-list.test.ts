@@ -4,6 +4,7 @@ import * as MigrationHistory from "@effect-raft/core/internal/replica/MigrationH
 import { RaftTest } from "@effect-raft/testing"
 import { assert, describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -108,6 +109,69 @@ it.effect.each([1_000, 1])(
     }).pipe(quietly)
 )
 
+describe("a release with several migrations", () => {
+  it.effect("loses no write that the older release makes meanwhile", () =>
+    Effect.gen(function* () {
+      const { cluster, follower, leader } = yield* start()
+      yield* cluster.setLinks({ requestDelay: [20, 20], replyDelay: [20, 20] })
+      let acknowledged = 2
+      const add = Effect.map(cluster.at(First, leader).Add(), () => acknowledged++)
+      const writer = yield* Effect.forkChild(Effect.flip(Effect.forever(add)))
+      yield* cluster.deploy(follower, define("CREATE TABLE posts AS SELECT * FROM notes", "DROP TABLE notes"))
+      expect((yield* cluster.drive(Fiber.join(writer))).message).toContain("no such table: notes")
+      expect(acknowledged).toBeGreaterThan(2)
+      expect(cluster.stateOf(First, leader).all`SELECT 1 FROM posts`).toHaveLength(acknowledged)
+    }).pipe(quietly)
+  )
+
+  it.effect("leaves none of them if one fails, and names that one", () =>
+    Effect.gen(function* () {
+      const { cluster, countRunsOnLeader, follower, leader, notes, statusAt } = yield* start()
+      const [rename, unique] = [
+        "ALTER TABLE notes RENAME text TO body",
+        "CREATE UNIQUE INDEX one ON notes (body)"
+      ]
+      for (const release of [define(rename, unique, "SELECT 1"), define(rename, unique)])
+        expect((yield* Effect.flip(cluster.deploy(follower, release))).message).toContain(
+          "migration 3 has failed"
+        )
+      expect(yield* statusAt(leader)).toMatchObject({ applied: 1, failed: [{ position: 3 }] })
+      expect([yield* notes.Add(), countRunsOnLeader()]).toEqual([1, 1])
+      yield* cluster.deploy(follower, define(rename))
+      expect(yield* statusAt(leader)).toMatchObject({ applied: 2, failed: [] })
+    }).pipe(quietly)
+  )
+
+  /** Two of these migrations fit into an entry. */
+  const withLarge = (count: number) =>
+    define(...Array.from({ length: count }, () => `INSERT INTO notes VALUES ('${"x".repeat(200_000)}')`))
+
+  it.effect("is refused if they exceed one entry, and succeeds in the steps that the error gives", () =>
+    Effect.gen(function* () {
+      const { cluster, follower, notes, other } = yield* start()
+      expect((yield* Effect.flip(cluster.deploy(follower, withLarge(3)))).message).toMatch(
+        /migrations 2 to 4 were not run.*524288 bytes.*1\. Deploy a release whose list ends with migration 3/
+      )
+      expect(yield* notes.Count()).toBe(2)
+      yield* cluster.isolate(other)
+      for (const count of [2, 3]) yield* cluster.deploy(follower, withLarge(count))
+      // A node that has missed both steps finds them in the log.
+      yield* cluster.deploy(other, withLarge(3))
+      yield* cluster.heal
+      expect(yield* cluster.at(withLarge(3), other).Count()).toBe(5)
+    }).pipe(quietly)
+  )
+
+  it.effect("may take several entries in a new cluster, but not once that serves", () =>
+    Effect.gen(function* () {
+      const Large = withLarge(7)
+      const cluster = yield* RaftTest.make(Large)
+      expect(yield* cluster.client(Large).Count()).toBe(7)
+      expect(yield* Effect.flip(cluster.deploy("n1", withLarge(10)))).toMatchObject({ lastThatFits: 10 })
+    }).pipe(quietly)
+  )
+})
+
 it.effect("a machine that is being added waits for all members, which are ready meanwhile", () =>
   Effect.gen(function* () {
     const Flag = StateMachine.Service<"Flag">()("Flag", {
@@ -154,13 +218,17 @@ describe("the entry of a migration", () => {
   const applyLast = (lists: ReadonlyArray<ReadonlyArray<string>>, history = MigrationHistory.empty) => {
     const run: Array<string> = []
     for (const list of lists) {
-      const { migration } = MigrationHistory.hashList(list.map((sql) => ({ sql }))).at(-1)!
+      const batch = MigrationHistory.toBatch(
+        list.map((sql) => ({ sql })),
+        list.length - 1
+      )
       history = MigrationHistory.applyEntry(
         history,
-        MigrationHistory.toEntry({ id: 1 }, migration).payload,
-        ({ sql }) => {
-          run.push(sql)
-          return sql.startsWith("bad") ? "x".repeat(10_000) : undefined
+        MigrationHistory.toEntry({ id: 1 }, batch).payload,
+        ({ migrations }) => {
+          const { sql } = migrations[0]!
+          if (sql !== "") run.push(sql)
+          return sql.startsWith("bad") ? { at: 0, error: "x".repeat(10_000) } : undefined
         }
       )
     }

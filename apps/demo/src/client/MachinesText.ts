@@ -80,7 +80,7 @@ const formatMigrations = ({ migrations, name, state }: MachineStatus): ReadonlyA
     `migrations applied: ${applied}${lastName === null ? "" : `, up to ${lastName}`}`,
     ...failed.map(
       (failure) =>
-        `migration ${applied + 1}${failure.name === null ? "" : ` (${failure.name})`} has failed, and changed nothing: ` +
+        `migration ${failure.position}${failure.name === null ? "" : ` (${failure.name})`} has failed, and changed nothing: ` +
         (failure.error ?? "its error is not shown")
     )
   ].map((line) => Table.sanitize(`${name}: ${line}`))

@@ -160,7 +160,12 @@ const examples: Examples = {
   RequestMigration: {
     term,
     machine: 7,
-    migration: { position: 2, previousHash: 9, name: "price", sql: "ALTER TABLE seats ADD price" }
+    batch: {
+      position: 2,
+      previousHash: 9,
+      migrations: [{ name: "price", sql: "ALTER TABLE seats ADD price" }],
+      isPartial: false
+    }
   },
   StateDigest: {
     term,

@@ -66,8 +66,8 @@ it.effect("a command that a migration overtakes is evaluated again", () =>
   Effect.gen(function* () {
     const { add, machine, proposeAll, runs, texts } = yield* start()
     const list = [...machine.migrations!.list, { sql: "INSERT INTO notes VALUES ('migrated')" }]
-    const { migration } = MigrationHistory.hashList(list).at(-1)!
-    yield* proposeAll(MigrationHistory.toEntry(machine, migration), add("a"))
+    const batch = MigrationHistory.toBatch(list, list.length - 1)
+    yield* proposeAll(MigrationHistory.toEntry(machine, batch), add("a"))
     expect([yield* texts, runs]).toEqual([onAll("migrated,a"), ["a", "a"]])
   })
 )

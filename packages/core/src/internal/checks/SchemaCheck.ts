@@ -63,9 +63,7 @@ export const check = (
 /** Migrations that are only in the log are compared when they are applied (see Migrator). */
 const checkMigrations = (saved: SnapshotMeta | undefined, { migrations, name }: Machine) => {
   const history = saved?.machines?.find((each) => each.name === name)?.migrations
-  return (
-    history && MigrationHistory.findChanged(name, history, MigrationHistory.hashList(migrations?.list ?? []))
-  )
+  return history && MigrationHistory.findChanged(name, history, migrations?.list ?? [])
 }
 
 /**

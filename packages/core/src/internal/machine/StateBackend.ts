@@ -3,10 +3,11 @@
  * everything else. The implementations are `replica/MemoryBackend.ts` and `replica/DiskBackend.ts`.
  */
 import type { MutableRef } from "effect/MutableRef"
+import type { MigrationFailure } from "../../OnDisk.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { CommandResult, Restoration, SnapshotOrigin, Tagged } from "../model/Handler.ts"
-import type { ProposedMigration } from "../model/RaftMessage.ts"
+import type { MigrationBatch } from "../model/RaftMessage.ts"
 import type { StateName } from "../model/Snapshot.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
 
@@ -26,8 +27,8 @@ export interface StateBackend {
   readonly execute: (command: Tagged, meta: ApplyMeta) => CommandResult
   /** Converts a state in memory to a later version. Throws `BinaryTooOld` if this binary lacks the version. */
   readonly upgrade: (to: number, clock: LogClock) => void
-  /** Runs a migration of a state on disk. Returns the reason if that has failed on all nodes alike, without a change. */
-  readonly migrate?: (migration: ProposedMigration, clock: LogClock) => string | undefined
+  /** Runs migrations of a state on disk in one transaction. After a failure, which all nodes have alike, nothing has changed. */
+  readonly migrate?: (batch: MigrationBatch, clock: LogClock) => MigrationFailure | undefined
   /** Returns the state in chunks, which are consumed at most once. Cheap to call; later commands do not change them. */
   readonly snapshot: () => Iterable<Uint8Array>
   /** Begins to decode a `snapshot`. The current state stays in use until the new one is complete, which may never happen. */

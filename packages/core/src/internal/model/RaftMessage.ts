@@ -238,22 +238,23 @@ export type ForwardReply = typeof ForwardReply.Type
 export const RequestCheck = Schema.TaggedStruct("RequestCheck", { term: Term })
 export type RequestCheck = typeof RequestCheck.Type
 
-/** A migration with its place in a list (see `MigrationHistory`). */
-export const ProposedMigration = Schema.Struct({
-  /** 1 for the first. */
+/** Consecutive migrations of a list, which are one entry and one transaction (see `MigrationHistory`). */
+export const MigrationBatch = Schema.Struct({
+  /** The position of the first one in the list, counted from 1. */
   position: Schema.Natural,
-  /** The hash of its predecessors. */
+  /** The hash of their predecessors. */
   previousHash: Schema.Natural,
-  name: Schema.optionalKey(Schema.String),
-  sql: Schema.String
+  migrations: Schema.Array(Schema.Struct({ name: Schema.optionalKey(Schema.String), sql: Schema.String })),
+  /** The rest of the list did not fit into this entry. Only a new database gets its list in parts. */
+  isPartial: Schema.Boolean
 })
-export type ProposedMigration = typeof ProposedMigration.Type
+export type MigrationBatch = typeof MigrationBatch.Type
 
-/** A node asks the leader to propose a migration that the cluster lacks (see `Migrator`). */
+/** A node asks the leader to propose the migrations that the cluster lacks (see `Migrator`). */
 export const RequestMigration = Schema.TaggedStruct("RequestMigration", {
   term: Term,
   machine: MachineId,
-  migration: ProposedMigration
+  batch: MigrationBatch
 })
 export type RequestMigration = typeof RequestMigration.Type
 

@@ -172,9 +172,13 @@ export const MachineStatus = Schema.Struct({
       lastName: Schema.NullOr(Schema.String),
       /** How many this node's release has. An older release has fewer than `applied`. */
       listed: Schema.Natural,
-      /** The last eight that have failed at the next position, oldest first. They run again after `retryMigration`. */
+      /** The last eight that have failed since one was applied, oldest first. They run again after `retryMigration`. */
       failed: Schema.Array(
-        Schema.Struct({ name: Schema.NullOr(Schema.String), error: Schema.NullOr(Schema.String) })
+        Schema.Struct({
+          position: Schema.Natural,
+          name: Schema.NullOr(Schema.String),
+          error: Schema.NullOr(Schema.String)
+        })
       )
     })
   ),

@@ -29,10 +29,17 @@ const MigrationHistory = Schema.Struct({
   /** The hash of each applied migration, in their order. */
   hashes: Schema.Array(Schema.Natural),
   lastName: Schema.optionalKey(Schema.NullOr(Schema.String)),
-  /** The migrations that have failed at the next position. */
+  /** The migrations that have failed since the last one was applied. */
   failures: Schema.Array(
-    Schema.Struct({ hash: Schema.Natural, name: Schema.NullOr(Schema.String), error: Schema.String })
+    Schema.Struct({
+      hash: Schema.Natural,
+      position: Schema.Natural,
+      name: Schema.NullOr(Schema.String),
+      error: Schema.String
+    })
   ),
+  /** The last applied entry had only a part of a new database's list. Absent if not. */
+  isPartial: Schema.optionalKey(Schema.Boolean),
   /** An imported state has had this many migrations elsewhere. Their entries only record their hashes. */
   imported: Schema.optionalKey(Schema.Natural)
 })

@@ -1,16 +1,17 @@
 /**
- * Has the cluster apply the migrations that this binary lists and the state lacks, one after the other.
+ * Has the cluster apply the migrations that this binary lists and the state lacks, all in one entry.
  *
- * The node sends the next one to the leader, which proposes it even if its own binary is older. Only members can send that
+ * The node sends them to the leader, which proposes them even if its own binary is older. Only members can send that
  * message. It has no reply: the node sees the outcome when it applies the entry, and asks again until then.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
+import { MigrationFailed } from "../../RaftError.ts"
 import * as NodeState from "../consensus/NodeState.ts"
-import { describeMigration } from "../machine/MigrationList.ts"
+import { describeBatch, describeMigration, maxBatchBytes } from "../machine/MigrationList.ts"
 import { until } from "../model/Condition.ts"
 import * as ErrorText from "../model/ErrorText.ts"
-import type { RequestMigration } from "../model/RaftMessage.ts"
+import type { MigrationBatch, RequestMigration } from "../model/RaftMessage.ts"
 import * as MigrationHistory from "../replica/MigrationHistory.ts"
 import type { Replica } from "../replica/Replica.ts"
 import type { Node } from "./Node.ts"
@@ -22,32 +23,55 @@ export type Requests = Queue.Queue<RequestMigration>
 
 export const makeRequests: Effect.Effect<Requests> = Queue.sliding<RequestMigration>(16)
 
-/** Proposes the requested migrations one at a time, so that the requests of several nodes make one entry. */
+/** Proposes one request at a time, so that the requests of several nodes make one entry. */
 export const serve = Effect.fnUntraced(function* (
   running: RunningNode,
   replica: Replica,
   requests: Requests
 ) {
   const { machine, migrations } = replica
-  const own = new Set(MigrationHistory.hashList(machine.migrations!.list).map(({ hash }) => hash))
+  const own = new Set(MigrationHistory.hashList(machine.migrations!.list))
   while (true) {
-    const { machine: id, migration } = yield* Queue.take(requests)
-    if (id !== machine.id || MigrationHistory.isSettled(migrations(), migration)) continue
+    const { batch, machine: id } = yield* Queue.take(requests)
+    if (id !== machine.id || MigrationHistory.isSettled(migrations(), batch)) continue
     const earlier = migrations().failures
     // If the proposal fails, its sender asks again.
-    yield* Effect.result(running.propose(MigrationHistory.toEntry(machine, migration)))
+    yield* Effect.result(running.propose(MigrationHistory.toEntry(machine, batch)))
     // The failure of one of this binary's own migrations stops the node, which logs it.
     const unreported = migrations().failures.filter(
       (failure) => !earlier.includes(failure) && !own.has(failure.hash)
     )
-    for (const { error } of unreported)
+    for (const failure of unreported)
       yield* Effect.logWarning(
         ErrorText.escape(
-          `${machine.name}: ${describeMigration(migration)} has failed, and changed nothing: ${error}`
+          `${machine.name}: ${describeMigration(failure)} has failed, and changed nothing: ${failure.error}`
         )
       )
   }
 })
+
+/** Whether the database is still being created: it has at most a part of its first list, and no command has written to it since. */
+const isNew = ({ migrations, stateName }: Replica): boolean =>
+  migrations().hashes.length === 0 || (migrations().isPartial === true && stateName()?.[0] === 0)
+
+/** Why the cluster will not apply these pending migrations. */
+const findRefusal = (replica: Replica, batch: MigrationBatch): MigrationFailed | undefined => {
+  const { machine, migrations } = replica
+  const failure = MigrationHistory.findFailure(migrations(), batch)
+  if (failure !== undefined)
+    return new MigrationFailed({
+      machine: machine.name,
+      migration: describeMigration(failure),
+      detail: failure.error
+    })
+  if (!batch.isPartial || isNew(replica)) return undefined
+  return new MigrationFailed({
+    machine: machine.name,
+    migration: `migrations ${batch.position} to ${machine.migrations!.list.length}`,
+    detail: `together they exceed the ${maxBatchBytes} bytes of one transaction`,
+    lastThatFits: batch.position + batch.migrations.length - 1
+  })
+}
 
 /** Opens the gate when the state has all migrations of this binary. Fails, which stops the node, if it never will. */
 export const run = Effect.fnUntraced(function* (
@@ -57,39 +81,40 @@ export const run = Effect.fnUntraced(function* (
   { requests, send }: Pick<Peers, "send"> & { readonly requests: Requests }
 ) {
   const { lifecycle, machine, migrations } = replica
-  const list = MigrationHistory.hashList(machine.migrations!.list)
-  const findNext = () => list[migrations().hashes.length]
-  const findChanged = () => MigrationHistory.findChanged(machine.name, migrations(), list)
-  const isDecided = () => lifecycle() === "Removed" || findNext() === undefined || findChanged() !== undefined
+  const { list } = machine.migrations!
+  const hashes = MigrationHistory.hashList(list)
+  const countApplied = () => migrations().hashes.length
+  const findChanged = () => MigrationHistory.findChanged(machine.name, migrations(), list, hashes)
+  const isDecided = () =>
+    lifecycle() === "Removed" || countApplied() >= list.length || findChanged() !== undefined
   const startIndex = node.state().commitIndex
-  let logged: MigrationHistory.Listed | undefined
+  let loggedPosition: number | undefined
 
-  const request = Effect.fnUntraced(function* (next: MigrationHistory.Listed) {
-    const { migration } = next
+  const request = Effect.fnUntraced(function* (batch: MigrationBatch) {
     const state = node.state()
     const leader = NodeState.leaderOf(state)
     if (leader === null) return
     // A new cluster gets its whole list, which is no news.
-    if (next !== logged && node.recovered.history !== "None")
-      yield* Effect.logInfo(`${machine.name}: waiting for ${describeMigration(migration)}`)
-    logged = next
+    if (batch.position !== loggedPosition && node.recovered.history !== "None")
+      yield* Effect.logInfo(`${machine.name}: waiting for ${describeBatch(batch)}`)
+    loggedPosition = batch.position
     const message = {
       _tag: "RequestMigration",
       term: state.currentTerm,
       machine: machine.id,
-      migration
+      batch
     } as const
     if (leader === state.self) yield* Queue.offer(requests, message)
     else send(leader, message)
   })
 
-  const requestOrFail = Effect.fnUntraced(function* (next: MigrationHistory.Listed) {
-    const findFailure = () => MigrationHistory.findFailure(machine.name, migrations(), next)
-    if (findFailure() === undefined) return yield* request(next)
-    // An operator may have asked for a retry in an entry that this node has not applied yet.
+  const requestOrFail = Effect.fnUntraced(function* (batch: MigrationBatch) {
+    const history = migrations()
+    const refusal = findRefusal(replica, batch)
+    if (refusal === undefined) return yield* request(batch)
+    // Entries that this node has not applied yet may have some of the migrations, or an operator's request for a retry.
     const isCurrent = yield* Effect.isSuccess(running.confirmRead({ mayUseLease: false }))
-    const failure = findFailure()
-    if (isCurrent && failure !== undefined) return yield* failure
+    if (isCurrent && migrations() === history) return yield* refusal
   })
 
   const requestAll = Effect.gen(function* () {
@@ -101,7 +126,7 @@ export const run = Effect.fnUntraced(function* (
     while (!isDecided()) {
       const history = migrations()
       const retry = running.nextStatus(node.nowMillis() + node.config.electionTimeoutMillis)
-      yield* requestOrFail(findNext()!)
+      yield* requestOrFail(MigrationHistory.toBatch(list, countApplied()))
       yield* Effect.raceFirst(
         until(node.applied, () => migrations() !== history),
         retry

@@ -4,10 +4,10 @@
  */
 import { constVoid } from "effect/Function"
 import type { Machine } from "../machine/Machine.ts"
-import { describeMigration } from "../machine/MigrationList.ts"
+import { describeBatch } from "../machine/MigrationList.ts"
 import type { StateBackend } from "../machine/StateBackend.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import { CommandDefect, lastHandler } from "../model/Handler.ts"
+import { lastHandler } from "../model/Handler.ts"
 import { IoFailed, StorageError } from "../ports/RaftStorage.ts"
 import * as Replay from "../evaluation/Replay.ts"
 import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
@@ -19,15 +19,16 @@ export const make = (machine: Machine, schedule: ScheduleTable): StateBackend =>
   const structure = MemoryBackend.make(machine)
   const { applied } = structure
 
-  const migrate: NonNullable<StateBackend["migrate"]> = (migration, clock) => {
+  const migrate: NonNullable<StateBackend["migrate"]> = (batch, clock) => {
     const { state } = applied.current
-    const name = describeMigration(migration)
+    const name = describeBatch(batch)
     lastHandler.machine = machine.name
     lastHandler.name = name
     try {
-      migrations!.run(state, migration.sql, clock)
+      const scripts = batch.migrations.map(({ sql }) => sql)
+      const failure = migrations!.run(state, scripts, clock)
+      if (failure !== undefined) return failure
     } catch (cause) {
-      if (cause instanceof CommandDefect) return cause.message
       throw explainFault(`${name} of ${machine.name}`, cause)
     }
     applied.change(state, clock.index)

@@ -2,7 +2,7 @@
 import type { Caller } from "../../Caller.ts"
 import * as EvaluatedCommand from "../evaluation/EvaluatedCommand.ts"
 import { isBuiltIn, type Machine } from "../machine/Machine.ts"
-import { describeMigration } from "../machine/MigrationList.ts"
+import { describeBatch } from "../machine/MigrationList.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
@@ -57,5 +57,5 @@ const describeOther = ({ kind, payload }: LogEntry): string | undefined => {
   }
   if (kind !== "Migration") return undefined
   const change = decodeChange(new TextDecoder().decode(payload))
-  return change === "Retry" ? "retry of migrations" : describeMigration(change)
+  return change === "Retry" ? "retry of migrations" : describeBatch(change)
 }

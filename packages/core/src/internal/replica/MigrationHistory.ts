@@ -2,16 +2,20 @@
  * The migrations that a state on disk has had. The history is replicated state: only `Migration` entries change it, and
  * snapshots contain it.
  *
- * An entry carries the text of its migration, so a binary whose list lacks it applies it too. The hash of a migration covers
- * its predecessors, and the entry names their hash. So a duplicate, or the entry of a release with another list, has no effect.
+ * An entry carries the texts of all pending migrations of a release, so a binary whose list lacks them applies them too. They are
+ * one transaction: no command of an older release falls between two of them, and a failure leaves none.
+ *
+ * The hash of a migration covers its predecessors, and the entry names the hash that it follows. So a duplicate, or the entry of a
+ * release with another list, has no effect.
  */
+import * as Arr from "effect/Array"
 import * as Schema from "effect/Schema"
-import type { Migration } from "../../OnDisk.ts"
-import { MigrationChanged, MigrationFailed } from "../../RaftError.ts"
+import type { Migration, MigrationFailure } from "../../OnDisk.ts"
+import { MigrationChanged } from "../../RaftError.ts"
 import type { Machine } from "../machine/Machine.ts"
-import { describeMigration } from "../machine/MigrationList.ts"
+import { describeMigration, maxBatchBytes, measureBytes } from "../machine/MigrationList.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
-import { ProposedMigration } from "../model/RaftMessage.ts"
+import { MigrationBatch } from "../model/RaftMessage.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
 import type { MigrationHistory } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
@@ -23,7 +27,7 @@ const maxErrorLength = 500
 export const empty: MigrationHistory = { hashes: [], failures: [] }
 
 /** The payload of a `Migration` entry, as JSON. "Retry" is an operator's request to forget the failures. */
-const Change = Schema.Union([ProposedMigration, Schema.Literal("Retry")])
+const Change = Schema.Union([MigrationBatch, Schema.Literal("Retry")])
 export const decodeChange = Schema.decodeSync(Schema.fromJsonString(Change))
 
 export const toEntry = (machine: Pick<Machine, "id">, change: typeof Change.Type): NewEntry => ({
@@ -33,46 +37,67 @@ export const toEntry = (machine: Pick<Machine, "id">, change: typeof Change.Type
 })
 
 /** Git changes line endings on some systems, which must not count as an edit. Nor does a new name. */
-const computeHash = ({ previousHash, sql }: ProposedMigration): number =>
+const computeHash = (previousHash: number, sql: string): number =>
   StateDigest.ofBytes(new TextEncoder().encode(sql.replaceAll("\r\n", "\n")), previousHash)
 
-/** A migration in the list of this binary. */
-export interface Listed {
-  readonly migration: ProposedMigration
-  readonly hash: number
+/** The hash of each migration. */
+export const hashList = (list: ReadonlyArray<Migration>, previousHash = 0): ReadonlyArray<number> =>
+  list.map(({ sql }) => (previousHash = computeHash(previousHash, sql)))
+
+/** The migrations of a list after the `applied` ones, as far as they fit into one entry. */
+export const toBatch = (list: ReadonlyArray<Migration>, applied: number): MigrationBatch => {
+  let bytes = 0
+  const fitting = Arr.takeWhile(list.slice(applied), (each) => (bytes += measureBytes(each)) <= maxBatchBytes)
+  return {
+    position: applied + 1,
+    previousHash: hashList(list.slice(0, applied)).at(-1) ?? 0,
+    migrations: fitting.map(({ name, sql }) => ({ ...(name !== undefined && { name }), sql })),
+    isPartial: applied + fitting.length < list.length
+  }
 }
 
-export const hashList = (list: ReadonlyArray<Migration>): ReadonlyArray<Listed> => {
-  let previousHash = 0
-  return list.map(({ name, sql }, at) => {
-    const migration = { position: at + 1, previousHash, ...(name !== undefined && { name }), sql }
-    previousHash = computeHash(migration)
-    return { migration, hash: previousHash }
-  })
+/** The recorded failure of one of these migrations. */
+export const findFailure = ({ failures }: MigrationHistory, { migrations, previousHash }: MigrationBatch) => {
+  const hashes = hashList(migrations, previousHash)
+  return failures.find(({ hash }) => hashes.includes(hash))
 }
 
 /** Whether its position is taken or it has failed, so that its entry would have no effect. */
-export const isSettled = ({ failures, hashes }: MigrationHistory, migration: ProposedMigration): boolean => {
-  const hash = computeHash(migration)
-  return migration.position <= hashes.length || failures.some((failure) => failure.hash === hash)
-}
+export const isSettled = (history: MigrationHistory, batch: MigrationBatch): boolean =>
+  batch.position <= history.hashes.length || findFailure(history, batch) !== undefined
 
 /** Returns the history after a `Migration` entry. `run` changes the state, or returns why that has failed on all nodes alike. */
 export const applyEntry = (
   history: MigrationHistory,
   payload: Uint8Array,
-  run: (migration: ProposedMigration) => string | undefined
+  run: (batch: MigrationBatch) => MigrationFailure | undefined
 ): MigrationHistory => {
   const change = decodeChange(new TextDecoder().decode(payload))
   if (change === "Retry") return { ...history, failures: [] }
-  const { failures, hashes, imported = 0 } = history
-  const { name = null, position, previousHash } = change
+  const { failures, hashes, imported } = history
+  const { isPartial, migrations, position, previousHash } = change
   const isNext = position === hashes.length + 1 && previousHash === (hashes.at(-1) ?? 0)
-  if (!isNext || isSettled(history, change)) return history
-  const hash = computeHash(change)
-  const error = position <= imported ? undefined : run(change)
-  if (error === undefined) return { ...history, hashes: [...hashes, hash], lastName: name, failures: [] }
-  const failure = { hash, name, error: error.slice(0, maxErrorLength).toWellFormed() }
+  if (!isNext || migrations.length === 0 || isSettled(history, change)) return history
+  const added = hashList(migrations, previousHash)
+  const failed = run({
+    ...change,
+    // An imported state has had its first migrations elsewhere.
+    migrations: migrations.map((each, at) => (position + at <= (imported ?? 0) ? { ...each, sql: "" } : each))
+  })
+  if (failed === undefined)
+    return {
+      hashes: [...hashes, ...added],
+      lastName: migrations.at(-1)!.name ?? null,
+      failures: [],
+      ...(isPartial && { isPartial }),
+      ...(imported !== undefined && { imported })
+    }
+  const failure = {
+    hash: added[failed.at]!,
+    position: position + failed.at,
+    name: migrations[failed.at]!.name ?? null,
+    error: failed.error.slice(0, maxErrorLength).toWellFormed()
+  }
   return { ...history, failures: [...failures, failure].slice(-maxFailures) }
 }
 
@@ -80,22 +105,15 @@ export const applyEntry = (
 export const findChanged = (
   machine: string,
   { hashes }: MigrationHistory,
-  list: ReadonlyArray<Listed>
+  list: ReadonlyArray<Migration>,
+  listHashes = hashList(list)
 ): MigrationChanged | undefined => {
-  const changed = list.slice(0, hashes.length).find(({ hash }, at) => hash !== hashes[at])
-  return changed && new MigrationChanged({ machine, migration: describeMigration(changed.migration) })
-}
-
-export const findFailure = (
-  machine: string,
-  { failures }: MigrationHistory,
-  { hash, migration }: Listed
-): MigrationFailed | undefined => {
-  const failure = failures.find((each) => each.hash === hash)
-  return (
-    failure &&
-    new MigrationFailed({ machine, migration: describeMigration(migration), detail: failure.error })
-  )
+  const at = listHashes.slice(0, hashes.length).findIndex((hash, index) => hash !== hashes[index])
+  if (at < 0) return undefined
+  return new MigrationChanged({
+    machine,
+    migration: describeMigration({ name: list[at]!.name, position: at + 1 })
+  })
 }
 
 export const toStatus = (
@@ -105,5 +123,5 @@ export const toStatus = (
   applied: hashes.length,
   lastName,
   listed,
-  failed: failures.map(({ error, name }) => ({ name, error }))
+  failed: failures.map(({ error, name, position }) => ({ position, name, error }))
 })

@@ -16,7 +16,7 @@ export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineS
   ...(machine.migrations && {
     migrations: {
       ...machine.migrations,
-      failed: machine.migrations.failed.map(({ name }) => ({ name, error: null }))
+      failed: machine.migrations.failed.map(({ name, position }) => ({ position, name, error: null }))
     }
   }),
   schedule: {

@@ -24,18 +24,37 @@ export interface Connection {
   readonly afterScript: () => void
 }
 
-/** Throws `CommandDefect` unless the cause is a fault of this node; the caller rolls back. */
+/** A script has failed, as it does on every node. */
+export class ScriptFailed extends CommandDefect {
+  /** Its index among the scripts. */
+  readonly at: number
+
+  constructor(at: number, cause: unknown) {
+    super(cause)
+    this.at = at
+  }
+}
+
+/** Throws {@link ScriptFailed} unless the cause is a fault of this node; the caller rolls back. */
 export const run = (connection: Connection, scripts: ReadonlyArray<string>): void => {
+  for (const [at, script] of scripts.entries()) {
+    try {
+      if (script !== "") runAndCheck(connection, script)
+    } catch (cause) {
+      throw Values.isFault(cause) ? cause : new ScriptFailed(at, cause)
+    }
+  }
+}
+
+/** Each migration is checked by itself, so that its outcome does not depend on which others are released with it. */
+const runAndCheck = (connection: Connection, script: string): void => {
   const { db } = connection
   const countReserved = () => Catalog.definitionsOf(db).filter(({ name }) => Catalog.isReserved(name)).length
   const reserved = countReserved()
-  const keywords = new Set<string>()
   db.exec("PRAGMA defer_foreign_keys = ON")
   try {
-    for (const script of scripts) {
-      runScript(connection, script, keywords)
-      connection.afterScript()
-    }
+    const keywords = runScript(connection, script)
+    connection.afterScript()
     // The authorizer does not see the new name of a table.
     if (countReserved() > reserved) throw new Error(Rules.reservedNames)
     Catalog.checkColumnNames(db)
@@ -45,9 +64,6 @@ export const run = (connection: Connection, scripts: ReadonlyArray<string>): voi
     if (Array.from(keywords).some((keyword) => !["CREATE", "ALTER", "REINDEX"].includes(keyword)))
       checkForeignKeys(db)
     checkRowids(db)
-  } catch (cause) {
-    if (Values.isFault(cause)) throw cause
-    throw new CommandDefect(cause)
   } finally {
     db.exec("PRAGMA defer_foreign_keys = OFF")
   }
@@ -74,8 +90,9 @@ export const checkRowids = (db: DatabaseSync): void => {
 const foreignKeyPragma =
   /^[\s;]*PRAGMA\s+(defer_)?foreign_keys\s*=\s*(?:(OFF|FALSE|NO|0)|ON|TRUE|YES|1)\s*(?:;|$)/i
 
-/** Adds the keyword of each statement to `keywords`. */
-const runScript = (connection: Connection, script: string, keywords: Set<string>): void => {
+/** Returns the keywords of its statements. */
+const runScript = (connection: Connection, script: string): ReadonlySet<string> => {
+  const keywords = new Set<string>()
   const masked = Rules.mask(script)
   let areKeysOff = false
   for (let at = 0; /[^\s;]/.test(masked.slice(at));) {
@@ -89,6 +106,7 @@ const runScript = (connection: Connection, script: string, keywords: Set<string>
       at += text.length
     }
   }
+  return keywords
 }
 
 /** Runs the first statement of a script, and returns its length. */

@@ -10,6 +10,7 @@ import { type Database, inMemory } from "./Database.ts"
 import * as Digest from "./Digest.ts"
 import { evaluation } from "./Evaluation.ts"
 import * as Functions from "./Functions.ts"
+import { ScriptFailed } from "./Migration.ts"
 import * as SchemaComparison from "./SchemaComparison.ts"
 
 export const make = (
@@ -49,10 +50,12 @@ const makeMigrations = (list: ReadonlyArray<Migration>): Migrations<Database> =>
     expected.close()
     return differences
   },
-  run: (database, sql, entry) => {
+  run: (database, scripts, entry) => {
     try {
-      database.migrate([sql], entry)
+      database.migrate(scripts, entry)
+      return undefined
     } catch (cause) {
+      if (cause instanceof ScriptFailed) return { at: cause.at, error: cause.message }
       throw isFullDisk(cause) ? toStorageError("migrate", database.db.location() ?? "memory")(cause) : cause
     }
   }

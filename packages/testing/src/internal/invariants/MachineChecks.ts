@@ -208,10 +208,11 @@ const makeForMachine = (
             throw cause
           }
         },
-        migrate: (migration, clock) => {
+        migrate: (batch, clock) => {
           latest.delete(nodeId)
-          const failure = backend.migrate!(migration, clock)
-          if (failure === undefined && migration.position === lastMigration) migratedIndex = clock.index
+          const failure = backend.migrate!(batch, clock)
+          const hasLast = batch.migrations.some((_, at) => batch.position + at === lastMigration)
+          if (failure === undefined && hasLast) migratedIndex = clock.index
           return failure
         },
         restore: (origin) => {
