@@ -37,6 +37,16 @@ describe.each(["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])("with ON DELETE 
 
   it.each([
     ["as generated", rebuild()],
+    ["within BEGIN and COMMIT", `BEGIN; ${rebuild()} COMMIT`],
+    [
+      "as in SQLite's manual",
+      rebuild()
+        .replace("=OFF;", "=OFF; begin immediate transaction;")
+        .replace(
+          "PRAGMA foreign_keys=ON",
+          `PRAGMA foreign_key_check; PRAGMA main.foreign_key_check("posts"); END TRANSACTION; $&`
+        )
+    ],
     ["without the PRAGMAs", rebuild().replaceAll(/PRAGMA \S+;/g, "")],
     ["with deferred keys", rebuild().replaceAll("foreign_keys=OFF", "defer_foreign_keys = on")]
   ])("the rebuild of a table %s keeps all rows, and the keys hold afterwards", (_, script) => {

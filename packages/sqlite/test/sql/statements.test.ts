@@ -81,7 +81,8 @@ describe("refused with the alternative", () => {
     ["ALTER TABLE t RENAME rollback TO _ROWID_", /column of t|rowid alias/],
     ["ALTER TABLE t ADD _rowid_ AS (1)", /column of t|rowid alias/],
     ["CREATE VIRTUAL TABLE x USING fts5(_rowid_)", "column of x"],
-    ["COMMIT", "a transaction already"],
+    ["BEGIN; ROLLBACK", "a transaction already"],
+    ["BEGIN; DELETE FROM t WHERE 0; COMMIT; SELECT mistake", "no such column"],
     ["SELEC 1", 'invalid statement "SELEC"']
   ])("in a migration, which then changes nothing: %s", (text, alternative) => {
     expect(() => database.migrate([`INSERT INTO t (a) VALUES ('é😀'); ${text}`])).toThrow(alternative)

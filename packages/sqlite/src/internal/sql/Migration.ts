@@ -90,21 +90,28 @@ export const checkRowids = (db: DatabaseSync): void => {
 const foreignKeyPragma =
   /^[\s;]*PRAGMA\s+(defer_)?foreign_keys\s*=\s*(?:(OFF|FALSE|NO|0)|ON|TRUE|YES|1)\s*(?:;|$)/i
 
+/** Scripts for other tools ask for a transaction and for a check of the foreign keys. Every migration has both, so these are skipped. */
+const transactionBoundary =
+  /^[\s;]*(?:BEGIN(?:\s+(?:DEFERRED|IMMEDIATE|EXCLUSIVE))?|COMMIT|END)(?:\s+TRANSACTION)?\s*(?:;|$)/i
+const foreignKeyCheck = /^[\s;]*PRAGMA\s+(?:main\.)?foreign_key_check\s*(?:\([^();]*\)\s*)?(?:;|$)/i
+
 /** Returns the keywords of its statements. */
 const runScript = (connection: Connection, script: string): ReadonlySet<string> => {
   const keywords = new Set<string>()
   const masked = Rules.mask(script)
   let areKeysOff = false
   for (let at = 0; /[^\s;]/.test(masked.slice(at));) {
-    const pragma = foreignKeyPragma.exec(masked.slice(at))
-    if (pragma === null) {
-      keywords.add(Rules.keywordOf(masked.slice(at)))
-      at += runStatement(connection, script.slice(at), masked.slice(at), areKeysOff)
-    } else {
-      const [text, defer, off] = pragma
+    const rest = masked.slice(at)
+    const pragma = foreignKeyPragma.exec(rest)
+    if (pragma !== null) {
+      const [, defer, off] = pragma
       if (defer === undefined) areKeysOff = off !== undefined
-      at += text.length
     }
+    const skipped = pragma ?? transactionBoundary.exec(rest) ?? foreignKeyCheck.exec(rest)
+    if (skipped === null) {
+      keywords.add(Rules.keywordOf(rest))
+      at += runStatement(connection, script.slice(at), rest, areKeysOff)
+    } else at += skipped[0].length
   }
   return keywords
 }
