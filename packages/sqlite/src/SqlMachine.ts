@@ -270,9 +270,11 @@ export const toDrizzleClient = (sql: ReadSql): object => Drizzle.makeClient(sql)
 /**
  * Reads a machine's `migrations` from a folder as drizzle-kit writes it: `NAME.sql` in the order of `meta/_journal.json`, or
  * without a journal, `NAME/migration.sql` and `NAME.sql` in the order of their names. A string is a path.
+ * Of the folders of golang-migrate, dbmate, goose and Diesel, it reads only the up parts.
  *
  * With `new URL("migrations", import.meta.url)`, a bundle needs a copy of the folder beside its files. In a browser, where
- * only clients run, the list is empty. Throws if the folder is missing or empty, or disagrees with its journal.
+ * only clients run, the list is empty. Throws if the folder is missing or empty, disagrees with its journal, or has a
+ * migration in code or what looks like the down script of another tool.
  *
  * @category constructors
  * @since 0.1.0
