@@ -1,5 +1,5 @@
-# Shows what the newest Effect breaks, before the packages accept it: docs/releasing.md.
-name: Latest Effect
+# Shows what the newest Effect and the newest Node break, before the workspace moves to them: docs/releasing.md.
+name: Weekly
 
 on:
   schedule:
@@ -10,7 +10,7 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  effect:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     env:
@@ -32,3 +32,22 @@ jobs:
       - name: Test the libraries with real sockets
         if: ${{ !cancelled() }}
         run: npx -y pnpm@12 test:processes packages/
+
+  # Node brings its own SQLite, which changes even in minor releases.
+  node:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: latest
+          check-latest: true
+      - run: npx -y pnpm@12 install --frozen-lockfile
+      # Not through pnpm, whose scripts use the workspace's Node.
+      - name: Run the SQL tests on the newest Node
+        run: |
+          node --print '"Node " + process.versions.node + ", SQLite " + process.versions.sqlite' >>"$GITHUB_STEP_SUMMARY"
+          node node_modules/vitest/vitest.mjs run --project test --project processes packages/sqlite apps/demo/test/releases.test.ts
