@@ -1,5 +1,6 @@
 import { expect, it } from "@effect/vitest"
 import { readFileSync } from "node:fs"
+import workspace from "../../../package.json" with { type: "json" }
 import template from "../examples/shop/package.json" with { type: "json" }
 
 it("the template of `init` installs the versions with which the repository checks it", () => {
@@ -10,3 +11,8 @@ it("the template of `init` installs the versions with which the repository check
   expect(pinned).not.toEqual([])
   expect(pinned.filter((each) => !new RegExp(`^  '?${each}'?:`, "m").test(lock))).toEqual([])
 })
+
+it("the template's image has the exact version of Node on which the repository runs its tests", () =>
+  expect(readFileSync(`${import.meta.dirname}/../examples/shop/Dockerfile`, "utf8")).toContain(
+    `FROM node:${workspace.optionalDependencies.node}-slim`
+  ))

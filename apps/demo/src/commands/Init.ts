@@ -59,18 +59,20 @@ const findPackages = isBundle
     )
   : Effect.succeed(beside("../../../../packed"))
 
-/** Whether the user's Node has the SQLite that the template needs. pnpm and npx may run this command with another one. */
-const hasSuitableNode = Effect.gen(function* () {
+/** The version of the user's Node, if it has the SQLite that the template needs. pnpm and npx may run this command with another one. */
+const findSuitableNode = Effect.gen(function* () {
   const PATH = (process.env["PATH"] ?? "")
     .split(NodePath.delimiter)
     .filter((directory) => !directory.endsWith(NodePath.join("node_modules", ".bin")))
     .join(NodePath.delimiter)
-  const version = yield* ChildProcessSpawner.use((spawner) =>
+  const output = yield* ChildProcessSpawner.use((spawner) =>
     spawner.string(ChildProcess.make("node", ["--version"], { env: { PATH }, extendEnv: true }))
   )
-  const [major = 0, minor = 0] = version.slice(1).split(".").map(Number)
-  return major === 24 ? minor >= 16 : major > 26 || (major === 26 && minor >= 1)
-}).pipe(Effect.orElseSucceed(() => false))
+  const version = output.trim().slice(1)
+  const [major = 0, minor = 0] = version.split(".").map(Number)
+  const isSuitable = major === 24 ? minor >= 16 : major > 26 || (major === 26 && minor >= 1)
+  return isSuitable ? version : undefined
+}).pipe(Effect.orElseSucceed(() => undefined))
 
 /** pnpm reads neither `allowScripts` nor, for the dependencies of a dependency, the archives that the project names. */
 const formatPnpmSettings = (vendored: ReadonlyArray<string>, needsNode: boolean) =>
@@ -82,7 +84,8 @@ const formatPnpmSettings = (vendored: ReadonlyArray<string>, needsNode: boolean)
   ].join("\n")
 
 /** The contents of the new project, by path. Without a directory of `packages`, it gets them from the registry. */
-const readFiles = Effect.fnUntraced(function* (packages: string | undefined, needsNode: boolean) {
+const readFiles = Effect.fnUntraced(function* (packages: string | undefined, userNode: string | undefined) {
+  const needsNode = userNode === undefined
   const fs = yield* FileSystem.FileSystem
   const files = new Map<string, Uint8Array>()
   for (const name of yield* fs.readDirectory(template, { recursive: true })) {
@@ -117,6 +120,9 @@ const readFiles = Effect.fnUntraced(function* (packages: string | undefined, nee
   }
   const addText = (name: string, text: string) => files.set(name, new TextEncoder().encode(`${text}\n`))
   addText("package.json", JSON.stringify(project, null, 2))
+  // Production gets the SQLite on which the project's tests run.
+  const dockerfile = new TextDecoder().decode(files.get("Dockerfile")).trimEnd()
+  addText("Dockerfile", dockerfile.replace(/^FROM node:[\d.]+/m, `FROM node:${userNode ?? nodeVersion}`))
   if (needsNode || packages !== undefined)
     addText("pnpm-workspace.yaml", formatPnpmSettings(vendored, needsNode))
   if (packages === undefined) return files
@@ -136,8 +142,8 @@ const readFiles = Effect.fnUntraced(function* (packages: string | undefined, nee
 const handler = Effect.fnUntraced(
   function* (input: { readonly directory: string; readonly packages: Option.Option<string> }) {
     const fs = yield* FileSystem.FileSystem
-    const needsNode = !(yield* hasSuitableNode)
-    const files = yield* readFiles(Option.getOrUndefined(input.packages) ?? (yield* findPackages), needsNode)
+    const userNode = yield* findSuitableNode
+    const files = yield* readFiles(Option.getOrUndefined(input.packages) ?? (yield* findPackages), userNode)
     const directory = NodePath.resolve(input.directory)
     const existing = yield* Effect.filter(files.keys(), (name) => fs.exists(NodePath.join(directory, name)))
     if (existing.length > 0)
@@ -155,7 +161,7 @@ const handler = Effect.fnUntraced(
     return yield* Console.log(
       [
         `Wrote a ticket shop to ${directory}.`,
-        ...(needsNode ? [note] : []),
+        ...(userNode === undefined ? [note] : []),
         "Run there, with npm or pnpm:",
         "",
         "  npm install",
