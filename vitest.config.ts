@@ -73,8 +73,10 @@ export default defineConfig({
           name: "simulated-windows",
           setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"],
           include: [
-            "packages/storage-file/test/directory.test.ts",
-            "packages/sqlite/test/files/{files,backup}.test.ts",
+            "packages/storage-file/test/{directory,snapshot-readers}.test.ts",
+            "packages/sqlite/test/files/{files,backup,import,contract.process}.test.ts",
+            // Whole nodes, which install snapshots, restart and recover.
+            "packages/sqlite/test/{catch-up,operator}.process.test.ts",
             "packages/archive/test/stores.test.ts"
           ]
         }

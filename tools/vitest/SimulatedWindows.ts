@@ -1,10 +1,12 @@
 /**
  * Load this first, on Linux, to get the known refusals of Windows. It is no substitute for a run there: paths and the
- * files that SQLite opens itself stay as they are.
+ * operations of SQLite itself stay as they are, and only the open files of this process count.
  */
 import { ChildProcess } from "node:child_process"
 import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
+import * as Path from "node:path"
+import { fileURLToPath } from "node:url"
 
 Object.defineProperty(process, "platform", { value: "win32" })
 
@@ -32,19 +34,33 @@ const checkFsync = (descriptor: number) => {
   if (!hasFlag(descriptor, Fs.constants.O_WRONLY | Fs.constants.O_RDWR)) refuse("fsync")
 }
 
-/** The path of an open file; empty if the descriptor was closed meanwhile. */
-const pathOf = (descriptor: string): string => {
-  try {
-    return Fs.readlinkSync(`/proc/self/fd/${descriptor}`)
-  } catch {
-    return ""
-  }
+/** The open files at or below a path. */
+const listOpen = (path: string) =>
+  Fs.readdirSync("/proc/self/fd").flatMap((descriptor) => {
+    try {
+      const file = Fs.readlinkSync(`/proc/self/fd/${descriptor}`)
+      if (file !== path && !file.startsWith(`${path}/`)) return []
+      // On Windows, Node opens files with FILE_SHARE_DELETE, and SQLite without. Here only SQLite sets O_NOFOLLOW.
+      return { file, isDeletable: !hasFlag(Number(descriptor), Fs.constants.O_NOFOLLOW) }
+    } catch (error) {
+      // The descriptor was closed meanwhile.
+      if ((error as NodeJS.ErrnoException).code === "ENOENT") return []
+      throw error
+    }
+  })
+
+const resolve = (path: Fs.PathLike): string =>
+  path instanceof URL ? fileURLToPath(path) : Path.resolve(String(path))
+
+/** A rename replaces no open file, moves no directory that has one, and moves no file that SQLite has open. */
+const checkRename = (from: Fs.PathLike, to: Fs.PathLike) => {
+  const source = resolve(from)
+  const isHeld = listOpen(source).some(({ file, isDeletable }) => file !== source || !isDeletable)
+  if (isHeld || listOpen(resolve(to)).length > 0) refuse("rename")
 }
 
-/** A rename neither replaces an open file nor moves a directory that has one. */
-const checkRename = (from: string, to: string) => {
-  const open = Fs.readdirSync("/proc/self/fd").map(pathOf)
-  if (open.some((path) => path === to || path.startsWith(`${from}/`))) refuse("rename")
+const checkRemove = (path: Fs.PathLike) => {
+  if (listOpen(resolve(path)).some(({ isDeletable }) => !isDeletable)) refuse("unlink")
 }
 
 const handle = await Fs.promises.open(import.meta.filename)
@@ -55,6 +71,8 @@ before(Object.getPrototypeOf(handle) as object, ["sync", "datasync"], function (
 before(Fs, ["fsync", "fsyncSync", "fdatasync", "fdatasyncSync"], checkFsync)
 before(Fs, ["rename", "renameSync"], checkRename)
 before(Fs.promises, ["rename"], checkRename)
+before(Fs, ["unlink", "unlinkSync", "rm", "rmSync"], checkRemove)
+before(Fs.promises, ["unlink", "rm"], checkRemove)
 syncBuiltinESMExports()
 
 // Effect falls back to this method, since there is no `taskkill` here. That terminates a process whatever the signal is, with the code 1.

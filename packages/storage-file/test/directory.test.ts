@@ -172,57 +172,53 @@ describe("the directory", () => {
     })
   )
 
-  // Windows does not let anyone remove a file that SQLite has open.
-  it.effect.skipIf(process.platform === "win32")(
-    "accepts no more writes after its lock file was removed while the node runs",
-    () =>
-      Effect.gen(function* () {
-        const directory = yield* temporaryDirectory
-        const options = { directory, segmentBytes }
-        const failure = yield* withStore(
-          NodeLogFileSystem.layer,
-          (store) =>
-            Effect.gen(function* () {
-              yield* store.write(vote(1, "n1"))
-              rmSync(join(directory, "store.lock"))
-              return yield* Effect.flip(store.write(vote(2, "n1")))
-            }),
-          options
-        )
-        assert.match(failure.message, /write failed on .*\.wal: store\.lock was removed while the node ran/)
-      })
+  it.effect("accepts no more writes after its lock file was removed while the node runs", ({ skip }) =>
+    Effect.gen(function* () {
+      skip(process.platform === "win32", "Windows does not let anyone remove a file that SQLite has open")
+      const directory = yield* temporaryDirectory
+      const options = { directory, segmentBytes }
+      const failure = yield* withStore(
+        NodeLogFileSystem.layer,
+        (store) =>
+          Effect.gen(function* () {
+            yield* store.write(vote(1, "n1"))
+            rmSync(join(directory, "store.lock"))
+            return yield* Effect.flip(store.write(vote(2, "n1")))
+          }),
+        options
+      )
+      assert.match(failure.message, /write failed on .*\.wal: store\.lock was removed while the node ran/)
+    })
   )
 
-  // Windows does not let anyone remove a file that SQLite has open.
-  it.effect.skipIf(process.platform === "win32")(
-    "has only one writer if its lock file was removed and a second store opens it",
-    () =>
-      Effect.gen(function* () {
-        const directory = yield* temporaryDirectory
-        const options = { directory, segmentBytes }
-        const failure = yield* withStore(
-          NodeLogFileSystem.layer,
-          (first) =>
-            Effect.gen(function* () {
-              yield* first.write(vote(1, "n1"))
-              rmSync(join(directory, "store.lock"))
-              return yield* withStore(
-                NodeLogFileSystem.layer,
-                (second) =>
-                  Effect.andThen(second.write(vote(3, "n1")), Effect.flip(first.write(vote(2, "n1")))),
-                options
-              )
-            }),
-          options
-        )
-        assert.match(failure.message, /another process has taken store\.lock; run only one node/)
-        const term = yield* withStore(
-          NodeLogFileSystem.layer,
-          (store) => Effect.succeed(store.recovered.hardState.currentTerm),
-          options
-        )
-        assert.strictEqual(term, 3)
-      })
+  it.effect("has only one writer if its lock file was removed and a second store opens it", ({ skip }) =>
+    Effect.gen(function* () {
+      skip(process.platform === "win32", "Windows does not let anyone remove a file that SQLite has open")
+      const directory = yield* temporaryDirectory
+      const options = { directory, segmentBytes }
+      const failure = yield* withStore(
+        NodeLogFileSystem.layer,
+        (first) =>
+          Effect.gen(function* () {
+            yield* first.write(vote(1, "n1"))
+            rmSync(join(directory, "store.lock"))
+            return yield* withStore(
+              NodeLogFileSystem.layer,
+              (second) =>
+                Effect.andThen(second.write(vote(3, "n1")), Effect.flip(first.write(vote(2, "n1")))),
+              options
+            )
+          }),
+        options
+      )
+      assert.match(failure.message, /another process has taken store\.lock; run only one node/)
+      const term = yield* withStore(
+        NodeLogFileSystem.layer,
+        (store) => Effect.succeed(store.recovered.hardState.currentTerm),
+        options
+      )
+      assert.strictEqual(term, 3)
+    })
   )
 
   it.effect("acknowledges no write if another process takes its lock during the fsync", () =>

@@ -48,10 +48,8 @@ const commitBesideReaders = (snapshots: ReadonlyArray<Snapshot>) =>
     )
   }).pipe(Effect.scoped)
 
-// Windows cannot replace an open file, so there this commit fails: see docs/compatibility.md.
-it.live.skipIf(process.platform === "win32")(
-  "readers get a complete snapshot while the same one is committed again, as after a lost reply",
-  () => commitBesideReaders(Array.from({ length: 100 }, () => snapshotOf(9, { sizeBytes })))
+it.live("readers get a complete snapshot while the same one is committed again, as after a lost reply", () =>
+  commitBesideReaders(Array.from({ length: 100 }, () => snapshotOf(9, { sizeBytes })))
 )
 
 it.live("readers get a complete snapshot while another one of the same index is committed", () =>

@@ -120,6 +120,19 @@ describe("two snapshots at the same index, such as the node's own and the leader
   })
 })
 
+it.effect("the last of several snapshots with the same id is the newest, also after a power failure", () => {
+  const files = MemoryLogFileSystem.make()
+  return Effect.gen(function* () {
+    const storage = yield* RaftStorage
+    for (let sizeBytes = 1; sizeBytes <= 12; sizeBytes++) {
+      const next = snapshotOf(9, { sizeBytes })
+      yield* Effect.scoped(Effect.flatMap(storage.open(owner), (store) => takeSnapshot(store, next)))
+      files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
+      yield* Effect.scoped(Effect.flatMap(storage.open(owner), (store) => expectNewest(store, next)))
+    }
+  }).pipe(Effect.provide(Layer.provide(FileStore.layer({ directory }), files.layer)))
+})
+
 describe("reading a snapshot", () => {
   it.effect("needs one read for a range, however many chunks the range has", () =>
     Effect.gen(function* () {

@@ -64,7 +64,7 @@ export interface LogDirectory extends ReadableDirectory {
   /** Creates a file of `bytes` zeros. Its blocks need not be allocated yet. Fails if the name exists. */
   readonly create: (name: string, bytes: number) => Effect.Effect<LogFile, StorageError>
   readonly open: (name: string) => Effect.Effect<LogFile, StorageError>
-  /** Replaces an existing file with the new name. */
+  /** Replaces an existing file with the new name. On Windows that fails if the existing file is open. */
   readonly rename: (from: string, to: string) => Effect.Effect<void, StorageError>
   readonly remove: (name: string) => Effect.Effect<void, StorageError>
   /** Makes all names durable. */

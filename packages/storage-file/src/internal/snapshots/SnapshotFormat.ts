@@ -170,6 +170,21 @@ const namePattern = /^(\d{16})-(.+)\.snapshot$/
 export const nameOf = ({ id, lastIndex }: SnapshotMeta): string =>
   `${String(lastIndex).padStart(16, "0")}-${id}.snapshot`
 
+/**
+ * A name that is not among `names`, and sorts after those with the same index and id. Such snapshots are common: a leader repeats
+ * one if the answer was lost, and a state on disk replaces one with its mark. The earlier file may still be read, and Windows
+ * refuses a rename over an open file.
+ */
+export const chooseName = (meta: SnapshotMeta, names: ReadonlyArray<string>): string => {
+  const first = nameOf(meta)
+  // No id has a tilde.
+  const prefix = first.replace(/\.snapshot$/, "~")
+  const taken = names.flatMap((name) =>
+    name === first ? 0 : name.startsWith(prefix) ? Number.parseInt(name.slice(prefix.length), 10) : []
+  )
+  return taken.length === 0 ? first : `${prefix}${String(Math.max(...taken) + 1).padStart(8, "0")}.snapshot`
+}
+
 export const isSnapshotName = (name: string): boolean => namePattern.test(name)
 
 /** The name of an unfinished snapshot. */

@@ -40,7 +40,7 @@ interface SnapshotDirectory extends SnapshotsOptions {
   readonly writing: Set<SnapshotPurpose>
   /** Only one commit at a time, because otherwise the older of two could become the newest. */
   readonly commits: Semaphore.Semaphore
-  /** No file is opened while names change, because it could be removed or replaced before that. */
+  /** No file is opened while names change, because it could be removed before that. */
   readonly names: Semaphore.Semaphore
   isOpen: boolean
 }
@@ -200,15 +200,12 @@ const commit = Effect.fnUntraced(function* (
     return yield* directory.remove(partName)
   }
   const sizeBytes = yield* SnapshotFile.finish(part)
-  const name = SnapshotFormat.nameOf(header.meta)
+  const name = SnapshotFormat.chooseName(header.meta, yield* directory.list)
   const snapshot = { location: join(directory.path, name), header, sizeBytes }
   yield* store.names.withPermit(publish(store, partName, { name, snapshot }))
 })
 
-/**
- * Renames the part. It can replace a file with the same name, because a leader repeats a snapshot if the answer was lost. The two files
- * have different salts, so a reader must not use the header of one for the other.
- */
+/** Renames the part, and removes the older snapshots. Their readers continue, also on Windows. */
 const publish = Effect.fnUntraced(function* (
   store: SnapshotDirectory,
   partName: string,
@@ -216,8 +213,6 @@ const publish = Effect.fnUntraced(function* (
 ) {
   const { directory } = store
   yield* directory.rename(partName, newest.name)
-  // From here on the name belongs to the new file, even if the fsync fails.
-  if (store.newest?.name === newest.name) store.newest = newest
   yield* directory.sync
   store.newest = newest
   yield* Effect.catch(removeOlder(store), (error) =>
