@@ -166,7 +166,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.job }} cannot use the archive, or does not share it with the leader"
+          summary: "{{ $labels.node }} in {{ $labels.job }} cannot use the archive, does not share it with the leader, or has found a fork in it"
 
       - alert: ScheduleOverdue
         # A node that is cut off sees no item run, so its value grows. A job counts while it runs: raise the limit above the longest one.

@@ -1,8 +1,9 @@
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
+import { Drains } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"
 import { describe, expect, it } from "@effect/vitest"
-import { Clock, Effect, Layer, Logger, Metric, Stream } from "effect"
+import { Clock, Context, Effect, Exit, Fiber, Layer, Logger, Metric, Scope, Stream } from "effect"
 import * as Archive from "../src/Archive.ts"
 import * as Catalog from "../src/internal/Catalog.ts"
 import * as Keys from "../src/internal/Keys.ts"
@@ -146,6 +147,71 @@ describe("the archiver", () => {
       })
   )
 
+  it.effect("has a write whose caller closes the archive as soon as it gets the reply", () =>
+    Effect.gen(function* () {
+      const store = yield* ObjectStore.makeMemory
+      const cluster = yield* RaftTest.make(Chain, { size: 1, app: Layer.empty })
+      const services = cluster.app(yield* cluster.awaitLeader())
+      const write = Effect.delay(Context.get(services, Chain).Add({ value: 1 }), "2 seconds")
+      yield* cluster.drive(write.pipe(Effect.provide(layer(store)), Effect.provideContext(services)))
+      expect((yield* Archive.list(store))[0]!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
+    })
+  )
+
+  it.effect("acknowledges no write during the last upload of a launched node", () =>
+    Effect.gen(function* () {
+      const store = yield* ObjectStore.makeMemory
+      const cluster = yield* RaftTest.make(Chain, { size: 1, app: Layer.empty })
+      const services = cluster.app(yield* cluster.awaitLeader())
+      yield* cluster.disk("n1").setWriteLatency(7)
+      const [drains, scope] = [new Set<Effect.Effect<void>>(), yield* Scope.make()]
+      const slow = layer(intercept(store, (request) => Effect.delay(request, 50)))
+      yield* cluster.drive(
+        Effect.provideContext(Layer.buildWithScope(slow, scope), Context.add(services, Drains, drains))
+      )
+      const writer = yield* Effect.forkChild(Effect.forever(Context.get(services, Chain).Add({ value: 1 })))
+      yield* cluster.advance("1 second")
+      yield* cluster.drive(Effect.andThen(Effect.all(drains), Scope.close(scope, Exit.void)))
+      expect((yield* Archive.list(store))[0]!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
+      expect(yield* cluster.drive(Effect.flip(Fiber.join(writer)))).toMatchObject({
+        reason: { _tag: "ShuttingDown" }
+      })
+    })
+  )
+
+  it.effect("lets a stopping follower forward writes, but acknowledge none if it is still elected", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Chain, { app: Layer.empty })
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const drains = new Set<Effect.Effect<void>>()
+      yield* Effect.suspend(() => Effect.all(drains)).pipe(
+        Effect.provide(layer(yield* ObjectStore.makeMemory)),
+        Effect.provideContext(Context.add(cluster.app(follower), Drains, drains))
+      )
+      const write = Context.get(cluster.app(follower), Chain).Add({ value: 1 })
+      yield* cluster.drive(write)
+      yield* cluster.drive(cluster.node(leader).transferLeadership({ to: follower }))
+      expect(yield* cluster.drive(Effect.flip(write))).toMatchObject({ reason: { _tag: "ShuttingDown" } })
+    })
+  )
+
+  it.effect("lets a node with data start and serve with an expired key, reports it, and leaves no gap", () =>
+    Effect.gen(function* () {
+      const { cluster, ends, faults, leader, write } = yield* start({}, {}, 1)
+      faults.now = Effect.fail(
+        new ObjectStore.ObjectStoreError({ reason: "Misconfigured", message: "expired" })
+      )
+      yield* cluster.restart(leader)
+      const index = yield* write()
+      expect((yield* cluster.node(leader).status).archive!.problem).toContain("use the archive")
+      faults.now = undefined
+      yield* cluster.advance("5 seconds")
+      expect((yield* cluster.node(leader).status).archive).toEqual({ lagMillis: 0, problem: null })
+      expect(yield* ends).toEqual([index])
+    })
+  )
+
   it.effect("lets a node stop and start while the store hangs", () =>
     Effect.gen(function* () {
       const { cluster, faults, leader, write } = yield* start({}, {}, 1)
@@ -162,7 +228,10 @@ describe("the archiver", () => {
         retention: "8 seconds",
         backupAfterSegments: 2
       })
-      yield* store.put(Keys.toBackupKey("z-other", { lastIndex: 1, lastMillis: 0 }), Stream.empty)
+      yield* store.put(
+        Keys.toBackupKey("z-other", { lastIndex: 1, lastMillis: 0, lastHash: Keys.unknownHash }),
+        Stream.empty
+      )
       for (let second = 0; second < 30; second++) yield* Effect.andThen(write(), cluster.advance("1 second"))
       const [range, ...others] = Catalog.findRanges(yield* history)
       const ageMillis = (yield* Clock.currentTimeMillis) - range!.firstMillis
@@ -192,34 +261,6 @@ describe("the archiver", () => {
       yield* store.delete((yield* history).segments[lost]!.key)
       yield* cluster.advance("16 seconds")
       expect((yield* ends).at(-1)).toBeGreaterThanOrEqual(index)
-    })
-  )
-
-  it.effect("does not continue a log that the cluster has lost, as after a rollback of its disks", () =>
-    Effect.gen(function* () {
-      const { cluster, history, leader, store, write } = yield* start({}, {}, 1)
-      yield* write()
-      yield* cluster.stop(leader)
-      const { name, segments } = yield* history
-      const { lastIndex, lastMillis } = segments.at(-1)!
-      const lost = {
-        firstIndex: lastIndex + 1,
-        lastIndex: lastIndex + 9,
-        firstMillis: lastMillis,
-        lastMillis
-      }
-      yield* store.put(Keys.toSegmentKey(name, lost), Stream.empty)
-      const before = yield* history
-      yield* cluster.advance("1 second")
-      yield* cluster.start(leader)
-      // First the new log is shorter than the archive's, and then longer.
-      for (const count of [1, 20]) {
-        yield* Effect.andThen(write(count), cluster.advance("5 seconds"))
-        const { archive } = yield* cluster.node(leader).status
-        expect(archive!.lagMillis).toBeGreaterThanOrEqual(5_000)
-        expect(archive!.problem).toMatch(/^it cannot/)
-        expect(yield* history).toEqual(before)
-      }
     })
   )
 
@@ -260,11 +301,15 @@ describe("the archiver", () => {
     }).pipe(silent)
   )
 
-  it.effect("does not start with a wrong key or setting", () =>
+  it.effect("does not create a cluster with a store that fails, or with a wrong setting", () =>
     Effect.gen(function* () {
       const denied = new ObjectStore.ObjectStoreError({ reason: "Misconfigured", message: "denied" })
       const store = intercept(yield* ObjectStore.makeMemory, () => Effect.fail(denied))
       expect(yield* Effect.flip(RaftTest.make(Chain, { size: 1, app: layer(store) }))).toBe(denied)
+      const gone = layer(intercept(store, () => unavailable))
+      expect(yield* Effect.flip(RaftTest.make(Chain, { size: 1, app: gone }))).toMatchObject({
+        reason: "Unavailable"
+      })
       expect(yield* Effect.flip(start({ retention: 0 }))).toMatchObject({ option: "retention" })
       const refusal = (options: Archive.Options) =>
         Effect.flip(RaftTest.make(Chain, { size: 1, app: Archive.layer(options) }))

@@ -93,6 +93,8 @@ const record = Effect.gen(function* () {
     if ((yield* observe) === point.state) seen.push(point)
   }
   yield* cluster.advance("10 seconds")
+  // Without the backups that follow the migrations, an export has to replay those.
+  for (const { key } of (yield* Archiving.listHistories(store))[0]!.backups.slice(1)) yield* store.delete(key)
   return { store, seen }
 }).pipe(Effect.scoped, Random.withSeed("export"))
 const recorded = Effect.runSync(Effect.cached(record))
@@ -142,7 +144,7 @@ const exportState = Effect.fnUntraced(
 const addBackup = Effect.fnUntraced(function* (store: ObjectStore.Service, millis: number) {
   const { bytes, header, history } = yield* exportState(store, { at: { millis } })
   const { lastIndex, lastTimestampMillis: lastMillis } = header.snapshot
-  const key = Keys.toBackupKey(history, { lastIndex, lastMillis })
+  const key = Keys.toBackupKey(history, { lastIndex, lastMillis, lastHash: Keys.unknownHash })
   yield* store.put(key, bytes)
   return { key, index: lastIndex }
 })

@@ -4,7 +4,7 @@ import * as Catalog from "../src/internal/Catalog.ts"
 import * as Keys from "../src/internal/Keys.ts"
 
 /** Entry N has the time 10 * N. Segments overlap, reach across backups, and have a gap from 21 to 24. */
-const end = (lastIndex: number) => ({ lastIndex, lastMillis: 10 * lastIndex })
+const end = (lastIndex: number) => ({ lastIndex, lastMillis: 10 * lastIndex, lastHash: Keys.unknownHash })
 const keys = [
   ...[2, 10, 15, 25].map((index) => Keys.toBackupKey("h", end(index))),
   ...(
@@ -17,7 +17,13 @@ const keys = [
       [25, 30]
     ] as const
   ).map(([firstIndex, last]) =>
-    Keys.toSegmentKey("h", { firstIndex, firstMillis: 10 * firstIndex, ...end(last) })
+    Keys.toSegmentKey("h", {
+      firstIndex,
+      firstMillis: 10 * firstIndex,
+      ...end(last),
+      previousHash: Keys.unknownHash,
+      aheadMillis: 0
+    })
   )
 ]
 const toHistory = (kept: Iterable<string>) =>

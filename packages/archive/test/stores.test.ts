@@ -32,6 +32,41 @@ it.live("files are private, and those of failed and crashed writers are removed"
   })
 )
 
+it.effect.each([
+  ["share/archive", "nothing"],
+  ["share/archive", "an empty directory"],
+  ["share", "an empty directory"]
+])("all calls to %s fail while %s is in the place of the share", ([path, left]) =>
+  Effect.gen(function* () {
+    const { directory } = yield* openDirectory
+    Fs.mkdirSync(`${directory}/share`)
+    const store = yield* ObjectStore.open(`file:${directory}/${path}`)
+    yield* store.put("a", Stream.empty)
+    Fs.renameSync(`${directory}/share`, `${directory}/unmounted`)
+    if (left !== "nothing") Fs.mkdirSync(`${directory}/share`)
+    const calls = [
+      store.list(""),
+      store.put("b", Stream.empty),
+      store.delete("a"),
+      Stream.runDrain(store.get("a"))
+    ]
+    for (const call of calls) expect(yield* Effect.flip(call)).toMatchObject({ reason: "Unavailable" })
+    if (left !== "nothing") Fs.rmdirSync(`${directory}/share`)
+    Fs.renameSync(`${directory}/unmounted`, `${directory}/share`)
+    expect(yield* store.list("")).toHaveLength(1)
+  })
+)
+
+it.effect("a store without its parent directory or a valid region opens, but is not read as empty", () =>
+  Effect.gen(function* () {
+    const { directory } = yield* openDirectory
+    for (const url of [`file:${directory}/share/archive`, "s3://bucket?region=no region"]) {
+      const store = yield* ObjectStore.open(url)
+      expect((yield* Effect.flip(store.list(""))).message).toMatch(/Mount its share|valid region/)
+    }
+  })
+)
+
 // Windows has no named pipes in directories.
 it.effect.skipIf(process.platform === "win32")(
   "calls to a hanging file system time out, and leave I/O threads for the log",

@@ -105,6 +105,11 @@ const toFailure = (error: Error & { readonly reason?: unknown }): CommandFailed 
     ? error
     : (usageReasons.includes(error.reason) ? misuse : fail)(error.message)
 
+/** Prints warnings like the command's other messages, not like the lines of a node's log. */
+const layerPlainLogger = Logger.layer([
+  Logger.withConsoleError(Logger.make(({ message }) => `effect-raft: ${String(message)}`))
+])
+
 const formatHistory = ({
   backups,
   lastIndex,
@@ -131,7 +136,7 @@ const list = Command.make(
   Effect.fnUntraced(
     function* ({ json, url }) {
       const store = yield* ObjectStore.open(url)
-      const histories = yield* Archive.list(store)
+      const histories = yield* Effect.provide(Archive.list(store), layerPlainLogger)
       if (histories.length === 0) return yield* fail(`There is no archive at ${store.url}. Check the URL`)
       yield* Console.log(json ? JSON.stringify({ histories }) : histories.map(formatHistory).join("\n"))
     },
@@ -164,9 +169,6 @@ const formatLine = ({
       .join("  ")
   )
 
-/** Prints the warning about a gap like the command's other messages, not like a line of a node's log. */
-const plainLogger = Logger.withConsoleError(Logger.make(({ message }) => `effect-raft: ${String(message)}`))
-
 const log = Command.make(
   "log",
   {
@@ -183,7 +185,7 @@ const log = Command.make(
       const count = yield* Archive.log(yield* ObjectStore.open(url), options).pipe(
         Stream.tap((line) => Console.log(json ? JSON.stringify(line) : formatLine(line))),
         Stream.runCount,
-        Effect.provide(Logger.layer([plainLogger]))
+        Effect.provide(layerPlainLogger)
       )
       if (count === 0)
         yield* Console.error("effect-raft: no command was archived around that time. Try a longer --within")
@@ -259,7 +261,7 @@ const exportCommand = Command.make(
       ].join("\n")
     },
     Effect.scoped,
-    Effect.provide(Digest.layerWebCrypto),
+    Effect.provide([Digest.layerWebCrypto, layerPlainLogger]),
     Effect.mapError(toFailure),
     Progress.show,
     Effect.flatMap((text) => Console.log(text))

@@ -105,6 +105,9 @@ export const record = Effect.fnUntraced(function* (directory: string) {
     return { index: header.snapshot.lastIndex, replies, contents: yield* App.contents }
   }).pipe(Effect.scoped, withNode({}), startingAt("2026-03-01T01:30:00Z"))
 
+  // Without the backups that follow the migrations, an export has to replay all segments.
+  for (const name of fs.globSync("archive/*/backups/*", { cwd: directory }).toSorted().slice(1))
+    fs.rmSync(path.join(directory, name))
   // As if the database had lost its last commits, so that a start must replay them.
   fs.writeFileSync(databaseFile, earlierDatabase)
   return { ...expected, digests: yield* computeDigests(backupFile) }

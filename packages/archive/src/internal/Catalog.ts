@@ -20,7 +20,7 @@ export interface History {
 }
 
 /** The state after each of these entries can be restored. Between two ranges is a gap. */
-export type Range = Keys.SegmentName
+export type Range = Pick<Keys.SegmentName, "firstIndex" | "firstMillis" | "lastIndex" | "lastMillis">
 
 /** The state after the entry at an index, or after the last entry that is not later than a time. */
 export type Target = { readonly index: number } | { readonly millis: number }

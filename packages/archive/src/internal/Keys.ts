@@ -1,21 +1,29 @@
 /**
  * The names of an archive's objects. They carry indexes and times, so that a listing alone tells what can be restored:
  *
- * * `HISTORY/backups/INDEX-TIME.backup`
- * * `HISTORY/segments/FIRST-LAST-FIRST_TIME-LAST_TIME.segment`
+ * * `HISTORY/backups/INDEX-TIME-HASH.backup`
+ * * `HISTORY/segments/FIRST-LAST-FIRST_TIME-LAST_TIME-PREVIOUS_HASH-LAST_HASH_AHEAD.segment`
  *
  * Times are the timestamps of those entries, in whole milliseconds since the epoch. Numbers are padded, so keys sort by index.
+ * The hashes chain the objects: each has that of its last entry, and a segment also that of the entry before its first.
  */
 
 /** An ordinary backup of the state after the entry at `lastIndex`. */
 export interface BackupName {
   readonly lastIndex: number
   readonly lastMillis: number
+  readonly lastHash: string
 }
+
+/** Stands for the hash of an entry that was already compacted. It contradicts no other hash. */
+export const unknownHash = "0".repeat(16)
 
 export interface SegmentName extends BackupName {
   readonly firstIndex: number
   readonly firstMillis: number
+  readonly previousHash: string
+  /** How far the log's time was ahead of the clock at the upload: negative if it was behind, and 0 if they were close. */
+  readonly aheadMillis: number
 }
 
 export const toHistory = (cluster: {
@@ -27,18 +35,20 @@ export const toHistory = (cluster: {
 const join = (...numbers: ReadonlyArray<number>): string =>
   numbers.map((number) => String(Math.floor(number)).padStart(16, "0")).join("-")
 
-export const toBackupKey = (history: string, { lastIndex, lastMillis }: BackupName): string =>
-  `${history}/backups/${join(lastIndex, lastMillis)}.backup`
+export const toBackupKey = (history: string, { lastHash, lastIndex, lastMillis }: BackupName): string =>
+  `${history}/backups/${join(lastIndex, lastMillis)}-${lastHash}.backup`
 
 export const toSegmentKey = (history: string, name: SegmentName): string =>
-  `${history}/segments/${join(name.firstIndex, name.lastIndex, name.firstMillis, name.lastMillis)}.segment`
+  `${history}/segments/${join(name.firstIndex, name.lastIndex, name.firstMillis, name.lastMillis)}` +
+  `-${name.previousHash}-${name.lastHash}_${name.aheadMillis}.segment`
 
 /** Sorts just before the keys of the segments that begin at `firstIndex`. */
 export const toSegmentPrefix = (history: string, firstIndex: number): string =>
   `${history}/segments/${join(firstIndex)}`
 
-const backupPattern = /^([^/]+)\/backups\/(\d{16})-(0\d{15})\.backup$/
-const segmentPattern = /^([^/]+)\/segments\/(\d{16})-(\d{16})-(0\d{15})-(0\d{15})\.segment$/
+const backupPattern = /^([^/]+)\/backups\/(\d{16})-(0\d{15})-([\da-f]{16})\.backup$/
+const segmentPattern =
+  /^([^/]+)\/segments\/(\d{16})-(\d{16})-(0\d{15})-(0\d{15})-([\da-f]{16})-([\da-f]{16})_(-?\d{1,15})\.segment$/
 
 /** Returns `undefined` for any other object. */
 export const parse = (
@@ -46,7 +56,10 @@ export const parse = (
 ): { readonly history: string; readonly name: BackupName | SegmentName } | undefined => {
   const backup = backupPattern.exec(key)
   if (backup !== null)
-    return { history: backup[1]!, name: { lastIndex: Number(backup[2]), lastMillis: Number(backup[3]) } }
+    return {
+      history: backup[1]!,
+      name: { lastIndex: Number(backup[2]), lastMillis: Number(backup[3]), lastHash: backup[4]! }
+    }
   const segment = segmentPattern.exec(key)
   if (segment === null) return undefined
   return {
@@ -55,7 +68,10 @@ export const parse = (
       firstIndex: Number(segment[2]),
       lastIndex: Number(segment[3]),
       firstMillis: Number(segment[4]),
-      lastMillis: Number(segment[5])
+      lastMillis: Number(segment[5]),
+      previousHash: segment[6]!,
+      lastHash: segment[7]!,
+      aheadMillis: Number(segment[8])
     }
   }
 }

@@ -12,13 +12,16 @@ import { decodeBlock, type EntryBlock, lastIndex, LogIndex, MalformedBlock } fro
 import { LogEntry } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { hash } from "node:crypto"
+import { createHash, hash } from "node:crypto"
 import { promisify } from "node:util"
 import * as Zlib from "node:zlib"
-import type { SegmentName } from "./Keys.ts"
+import type { BackupName, SegmentName } from "./Keys.ts"
 
 const Header = Schema.Struct({
   firstIndex: LogIndex,
+  /** These two are also in the name (see `Keys`). */
+  previousHash: Schema.String,
+  aheadMillis: Schema.Int,
   /** The leader's state machines. An entry has only a hash of the name, and a backup lacks a machine that has had no entry. */
   machines: Schema.Array(Schema.Struct({ name: Schema.String, kind: Schema.Literals(["Memory", "Disk"]) })),
   /** What a majority has confirmed since the previous segment. The entries of these digests may be in earlier segments. */
@@ -50,21 +53,48 @@ const toUint32 = (number: number): Uint8Array => {
   return bytes
 }
 
-export const toName = ({ blocks }: Pick<Segment, "blocks">): SegmentName => {
+const sliceBlocks = (blocks: Segment["blocks"], from: number, to: number): Segment["blocks"] =>
+  blocks
+    .filter((block) => block.firstIndex <= to && from <= lastIndex(block))
+    .map((block) =>
+      LogEntry.slice(
+        block,
+        Math.max(from, block.firstIndex) as LogIndex,
+        Math.min(to, lastIndex(block)) as LogIndex
+      )
+    )
+
+/** Covers the indexes, terms, timestamps and payloads of the entries from `from` to `to`. */
+export const hashEntries = (blocks: Segment["blocks"], from: number, to: number): string =>
+  sliceBlocks(blocks, from, to)
+    .reduce((sum, { bytes }) => sum.update(bytes), createHash("sha256").update(`${from}:`))
+    .digest("hex")
+    .slice(0, 16)
+
+/** How an object that ends at `index` names that entry, which must be in `blocks`. */
+export const describeEntry = (blocks: Segment["blocks"], index: number): BackupName => {
+  const block = sliceBlocks(blocks, index, index)[0]!
+  const lastMillis = Math.floor(LogEntry.entryAt(block, block.firstIndex).timestampMillis)
+  return { lastIndex: index, lastMillis, lastHash: hashEntries([block], index, index) }
+}
+
+export const toName = ({
+  aheadMillis,
+  blocks,
+  previousHash
+}: Omit<Segment, "digests" | "machines">): SegmentName => {
   const first = LogEntry.entryAt(blocks[0]!, blocks[0]!.firstIndex)
-  const last = LogEntry.entryAt(blocks.at(-1)!, lastIndex(blocks.at(-1)!))
   return {
     firstIndex: first.index,
-    lastIndex: last.index,
     firstMillis: Math.floor(first.timestampMillis),
-    lastMillis: Math.floor(last.timestampMillis)
+    ...describeEntry(blocks, lastIndex(blocks.at(-1)!)),
+    previousHash,
+    aheadMillis
   }
 }
 
-const toContents = ({ blocks, digests, machines }: Segment): Uint8Array => {
-  const header = Buffer.from(
-    Schema.encodeSync(HeaderJson)({ firstIndex: blocks[0]!.firstIndex, machines, digests })
-  )
+const toContents = ({ blocks, ...fields }: Segment): Uint8Array => {
+  const header = Buffer.from(Schema.encodeSync(HeaderJson)({ ...fields, firstIndex: blocks[0]!.firstIndex }))
   return Buffer.concat([toUint32(header.byteLength), header, ...blocks.map(({ bytes }) => bytes)])
 }
 

@@ -101,7 +101,9 @@ const checkExports = Effect.fnUntraced(function* (
   let exports = 0
   let latestIndex = 0
   for (const view of views) {
-    const ranges = (yield* Archive.list(view)).flatMap((history) => history.ranges)
+    const histories = yield* Archive.list(view)
+    expect(histories.length, "overlapping leaders make no fork").toBeLessThanOrEqual(1)
+    const ranges = histories.flatMap((history) => history.ranges)
     expect(ranges.at(-1)?.lastIndex ?? 0, "the latest restorable index").toBeGreaterThanOrEqual(latestIndex)
     latestIndex = ranges.at(-1)?.lastIndex ?? 0
     for (const { firstIndex, firstMillis, lastIndex, lastMillis } of ranges) {
@@ -122,7 +124,8 @@ const runSeed = (seed: number) => {
   const seen = { exports: 0, gaps: 0 }
   let around = injectFaults(rng)
   const app = layer(
-    intercept(store, (request, name) => around(request, name)),
+    // A new cluster does not start if its probe fails.
+    intercept(store, (request, name) => (name.includes(" probe-") ? request : around(request, name))),
     {
       retention: rng.oneOf([1_000, 4_000]),
       interval: rng.oneOf([200, 750]),

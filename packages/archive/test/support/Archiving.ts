@@ -3,6 +3,7 @@ import { StateMachine } from "@effect-raft/core"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import { hash } from "node:crypto"
 import * as Archiver from "../../src/internal/archiver/Archiver.ts"
@@ -30,6 +31,13 @@ export const layerDigest = Layer.succeed(Digest.Digest, {
 
 export const layer = (store: ObjectStore.Service, settings: Archiver.Settings = {}) =>
   Layer.provide(Layer.effectDiscard(Archiver.start(store, settings)), layerDigest)
+
+/** Collects the messages of an effect in `lines` instead of printing them. */
+export const logTo = (lines: Array<string>) =>
+  Effect.provideService(
+    Logger.CurrentLoggers,
+    new Set([Logger.make(({ message }) => void lines.push(String(message)))])
+  )
 
 export const unavailable = Effect.fail(
   new ObjectStore.ObjectStoreError({ reason: "Unavailable", message: "injected" })

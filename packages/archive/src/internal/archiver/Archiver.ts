@@ -4,7 +4,7 @@
 import * as Leadership from "@effect-raft/core/Leadership"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { type ArchiveStatus, RaftNode } from "@effect-raft/core/RaftNode"
-import { toBytes, toMillis, decodeOption } from "@effect-raft/core/unstable"
+import { Drains, toBytes, toMillis, decodeOption } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -37,13 +37,16 @@ export interface Settings {
 }
 
 const mebibyte = 1024 * 1024
-/** The longest that the store delays the start or the stop of a node. */
+/** The longest that the store delays the stop of a node. */
 const maxDelayMillis = 5_000
+/** How much of that a leader waits for the writes that it has already taken. Without a quorum they never complete. */
+const lastWritesMillis = 1_000
 /** A node that stops transfers its leadership first. For so long afterwards it still flushes, because its successor may stop too. */
 const handoverMillis = 30_000
 /** The time that a new leader has to write its marker. */
 const markerDelayMillis = 5_000
 const maxMarkerBackoffMillis = 30_000
+const maxProbeBackoffMillis = 10_000
 
 const validateSettings = (settings: Settings) =>
   Effect.all({
@@ -58,20 +61,9 @@ const validateSettings = (settings: Settings) =>
     bufferBytes: toBytes("bufferSize", settings.bufferSize, 32 * mebibyte)
   })
 
-/** Tries the kinds of requests that a leader needs. A store that is merely gone must not keep a node from starting. */
+/** Tries the kinds of requests that a leader needs. */
 const probe = (requests: Requests.Requests, key: string) =>
-  requests
-    .within(
-      maxDelayMillis,
-      Effect.all([requests.put(key, new Uint8Array(1)), requests.list(key), requests.delete(key)])
-    )
-    .pipe(
-      Effect.catch((error) =>
-        error.reason === "Misconfigured"
-          ? Effect.fail(error)
-          : Effect.logError(`This node starts, but cannot reach its archive. Check the URL: ${error.message}`)
-      )
-    )
+  Effect.all([requests.put(key, new Uint8Array(1)), requests.list(key), requests.delete(key)])
 
 export const start = Effect.fnUntraced(function* (store: Service, given: Settings) {
   const settings = yield* validateSettings(given)
@@ -84,7 +76,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     })
   const requests = Requests.make(store)
   const problems = Problems.make()
-  const tail = new Tail(settings.bufferBytes, source.log)
+  const tail = new Tail(settings.bufferBytes, source)
   /** This node's latest term as the leader. It has an uploader when the end of the archive is known. */
   let term: { readonly beganMillis: number; endedMillis?: number; uploader?: Uploader.Uploader } | undefined
 
@@ -98,7 +90,10 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     onConfirmed: tail.onConfirmed,
     status: () => ({ lagMillis: findLagMillis(), problem: problems.describe() })
   })
-  yield* probe(requests, `probe-${node.nodeId}`)
+  const probeStore = probe(requests, `probe-${node.nodeId}`)
+  // Whoever creates a cluster is there to correct its settings. Later, an expired key must not turn a restart into an outage.
+  if (source.isNewCluster) yield* probeStore
+  else yield* Effect.forkScoped(problems.retry("use the archive", probeStore, maxProbeBackoffMillis))
 
   /** A node that knows a leader belongs to a cluster. */
   const readHistory = Effect.map(node.status, (status) =>
@@ -143,10 +138,25 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     Stream.runDrain
   )
 
+  // This layer can also close while its node runs on. Only `NodeRaft.launch` tells that the node stops too.
+  let isNodeStopping = false
+  const drains = yield* Drains
+  drains?.add(Effect.sync(() => void (isNodeStopping = true)))
+  /** The read passes through the mailbox, behind the proposals that are not in the log yet. */
+  const awaitLastWrites = node.catchUp.pipe(
+    Effect.andThen(source.awaitApplied),
+    Effect.timeout(lastWritesMillis),
+    Effect.catch(() =>
+      Effect.logInfo("Writes that are not committed yet are left to the next leader to archive")
+    )
+  )
   const finish = Effect.gen(function* () {
+    // The node's ports stay open for a while, and even a follower may still be elected. Nobody would archive its writes.
+    if (isNodeStopping) source.refuseProposals()
     const { role } = yield* node.status
     const hasJustLed = source.logMillis() - (term?.endedMillis ?? -Infinity) < handoverMillis
     if (role === "Shutdown" || (role !== "Leader" && !hasJustLed)) return
+    if (isNodeStopping) yield* awaitLastWrites
     yield* ((hasJustLed ? term?.uploader : undefined) ?? (yield* resume)).finish
   })
   // Finalizers run in reverse order, so this one runs when the fibers have ended.

@@ -30,8 +30,9 @@ const optionNames: ReadonlyArray<keyof Options> = [
 /**
  * Archives the cluster while this node leads it: a backup from time to time, and every committed entry. Add it to every node.
  *
- * Fails with `InvalidOptions` if the store refuses the URL or the credentials. One that does not answer holds up no write, and
- * delays a start or a stop by about five seconds; the log and `archive` in the node's status report it.
+ * Fails with `InvalidOptions` if the URL is malformed, or if the store fails at the first start of a new cluster. After that, a
+ * store that fails holds up no start and no write, and delays a stop by about five seconds. The log and `archive` in the node's
+ * status report it.
  *
  * @example
  * ```ts

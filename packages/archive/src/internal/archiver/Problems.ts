@@ -3,15 +3,31 @@
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 
 const firstBackoffMillis = 250
 /** A failure that lasts is logged again after so many attempts. */
 const attemptsPerWarning = 100
 
+/** One of these objects is not from this cluster's log. */
+export class ForkFound extends Schema.TaggedError<ForkFound>()("ForkFound", {
+  keys: Schema.Array(Schema.String)
+}) {
+  override get message() {
+    return (
+      `The archive has a fork: ${this.keys.join(" or ")} is not from this cluster's log, so data directories were copied or rolled back.\n` +
+      "1. If a copy of the cluster is running, stop it.\n" +
+      "2. Restart the nodes of the real cluster, one at a time, with a new archive URL.\n" +
+      "3. Keep the old archive for as long as you may need its earlier times"
+    )
+  }
+}
+
 export type Problems = ReturnType<typeof make>
 
 export const make = () => {
-  const failing = new Set<string>()
+  /** The tasks that fail, and whether a fork is the reason. */
+  const failing = new Map<string, boolean>()
 
   /** Runs `attempt` until it succeeds. `task` completes the phrase "it cannot …". A defect must not end the archiving either. */
   const retry = Effect.fnUntraced(
@@ -22,8 +38,10 @@ export const make = () => {
           if (failures > 0) yield* Effect.logInfo(`The archiver can ${task} again`)
           return exit.value
         }
-        failing.add(task)
-        if (failures % attemptsPerWarning === 0) {
+        const isFork = Cause.squash(exit.cause) instanceof ForkFound
+        const isNew = failing.get(task) !== isFork
+        failing.set(task, isFork)
+        if (isNew || failures % attemptsPerWarning === 0) {
           const cause = Cause.hasDies(exit.cause)
             ? Cause.pretty(exit.cause)
             : Cause.prettyErrors(exit.cause)[0]?.message
@@ -41,7 +59,12 @@ export const make = () => {
 
   return {
     retry,
-    describe: (): string | null =>
-      failing.size === 0 ? null : `it cannot ${[...failing].join(" or ")}; its log has the cause`
+    describe: (): string | null => {
+      if ([...failing.values()].includes(true))
+        return "it has found a fork: a cluster with copied or rolled-back disks uses the same archive; its log says what to do"
+      return failing.size === 0
+        ? null
+        : `it cannot ${[...failing.keys()].join(" or ")}; its log has the cause`
+    }
   }
 }

@@ -5,6 +5,8 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { ObjectStoreError, type Service } from "../../ObjectStore.ts"
+import type { SegmentObject } from "../Catalog.ts"
+import * as Reader from "../reading/Reader.ts"
 
 const requestMillis = 20_000
 /** A listing has many pages, and a backup is sent in large parts. */
@@ -27,6 +29,7 @@ export const make = (store: Service) => {
   return {
     within,
     put: (key: string, bytes: Uint8Array) => within(requestMillis, store.put(key, Stream.succeed(bytes))),
+    readSegment: (object: SegmentObject) => within(requestMillis, Reader.readSegment(store, object)),
     delete: (key: string) => within(requestMillis, store.delete(key)),
     list: (prefix: string) => within(requestMillis, store.list(prefix)),
     listRange: (prefix: string, range: Parameters<Service["list"]>[1]) =>

@@ -4,11 +4,17 @@
  * A busy node compacts its log several times a second, and never waits for the archive. So the tail keeps references to the
  * log's blocks, up to a size. Followers keep one too, because a new leader needs what the previous one has not archived.
  */
-import type { EntryBlock, LogEntry as Entry } from "@effect-raft/core/LogEntry"
+import type { EntryBlock, LogEntry as Entry, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import { LogEntry, LogIndex, RaftLog, SessionRecord } from "@effect-raft/core/unstable"
 import * as Latch from "effect/Latch"
-import type { BackupName } from "../Keys.ts"
-import type { Segment } from "../Segment.ts"
+import * as Forks from "../Forks.ts"
+import { type BackupName, unknownHash } from "../Keys.ts"
+import { describeEntry, type Segment } from "../Segment.ts"
+
+interface Source {
+  readonly log: () => RaftLog.RaftLog
+  readonly snapshot: () => SnapshotMeta | undefined
+}
 
 /** About what a block takes on the heap beside its entries. */
 const blockOverheadBytes = 256
@@ -23,14 +29,16 @@ const isWrite = ({ kind, payload }: Entry): boolean =>
 export class Tail {
   private log = RaftLog.empty()
   private readonly maxBytes: number
-  private readonly nodeLog: () => RaftLog.RaftLog
+  private readonly source: Source
+  /** The snapshot with which the tail began. It has the timestamp of an entry that the log may lack. */
+  private restored: SnapshotMeta | undefined
   digests: Segment["digests"] = []
   /** Opens when entries are added. */
   readonly grown = Latch.makeUnsafe(false)
 
-  constructor(maxBytes: number, nodeLog: () => RaftLog.RaftLog) {
+  constructor(maxBytes: number, source: Source) {
     this.maxBytes = maxBytes
-    this.nodeLog = nodeLog
+    this.source = source
   }
 
   get lastIndex(): number {
@@ -39,7 +47,10 @@ export class Tail {
 
   readonly onApplied = (log: RaftLog.RaftLog, appliedIndex: LogIndex.LogIndex): void => {
     // The state was restored from a snapshot.
-    if (this.log.lastIndex < log.base.index) this.log = RaftLog.empty(log.base)
+    if (this.log.lastIndex < log.base.index) {
+      this.log = RaftLog.empty(log.base)
+      this.restored = this.source.snapshot()
+    }
     for (const block of RaftLog.blocksBetween(log, after(this.log.lastIndex), appliedIndex))
       this.log = RaftLog.append(this.log, block)
     // A quarter at a time, because each compaction copies the list of blocks.
@@ -78,12 +89,27 @@ export class Tail {
     return undefined
   }
 
-  /** Whether an archived entry is certainly of another log. A later leader's entry is not: timestamps never decrease. */
-  contradicts({ lastIndex, lastMillis }: BackupName): boolean {
-    const before = Math.min(lastIndex, this.lastIndex) - 1
-    if (!this.reaches(before)) return false
-    const ownMillis = Math.floor(RaftLog.entryAt(this.logAfter(before), after(before)).timestampMillis)
-    return lastIndex > this.lastIndex ? ownMillis > lastMillis : ownMillis !== lastMillis
+  /** The hash of an applied entry, if it is still there. */
+  findHash(index: number): string {
+    return this.describe(index)?.lastHash ?? unknownHash
+  }
+
+  /** Whether an archived entry is certainly of another log. */
+  contradicts(archived: BackupName): boolean {
+    const own =
+      this.describe(archived.lastIndex) ??
+      (this.restored && {
+        lastIndex: this.restored.lastIndex,
+        lastMillis: Math.floor(this.restored.lastTimestampMillis),
+        lastHash: unknownHash
+      })
+    return own !== undefined && Forks.contradicts(own, archived)
+  }
+
+  private describe(index: number): BackupName | undefined {
+    return index <= this.lastIndex && this.reaches(index - 1)
+      ? describeEntry(this.read(index - 1, 1), index)
+      : undefined
   }
 
   private sizeBytes(): number {
@@ -93,6 +119,6 @@ export class Tail {
 
   /** The log of a node with a large state may reach further back than the tail. */
   private logAfter(index: number): RaftLog.RaftLog {
-    return index < this.log.base.index && this.nodeLog().base.index <= index ? this.nodeLog() : this.log
+    return index < this.log.base.index && this.source.log().base.index <= index ? this.source.log() : this.log
   }
 }

@@ -3,26 +3,22 @@
  *
  * It uploads only applied entries, under keys that name them, and overwrites nothing. So it needs no fencing: a deposed leader
  * or a repeated request adds at most an object that overlaps with another.
+ *
+ * A leader that finds a fork when its term begins writes nothing, because it is probably the copy. One that finds it later goes
+ * on with its segments, so that its branch has all writes, but takes no backup and deletes nothing.
  */
-import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
-import { ObjectStoreError } from "../../ObjectStore.ts"
-import * as Catalog from "../Catalog.ts"
 import * as Keys from "../Keys.ts"
 import * as Segment from "../Segment.ts"
+import * as Inspection from "./Inspection.ts"
 import type { Problems } from "./Problems.ts"
-import type { Requests } from "./Requests.ts"
 import * as Retention from "./Retention.ts"
-import type { Tail } from "./Tail.ts"
 
-export interface Parts {
-  readonly node: RaftNode["Service"]
-  readonly history: string
-  readonly tail: Tail
-  readonly requests: Requests
+export interface Parts extends Inspection.Parts {
   readonly problems: Problems
   readonly settings: Retention.Limits & { readonly intervalMillis: number }
 }
@@ -35,56 +31,40 @@ const assumedCompression = 4
 export const maxBackoffMillis = 2_000
 /** Each attempt at a backup may copy a database. */
 const maxBackupBackoffMillis = 300_000
+/** The pause between two checks of the new segments. A large directory is slow to list, and gets a longer one. */
+const checkPause = { minMillis: 5_000, maxMillis: 300_000, timesDuration: 50 }
+const maxCheckBackoffMillis = 10_000
+/** The voters' clocks are compared in whole seconds, so a smaller offset of the log's time means nothing. */
+const toleratedOffsetMillis = 2_000
 
 export type Uploader = Effect.Success<ReturnType<typeof resume>>
-
-const toHistory = (name: string, objects: ReadonlyArray<Catalog.Listed>): Catalog.History =>
-  Catalog.toHistories(objects)[0] ?? { name, backups: [], segments: [] }
-
-const listBackups = ({ history, requests }: Parts) =>
-  Effect.map(requests.list(`${history}/backups/`), (objects) => toHistory(history, objects).backups)
-
-/** The segments that begin from `from` to `to`. A week has too many to list all of them. */
-const listSegments = ({ history, requests }: Parts, from: number, to: number) =>
-  Effect.map(
-    requests.listRange(`${history}/segments/`, {
-      after: Keys.toSegmentPrefix(history, from),
-      before: Keys.toSegmentPrefix(history, to + 1)
-    }),
-    (objects) => toHistory(history, objects)
-  )
-
-/** The backups, the segments that continue the newest one, and the last of these objects. */
-const listLatest = Effect.fnUntraced(function* (parts: Parts) {
-  const backups = yield* listBackups(parts)
-  const newest = backups.at(-1)
-  // The segment that continues the newest backup may begin before it.
-  const chain =
-    newest === undefined
-      ? []
-      : Catalog.findChain(
-          yield* listSegments(parts, backups.at(-2)?.lastIndex ?? 0, parts.tail.lastIndex),
-          newest.lastIndex
-        )
-  return { backups, chain, last: chain.at(-1) ?? newest }
-})
 
 /** Reads where the archive ends. The tail must have all entries of earlier terms. */
 export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const { history, node, problems, requests, settings, tail } = parts
-  const { logMillis } = node["~archive"]
+  const { lastChangeIndex, logMillis } = node["~archive"]
   const machines = node["~machines"].map(({ machine: { kind, name } }) => ({ name, kind }))
 
-  const { backups, chain, last } = yield* listLatest(parts)
-  // Copied disks keep the cluster's id. An export would join the two logs to a state that never existed.
-  if (last !== undefined && tail.contradicts(last))
-    return yield* new ObjectStoreError({
-      reason: "Misconfigured",
-      message: `${last.key} is not from this cluster's log, so the data directories were copied or rolled back. Give this cluster another archive URL`
-    })
+  const describeTailEnd = (): Keys.BackupName => ({
+    lastIndex: tail.lastIndex,
+    lastMillis: logMillis(),
+    lastHash: tail.findHash(tail.lastIndex)
+  })
+  /** The median of the voters' clocks. */
+  const readClockMillis = Effect.zipWith(
+    node.status,
+    Clock.currentTimeMillis,
+    ({ health }, millis) => millis - health.clockSkewSeconds * 1000
+  )
+
+  const { backups, chain, last } = yield* Inspection.inspectLatest(parts)
+  if (last === undefined && !node["~archive"].isNewCluster)
+    yield* Effect.logWarning(
+      "The archive has no backup of this cluster, so it begins now. If it should have earlier times, check its URL and that its share is mounted"
+    )
   let newest = backups.at(-1)
   /** The last entry that was uploaded or skipped. */
-  let end: Keys.BackupName = last ?? { lastIndex: tail.lastIndex, lastMillis: logMillis() }
+  let end: Keys.BackupName = last ?? describeTailEnd()
   /** The segments after the newest backup. */
   let replay = chain.map(({ lastIndex, sizeBytes }) => ({ lastIndex, bytes: sizeBytes * assumedCompression }))
   /** Set while entries up to `index` are missing, so that later segments are of no use without a new backup. */
@@ -95,15 +75,31 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   /** The time of the first write after `end`. It is kept, because that entry may fall out of the tail. */
   let writeMillis: number | undefined
   let digestIndex = end.lastIndex
+  /** The segments up to here were seen in a listing. */
+  let checkedIndex = end.lastIndex
+  /** Since when a change of the machines has waited for its backup. */
+  let changeMillis: number | undefined
+  const needsCheck = yield* Latch.make(false)
   const mayNeedBackup = yield* Latch.make(true)
   const uploading = yield* Semaphore.make(1)
 
   const findWriteMillis = () =>
     (writeMillis ??= tail.reaches(end.lastIndex) ? tail.findWriteMillis(end.lastIndex) : end.lastMillis)
 
+  /**
+   * The running release may be unable to replay the entries before a change of the machines, so each change needs a backup.
+   * Both indexes are stored, so the next leader knows it too.
+   */
+  const findChangeMillis = () =>
+    (changeMillis = lastChangeIndex() > (newest?.lastIndex ?? 0) ? (changeMillis ?? logMillis()) : undefined)
+
+  /** Since when the latest state has needed a new backup to be restored. */
+  const findBackupNeededMillis = () => gap?.sinceMillis ?? findChangeMillis()
+
   const advanceTo = (name: Keys.BackupName): void => {
     end = name
     writeMillis = undefined
+    needsCheck.openUnsafe()
     mayNeedBackup.openUnsafe()
   }
 
@@ -111,17 +107,20 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     const message = `The log after index ${end.lastIndex} was compacted before it was archived. The archive has a gap until the next backup`
     const isNew = gap === undefined
     gap = { index: tail.lastIndex, sinceMillis: gap?.sinceMillis ?? findWriteMillis()! }
-    advanceTo({ lastIndex: tail.lastIndex, lastMillis: logMillis() })
+    advanceTo(describeTailEnd())
     return isNew ? Effect.logWarning(message) : Effect.void
   })
 
   const uploadSegment = Effect.gen(function* () {
     const blocks = tail.read(end.lastIndex, maxSegmentBytes)
-    const name = Segment.toName({ blocks })
+    const offsetMillis = Math.round(logMillis() - (yield* readClockMillis))
+    const aheadMillis = Math.abs(offsetMillis) > toleratedOffsetMillis ? offsetMillis : 0
+    const contents = { blocks, previousHash: end.lastHash, aheadMillis }
+    const name = Segment.toName(contents)
     const digests = tail.digests.filter(({ index }) => index > digestIndex && index <= name.lastIndex)
     yield* requests.put(
       Keys.toSegmentKey(history, name),
-      yield* Segment.encodeInBackground({ blocks, digests, machines })
+      yield* Segment.encodeInBackground({ ...contents, digests, machines })
     )
     digestIndex = digests.at(-1)?.index ?? digestIndex
     replay.push({
@@ -141,41 +140,55 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
 
   const uploadBackup = Effect.gen(function* () {
     const { bytes, header } = yield* node.backup
+    const { lastIndex, lastTimestampMillis: lastMillis } = header.snapshot
+    const name = { lastIndex, lastMillis, lastHash: tail.findHash(lastIndex) }
     // The next leader continues after the newest backup, and would leave out the entries that are missing before it.
     yield* flush
-    const name = { lastIndex: header.snapshot.lastIndex, lastMillis: header.snapshot.lastTimestampMillis }
     const key = Keys.toBackupKey(history, name)
     newest = { ...name, key, sizeBytes: yield* requests.putStream(key, bytes) }
-    replay = replay.filter(({ lastIndex }) => lastIndex > name.lastIndex)
+    replay = replay.filter((segment) => segment.lastIndex > lastIndex)
+    changeMillis = undefined
     if (gap !== undefined && gap.index <= name.lastIndex) gap = undefined
     yield* Effect.logInfo(`Archived a backup of ${newest.sizeBytes} bytes at index ${name.lastIndex}`)
   }).pipe(Effect.scoped)
 
   const isBackupDue = (): boolean => {
-    if (newest === undefined || gap !== undefined) return true
+    if (newest === undefined || findBackupNeededMillis() !== undefined) return true
     const bytes = replay.reduce((sum, segment) => sum + segment.bytes, 0)
     return Retention.isBackupDue(newest, { segments: replay.length, bytes }, settings, logMillis())
   }
 
+  /** Fails at a fork, and asks for a backup if the latest state cannot be restored. Returns the backups if it can. */
+  const checkLatest = Effect.gen(function* () {
+    const expectedIndex = gap === undefined ? end.lastIndex : 0
+    const { backups: listed, last: found } = yield* Inspection.inspectLatest(parts)
+    if ((found?.lastIndex ?? 0) >= expectedIndex) return listed
+    gap ??= { index: expectedIndex, sinceMillis: (found ?? newest ?? end).lastMillis }
+    yield* mayNeedBackup.open
+    yield* Effect.logWarning(
+      `An object that index ${expectedIndex} needs has disappeared from the archive, which has a gap until the next backup`
+    )
+    return undefined
+  })
+
+  const checkNewSegments = Effect.gen(function* () {
+    const { lastIndex } = end
+    if ((yield* Inspection.inspectAfter(parts, checkedIndex)) < lastIndex) yield* checkLatest
+    checkedIndex = lastIndex
+  })
+
   const retentionIntervalMillis = Retention.toIntervalMillis(settings.retentionMillis)
   let expiredIndex = 0
   const deleteExpired = Effect.gen(function* () {
-    const expectedIndex = gap === undefined ? end.lastIndex : 0
-    const { backups: listed, last: found } = yield* listLatest(parts)
-    if ((found?.lastIndex ?? 0) < expectedIndex) {
-      gap ??= { index: expectedIndex, sinceMillis: (found ?? newest ?? end).lastMillis }
-      return yield* Effect.logWarning(
-        `An object that index ${expectedIndex} needs has disappeared from the archive, which gets a new backup`
-      )
-    }
+    const listed = yield* checkLatest
+    if (listed === undefined) return
     // One clock that is ahead must not delete anything, so this takes the voters' median, unless the log's time is earlier.
-    const { clockSkewSeconds } = (yield* node.status).health
-    const nowMillis = Math.min(logMillis(), (yield* Clock.currentTimeMillis) - clockSkewSeconds * 1000)
+    const nowMillis = Math.min(logMillis(), yield* readClockMillis)
     const oldestMillis = nowMillis - settings.retentionMillis - retentionIntervalMillis
     const baseIndex = Retention.findBase({ backups: listed }, oldestMillis)?.lastIndex ?? 0
     if (baseIndex <= expiredIndex) return
     const expired = Retention.findExpired(
-      { ...(yield* listSegments(parts, 0, baseIndex)), backups: listed },
+      { name: history, backups: listed, segments: yield* Inspection.listSegments(parts, 0, baseIndex) },
       oldestMillis
     )
     for (const { key } of expired.backups) yield* requests.delete(key)
@@ -188,6 +201,7 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
 
   const nextSegments = Effect.gen(function* () {
     tail.grown.closeUnsafe()
+    if (findChangeMillis() !== undefined) mayNeedBackup.openUnsafe()
     const oldestMillis = findWriteMillis()
     if (oldestMillis === undefined && tail.lastIndex - end.lastIndex < maxWaitingEntries)
       return yield* Effect.andThen(tail.grown.await, Effect.sleep(settings.intervalMillis))
@@ -199,9 +213,21 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     yield* mayNeedBackup.await
     mayNeedBackup.closeUnsafe()
     if (!isBackupDue()) return
-    // No state is copied while the archive is gone.
-    const awaitStore = problems.retry("list the backups", listBackups(parts), maxBackoffMillis)
+    // No state is copied while the archive is gone or has a fork.
+    const awaitStore = problems.retry("list the backups", checkLatest, maxBackoffMillis)
     yield* problems.retry("write a backup", Effect.andThen(awaitStore, uploadBackup), maxBackupBackoffMillis)
+  })
+
+  const nextCheck = Effect.gen(function* () {
+    yield* needsCheck.await
+    needsCheck.closeUnsafe()
+    const [duration] = yield* problems.retry(
+      "check the new segments",
+      Effect.timed(checkNewSegments),
+      maxCheckBackoffMillis
+    )
+    const { maxMillis, minMillis, timesDuration } = checkPause
+    yield* Effect.sleep(Math.min(maxMillis, Math.max(minMillis, timesDuration * Duration.toMillis(duration))))
   })
 
   // A machine that has just booted may have a wrong clock, and a single node has no other to compare it with.
@@ -214,12 +240,21 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   })
 
   return {
-    run: Effect.forEach([nextSegments, nextBackup, nextRetention], (step) => Effect.forever(step), {
-      concurrency: "unbounded"
-    }),
+    run: Effect.forEach(
+      [nextSegments, nextBackup, nextCheck, nextRetention],
+      (step) => Effect.forever(step),
+      {
+        concurrency: "unbounded"
+      }
+    ),
     /** Makes everything that is applied restorable, after `run` has ended. */
-    finish: Effect.flatMap(flush, () => (gap === undefined ? Effect.void : uploadBackup)),
+    finish: Effect.flatMap(flush, () =>
+      findBackupNeededMillis() === undefined ? Effect.void : Effect.andThen(checkLatest, uploadBackup)
+    ),
     /** The time of the oldest write that cannot be restored yet. */
-    findOldestMillis: (): number | undefined => gap?.sinceMillis ?? findWriteMillis()
+    findOldestMillis: (): number | undefined => {
+      const times = [findBackupNeededMillis(), findWriteMillis()].filter((millis) => millis !== undefined)
+      return times.length === 0 ? undefined : Math.min(...times)
+    }
   }
 })

@@ -14,6 +14,7 @@ export class ArchiveError extends Schema.TaggedError<ArchiveError>()("ArchiveErr
     "Empty",
     "OutsideArchive",
     "Gap",
+    "Fork",
     "Damaged",
     "MachineMissing",
     "ReplayFailed"
@@ -37,7 +38,7 @@ export class BadObject extends Schema.TaggedError<BadObject>()("BadObject", {
   detail: Schema.String
 }) {}
 
-const formatTime = (millis: number): string => DateTime.formatIso(DateTime.makeUnsafe(millis))
+export const formatTime = (millis: number): string => DateTime.formatIso(DateTime.makeUnsafe(millis))
 
 export const withoutObjects = (history: Catalog.History, bad: ReadonlyArray<BadObject>): Catalog.History => {
   const isGood = ({ key }: Catalog.Listed) => bad.every((each) => each.key !== key)

@@ -16,6 +16,7 @@ import * as Stream from "effect/Stream"
 import { Digest } from "effect/crypto/Digest"
 import type * as ObjectStore from "../../ObjectStore.ts"
 import * as Catalog from "../Catalog.ts"
+import * as Forks from "../Forks.ts"
 import type { Segment } from "../Segment.ts"
 import { ArchiveError, BadObject, toUnreachable, withoutObjects } from "./ArchiveError.ts"
 import * as Reader from "./Reader.ts"
@@ -117,12 +118,13 @@ const readEntries = (job: Job, label: string) => {
   return Stream.fromIterable(segments).pipe(
     Stream.mapEffect((object) => Reader.readSegment(store, object), { concurrency: Reader.concurrency }),
     Stream.mapEffect((segment, at) => {
-      const reached = (segments[at - 1] ?? backup).lastIndex
+      const previous = segments[at - 1] ?? backup
+      if (!Forks.continues(segment, previous)) return Effect.fail(Forks.toError([previous, segments[at]!]))
       const entries = segment.blocks
         .flatMap(LogEntry.entries)
         .filter(
           ({ index, timestampMillis }) =>
-            index > reached && Catalog.compare(index, timestampMillis, target) <= 0
+            index > previous.lastIndex && Catalog.compare(index, timestampMillis, target) <= 0
         )
       return Effect.as(report(segments[at]!.sizeBytes), { segment, entries })
     })
@@ -185,7 +187,9 @@ const selectMachines = Effect.fnUntraced(function* (
     return yield* Reader.invalid("sqlOnly (--sql-only): the cluster had no SQL database at that time")
   const omitted = all.filter(({ kind }) => options.sqlOnly === true && kind === "Memory")
   const wanted = all.filter((machine) => !omitted.includes(machine))
-  const found = wanted.map((machine) => Reader.findCode(options, machine))
+  const found = wanted.map((machine) =>
+    Reader.findCode(options, machine, meta.machines?.find(({ name }) => name === machine.name)?.version ?? 0)
+  )
   const missing = wanted.filter((_, at) => found[at] === undefined).map(({ name }) => name)
   if (missing.length > 0) {
     const detail =

@@ -8,9 +8,11 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type * as ObjectStore from "../../ObjectStore.ts"
 import * as Catalog from "../Catalog.ts"
+import * as Forks from "../Forks.ts"
 import * as Keys from "../Keys.ts"
 import * as Segment from "../Segment.ts"
 import { ArchiveError, BadObject } from "./ArchiveError.ts"
+import * as ClockWarning from "./ClockWarning.ts"
 
 /**
  * The place in an archive to read, and the code of its state machines.
@@ -19,11 +21,14 @@ import { ArchiveError, BadObject } from "./ArchiveError.ts"
  * @since 0.1.0
  */
 export interface ReadOptions {
-  /** An index, a time of the log in whole milliseconds since the epoch, or the last archived entry. */
+  /**
+   * An index, a time of the log in whole milliseconds since the epoch, or the last archived entry. A warning is logged if the
+   * log's time was far from the clock at that time.
+   */
   readonly at: { readonly index: number } | { readonly millis: number } | "latest"
   /** A name from `list`. Required if there are several. */
   readonly history?: string | undefined
-  /** Classes of state machines. Of several with one name, the first with the highest version counts. */
+  /** Classes of state machines. Of several with one name, the highest version that can load the archived state counts. */
   readonly machines?: ReadonlyArray<{ readonly key: string }> | undefined
   /**
    * Replaces the class of the SQL machine, whose entries need no application:
@@ -33,7 +38,8 @@ export interface ReadOptions {
 }
 
 /**
- * The objects of one cluster. A restored or recovered cluster has a history of its own.
+ * The objects of one cluster. A restored or recovered cluster has a history of its own. If a cluster with copied
+ * disks has written to the same history, each branch of that fork is listed as one: `NAME~1` and `NAME~2`.
  *
  * @category models
  * @since 0.1.0
@@ -49,22 +55,23 @@ export interface HistoryInfo {
   readonly sizeBytes: number
 }
 
-const readHistories = (store: ObjectStore.Service) =>
-  Effect.map(store.list(""), (objects) =>
-    Catalog.toHistories(objects).toSorted(
-      (a, b) => Catalog.findEnd(a).lastMillis - Catalog.findEnd(b).lastMillis
-    )
+const readHistories = Effect.fnUntraced(function* (store: ObjectStore.Service) {
+  const branches = yield* Effect.forEach(Catalog.toHistories(yield* store.list("")), (history) =>
+    Forks.split(history, (object) => readSegment(store, object))
   )
+  return branches.flat().sort((a, b) => Catalog.findEnd(a).lastMillis - Catalog.findEnd(b).lastMillis)
+})
 
 /**
- * The histories of an archive; the one with the newest entry comes last. Reads only names, so it finds no damage.
+ * The histories of an archive; the one with the newest entry comes last. Reads only the names, and the few segments
+ * that overlap, so it does not check for damage.
  *
  * @category reading
  * @since 0.1.0
  */
 export const list = (
   store: ObjectStore.Service
-): Effect.Effect<ReadonlyArray<HistoryInfo>, ObjectStore.ObjectStoreError> =>
+): Effect.Effect<ReadonlyArray<HistoryInfo>, ArchiveError | ObjectStore.ObjectStoreError> =>
   Effect.map(readHistories(store), (histories) =>
     histories.map((history) => ({
       name: history.name,
@@ -106,6 +113,8 @@ export const select = Effect.fnUntraced(function* (
         `Set history (--history) to one of these, of which the last has the newest entry: ${histories.map((each) => each.name).join(", ")}`
     )
   const target: Catalog.Target = at === "latest" ? { index: Catalog.findEnd(history).lastIndex } : at
+  const warning = "millis" in target ? ClockWarning.find(history, target.millis) : undefined
+  if (warning !== undefined) yield* Effect.logWarning(warning)
   return { history, target }
 })
 
@@ -136,16 +145,22 @@ export type MachineName = Segment.Segment["machines"][number]
 
 const internalsOf = (machine: { readonly key: string }) => (machine as AnyClass).internals
 
+/** Prefers a class that still has `version`, at which a replay begins. A later release may have deleted it. */
 export const findCode = (
   { machines = [], makeDatabase }: ReadOptions,
-  { kind, name }: MachineName
+  { kind, name }: MachineName,
+  version = Infinity
 ): AnyClass["internals"] | undefined =>
   kind === "Disk" && makeDatabase !== undefined
     ? internalsOf(makeDatabase(name))
     : machines
         .map(internalsOf)
         .filter(({ machine }) => machine.name === name && machine.kind === kind)
-        .toSorted((a, b) => b.machine.version - a.machine.version)
+        .toSorted(
+          (a, b) =>
+            Number(a.machine.firstVersion > version) - Number(b.machine.firstVersion > version) ||
+            b.machine.version - a.machine.version
+        )
         .at(0)
 
 export const toMachineName = (machine: { readonly key: string }): MachineName => internalsOf(machine).machine

@@ -3,6 +3,7 @@
  * a link never replaces a file.
  */
 import { randomUUID } from "node:crypto"
+import type { Dirent } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import { messageOf } from "@effect-raft/core/RaftError"
@@ -42,6 +43,14 @@ const fsync = (path: string) => syncDirectory(Fs, process.platform, path)
 
 const makeDirectory = (path: string) => Fs.mkdir(path, 0o700).catch(allowCode("EEXIST"))
 
+/** Reads in batches, because a week of segments at once would block the event loop. */
+const readDirectory = async (path: string, isWanted: (entry: Dirent) => boolean) => {
+  const entries: Array<Dirent> = []
+  const directory = await Fs.opendir(path, { bufferSize: 1024 }).catch(allowCode("ENOENT"))
+  if (directory !== undefined) for await (const entry of directory) if (isWanted(entry)) entries.push(entry)
+  return entries
+}
+
 const removeAbandoned = async (directory: string, nowMillis: number) => {
   for (const name of await Fs.readdir(directory)) {
     const path = Path.join(directory, name)
@@ -55,6 +64,18 @@ export const make = (root: string): Service => {
   const url = `file:${root}`
   const incomplete = Path.join(root, ".incomplete")
   const semaphore = Semaphore.makeUnsafe(1)
+  let isCreated = false
+
+  /** A share that is not mounted looks like a missing or an empty directory, which must not pass for an empty archive. */
+  const checkMounted = async () => {
+    if ((await Fs.stat(isCreated ? incomplete : Path.dirname(root)).catch(allowCode("ENOENT"))) !== undefined)
+      return
+    throw new Error(
+      isCreated
+        ? "its contents have disappeared. Mount its share again, or restart the node to begin a new archive there"
+        : `the directory ${Path.dirname(root)} does not exist. Mount its share, or create it`
+    )
+  }
 
   const toError = (cause: unknown) =>
     new ObjectStoreError({
@@ -91,8 +112,12 @@ export const make = (root: string): Service => {
     const temporary = Path.join(incomplete, randomUUID())
     const nowMillis = yield* Clock.currentTimeMillis
     const create = runStep(async () => {
-      await Fs.mkdir(root, 0o700).then(() => fsync(Path.dirname(root)), allowCode("EEXIST"))
-      await makeDirectory(incomplete)
+      await checkMounted()
+      if (!isCreated) {
+        await Fs.mkdir(root, 0o700).then(() => fsync(Path.dirname(root)), allowCode("EEXIST"))
+        await makeDirectory(incomplete)
+        isCreated = true
+      }
       await removeAbandoned(incomplete, nowMillis)
       await Fs.writeFile(temporary, "", { flag: "wx", mode: 0o600 })
     })
@@ -118,7 +143,7 @@ export const make = (root: string): Service => {
         allowCode("ENOENT")
       )
     )
-    if (read === undefined) return yield* notFound(url, key)
+    if (read === undefined) return yield* Effect.andThen(runStep(checkMounted), notFound(url, key))
     const { buffer, bytesRead } = read
     const chunks = bytesRead === 0 ? [] : [buffer.slice(0, bytesRead)]
     return [chunks, bytesRead === 0 ? Option.none() : Option.some(position + bytesRead)] as const
@@ -128,18 +153,20 @@ export const make = (root: string): Service => {
     const objects: Array<ObjectInfo> = []
     const directories = [""]
     for (const directory of directories) {
+      const isWanted = (entry: Dirent) => entry.isDirectory() || isInRange(directory + entry.name, range)
       const entries = yield* runStep(() =>
-        Fs.readdir(Path.join(root, directory), { withFileTypes: true }).catch(allowCode("ENOENT"))
+        readDirectory(Path.join(root, directory), isWanted).finally(checkMounted)
       )
-      for (const entry of entries ?? []) {
+      for (const entry of entries) {
         // Only root may read the `lost+found` of a volume.
         if (entry.name.startsWith(".") || entry.name === "lost+found") continue
         const key = directory + entry.name
         if (entry.isDirectory()) {
           if (key.startsWith(prefix) || prefix.startsWith(`${key}/`)) directories.push(`${key}/`)
-        } else if (key.startsWith(prefix) && isInRange(key, range)) {
+        } else if (key.startsWith(prefix)) {
           const stats = yield* runStep(() => Fs.stat(Path.join(root, key)).catch(allowCode("ENOENT")))
-          if (stats !== undefined) objects.push({ key, sizeBytes: stats.size })
+          if (stats === undefined) yield* runStep(checkMounted)
+          else objects.push({ key, sizeBytes: stats.size })
         }
       }
     }
@@ -151,6 +178,6 @@ export const make = (root: string): Service => {
     put,
     get: (key) => Stream.paginate(0, (position) => readChunk(key, position)),
     list,
-    delete: (key) => runStep(() => Fs.rm(Path.join(root, key), { force: true }))
+    delete: (key) => runStep(() => Fs.rm(Path.join(root, key), { force: true }).then(checkMounted))
   }
 }

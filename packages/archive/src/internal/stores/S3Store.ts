@@ -1,6 +1,6 @@
 /** Objects in a bucket of S3, or of a server with its API. `If-None-Match` keeps an upload from replacing an object. */
 import type { Readable } from "node:stream"
-import type { CompletedPart, S3ServiceException } from "@aws-sdk/client-s3"
+import type { CompletedPart, S3 as S3Client, S3ServiceException } from "@aws-sdk/client-s3"
 import { messageOf } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -80,11 +80,19 @@ const makeClient = Effect.fnUntraced(function* (url: string, { endpoint, region 
   return client
 })
 
-export const make = Effect.fnUntraced(function* (location: Location) {
-  const { bucket: Bucket, prefix: root } = location
-  const url = `s3://${Bucket}/${root}`.slice(0, -1)
-  const client = yield* makeClient(url, location)
+/** Without the library or a region, each call fails, as it does without credentials. So a node that has data still starts. */
+export const make = (location: Location) => {
+  const url = `s3://${location.bucket}/${location.prefix}`.slice(0, -1)
+  return Effect.match(makeClient(url, location), {
+    onSuccess: (client) => toStore(url, location, client),
+    onFailure: (error): Service => {
+      const fail = () => Effect.fail(error)
+      return { url, put: fail, get: () => Stream.fail(error), list: fail, delete: fail }
+    }
+  })
+}
 
+const toStore = (url: string, { bucket: Bucket, prefix: root }: Location, client: S3Client): Service => {
   const send = <A>(key: string, request: (options: { readonly abortSignal: AbortSignal }) => Promise<A>) =>
     withTimeout(
       url,
@@ -184,7 +192,7 @@ export const make = Effect.fnUntraced(function* (location: Location) {
     return objects.toSorted((a, b) => (a.key < b.key ? -1 : 1))
   })
 
-  const store: Service = {
+  return {
     url,
     put: (key, content) => Effect.scoped(put(key, content)),
     get: (key) => Stream.unwrap(download(key)),
@@ -192,5 +200,4 @@ export const make = Effect.fnUntraced(function* (location: Location) {
     delete: (key) =>
       Effect.asVoid(send(key, (options) => client.deleteObject({ Bucket, Key: root + key }, options)))
   }
-  return store
-})
+}

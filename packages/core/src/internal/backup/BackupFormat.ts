@@ -197,11 +197,14 @@ const checkRanges = ({ snapshot, takenAtMillis }: BackupHeader): string | undefi
     ["lastTimestampMillis", snapshot.lastTimestampMillis, maxMillis],
     ["termStartMillis", snapshot.termStartMillis, snapshot.lastTimestampMillis],
     ["uptimeMillis", snapshot.uptimeMillis ?? 0, maxMillis],
-    ...(snapshot.machines ?? []).flatMap(({ scheduleBytes, sessionBytes, upgradeIndex = 0 }) => [
-      ["upgradeIndex", upgradeIndex, snapshot.lastIndex] as const,
-      ["sessionBytes", sessionBytes, maxSessionBytes] as const,
-      ["scheduleBytes", scheduleBytes, maxScheduleBytes] as const
-    ]),
+    ...(snapshot.machines ?? []).flatMap(
+      ({ migrationIndex = 0, scheduleBytes, sessionBytes, upgradeIndex = 0 }) => [
+        ["migrationIndex", migrationIndex, snapshot.lastIndex] as const,
+        ["upgradeIndex", upgradeIndex, snapshot.lastIndex] as const,
+        ["sessionBytes", sessionBytes, maxSessionBytes] as const,
+        ["scheduleBytes", scheduleBytes, maxScheduleBytes] as const
+      ]
+    ),
     ...(snapshot.removed ?? []).map(
       ({ index }) => ["the index of a removal", index, snapshot.lastIndex] as const
     )

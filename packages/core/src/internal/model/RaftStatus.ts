@@ -208,7 +208,8 @@ export type MachineStatus = typeof MachineStatus.Type
 export const ArchiveStatus = Schema.Struct({
   /**
    * The age of the oldest write that cannot be restored from the archive yet; 0 if there is none. `null` unless this node
-   * leads. A new leader counts from its election until it has read where the archive ends.
+   * leads. A new leader counts from its election until it has read where the archive ends. A migration or another change of
+   * the machines counts until a backup has it.
    */
   lagMillis: Schema.NullOr(Schema.Natural),
   /** Why this node cannot use the archive at the moment. */

@@ -56,6 +56,8 @@ export const Section = Schema.Struct({
   /** The index of the entry with which that version began. Absent for version 0. */
   upgradeIndex: Schema.optionalKey(LogIndex),
   migrations: Schema.optionalKey(MigrationHistory),
+  /** The index of the entry that has applied the last migration. */
+  migrationIndex: Schema.optionalKey(LogIndex),
   /** Whether the alarm of its quota is raised. Absent if not. */
   isFull: Schema.optionalKey(Schema.Boolean),
   paused: Schema.optionalKey(Paused),

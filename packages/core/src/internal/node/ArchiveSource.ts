@@ -8,8 +8,10 @@ import * as Metric from "effect/Metric"
 import type * as Scope from "effect/Scope"
 import type { RaftLog } from "../consensus/RaftLog.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
-import type { LogIndex } from "../model/LogIndex.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { Applier } from "../replica/Applier.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
+import type { Calls } from "./Calls.ts"
 import type { ArchiveObserver, Node } from "./Node.ts"
 
 export interface ArchiveSource {
@@ -18,6 +20,15 @@ export interface ArchiveSource {
   readonly observer: () => ArchiveObserver | undefined
   /** The node's log, whose last entries may not be committed. */
   readonly log: () => RaftLog
+  readonly snapshot: () => SnapshotMeta | undefined
+  /** The index of the last applied change of the machines or migration, or 0. Earlier entries may need an earlier release. */
+  readonly lastChangeIndex: () => number
+  /** Whether this node has started as a bootstrap member without data. */
+  readonly isNewCluster: boolean
+  /** From now on the node refuses proposals whenever it leads. Only for a node that is about to stop. */
+  readonly refuseProposals: () => void
+  /** Waits until the entries that are in the log now are applied. */
+  readonly awaitApplied: Effect.Effect<void>
   /** The log's time now, in milliseconds since the epoch. */
   readonly logMillis: () => number
 }
@@ -25,7 +36,8 @@ export interface ArchiveSource {
 /** `context` has the registry and the attributes of the node's metrics. */
 export const make = (
   node: Node,
-  appliedIndex: () => LogIndex,
+  { appliedBeyond, appliedIndex, replicas }: Applier,
+  calls: Calls,
   context: Context.Context<never>
 ): ArchiveSource => ({
   attach: Effect.fnUntraced(function* (observer) {
@@ -50,6 +62,12 @@ export const make = (
   }, Effect.uninterruptible),
   observer: () => node.archive.current,
   log: () => node.state().log,
+  snapshot: () => node.state().snapshot,
+  lastChangeIndex: () =>
+    Math.max(replicas.lastChangeIndex(), ...replicas.all.map(({ migrationIndex }) => migrationIndex() ?? 0)),
+  isNewCluster: node.recovered.history === "None",
+  refuseProposals: calls.refuseProposals,
+  awaitApplied: Effect.suspend(() => appliedBeyond(node.state().log.lastIndex - 1)),
   logMillis: () =>
     Timestamps.current(node.state(), { nowMillis: node.nowMillis(), wallMillis: node.wallMillis() })
 })

@@ -43,7 +43,7 @@ export interface ApplyMessage {
 }
 
 export interface LogObserver {
-  /** Called after each batch, before a snapshot can remove its entries from the log. */
+  /** Called after each batch, before a snapshot can remove its entries, and before a caller gets its reply and may stop the node. */
   readonly onApplied: (log: RaftLog.RaftLog, appliedIndex: LogIndex.LogIndex) => void
 }
 
@@ -190,6 +190,7 @@ export class Applier {
         }
       }
     } finally {
+      this.node.archive?.current?.onApplied(log, this.applied)
       // Callers are answered after the batch, because completing a Deferred runs them. They get their answers even if
       // the machine has failed on a later entry.
       for (const [{ outcome }, applied] of answers) {
@@ -251,7 +252,6 @@ export const run = Effect.fnUntraced(function* (
         try: () => applier.applyBatch(message, observers),
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
       }).pipe(change)
-      node.archive?.current?.onApplied(message.log, applier.appliedIndex())
       observers.snapshots.onApplied()
       if (replicas.upgrades !== upgrades) yield* logChanges()
       yield* publishAppliedIndex()

@@ -85,6 +85,8 @@ export interface Replica {
   readonly upgradeIndex: () => LogIndex | undefined
   /** The migrations that a state on disk has had. Replaced at each change. */
   readonly migrations: () => History
+  /** The index of the entry that has applied the last of them. */
+  readonly migrationIndex: () => LogIndex | undefined
   /** The last upgrade that has failed on this node since it started. It is no part of the replicated state. */
   upgradeFailure: UpgradeFailure | undefined
   /** Set by the dashboard. Called after each command, whose `tag` is unknown if it could not be decoded. Must not throw. */
@@ -152,6 +154,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
   let version = machine.firstVersion
   let upgradeIndex: LogIndex | undefined
   let migrations = MigrationHistory.empty
+  let migrationIndex: LogIndex | undefined
   let isFull = false
   let lifecycle: ReturnType<Replica["lifecycle"]> = "Absent"
   const firstAlarm = Latch.makeUnsafe()
@@ -289,6 +292,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
     version: () => version,
     upgradeIndex: () => upgradeIndex,
     migrations: () => migrations,
+    migrationIndex: () => migrationIndex,
     isFull: () => isFull,
     firstAlarm: firstAlarm.await,
     advance: (from, to) => {
@@ -319,12 +323,15 @@ export const make = (machine: Machine, files?: Files): Replica => {
           return ScheduleRules.apply(schedule, timers, payload, toMeta(clock, CallerHeader.timer), decoded)
         case "Upgrade":
           return upgrade(clock, UpgradeEntry.fromPayload(payload))
-        case "Migration":
+        case "Migration": {
+          const { length } = migrations.hashes
           renameState(nameStateAt(index))
           migrations = MigrationHistory.applyEntry(migrations, payload, (next) =>
             backend.migrate!(next, clock)
           )
+          if (migrations.hashes.length > length) migrationIndex = index
           return undefined
+        }
         case "Alarm":
           renameState(nameStateAt(index))
           setFull(payload[0] === 1)
@@ -385,6 +392,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           version,
           ...(upgradeIndex !== undefined && { upgradeIndex }),
           ...(migrations !== MigrationHistory.empty && { migrations }),
+          ...(migrationIndex !== undefined && { migrationIndex }),
           ...(isFull && { isFull }),
           ...ScheduleReport.summarize(schedule),
           ...(backend.stateName && { stateName: backend.stateName.current }),
@@ -450,6 +458,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           renameState(section.stateName ?? nameStateAt(0))
           upgradeIndex = section.upgradeIndex
           migrations = section.migrations ?? MigrationHistory.empty
+          migrationIndex = section.migrationIndex
           lifecycle = "Present"
         }
       }

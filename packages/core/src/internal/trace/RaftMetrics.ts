@@ -139,11 +139,13 @@ export const stateDifferences = Metric.counter("raft_state_differences_total", {
 })
 
 export const archiveLagSeconds = Metric.gauge("raft_archive_lag_seconds", {
-  description: "With an archive: age of the oldest write that is not archived; 0 on followers"
+  description:
+    "With an archive: age of the oldest write that is not archived, or of an upgrade that waits for its backup; 0 on followers"
 })
 
 export const archiveFailing = Metric.gauge("raft_archive_failing", {
-  description: "With an archive: 1 while the node cannot use it, or does not share it with the leader"
+  description:
+    "With an archive: 1 while the node cannot use it, does not share it with the leader, or sees a fork"
 })
 
 // The following have the attribute `machine`.

@@ -1,0 +1,63 @@
+/**
+ * Lists the latest objects of a history, and checks that they come from this node's log.
+ */
+import type { RaftNode } from "@effect-raft/core/RaftNode"
+import * as Effect from "effect/Effect"
+import * as Catalog from "../Catalog.ts"
+import * as Forks from "../Forks.ts"
+import * as Keys from "../Keys.ts"
+import { ForkFound } from "./Problems.ts"
+import type { Requests } from "./Requests.ts"
+import type { Tail } from "./Tail.ts"
+
+export interface Parts {
+  readonly node: RaftNode["Service"]
+  readonly history: string
+  readonly tail: Tail
+  readonly requests: Requests
+}
+
+const listBackups = ({ history, requests }: Parts) =>
+  Effect.map(
+    requests.list(`${history}/backups/`),
+    (objects) => Catalog.toHistories(objects)[0]?.backups ?? []
+  )
+
+/** The segments that begin from `from` to `to`. A week has too many to list all of them. */
+export const listSegments = ({ history, requests }: Parts, from: number, to = Number.MAX_SAFE_INTEGER) =>
+  Effect.map(
+    requests.listRange(`${history}/segments/`, {
+      after: Keys.toSegmentPrefix(history, from),
+      before: Keys.toSegmentPrefix(history, to + 1)
+    }),
+    (objects) => Catalog.toHistories(objects)[0]?.segments ?? []
+  )
+
+const checkForFork = Effect.fnUntraced(function* ({ node, requests, tail }: Parts, listed: Catalog.History) {
+  const objects = [...listed.backups, ...listed.segments]
+  // A later leader may have archived more than this node has applied, but nothing that was not committed before the listing.
+  if (objects.some(({ lastIndex }) => lastIndex > tail.lastIndex)) yield* node.catchUp
+  const { appliedIndex } = yield* node.status
+  const foreign = objects.find((object) => object.lastIndex > appliedIndex || tail.contradicts(object))
+  const suspects = foreign === undefined ? yield* Forks.find(listed, requests.readSegment) : [foreign]
+  if (suspects !== undefined) return yield* new ForkFound({ keys: suspects.map(({ key }) => key) })
+})
+
+/** The backups, the segments that continue the newest one, and the last of these objects. */
+export const inspectLatest = Effect.fnUntraced(function* (parts: Parts) {
+  const backups = yield* listBackups(parts)
+  // The segment that continues the newest backup may begin before it.
+  const segments = yield* listSegments(parts, backups.at(-2)?.lastIndex ?? 0)
+  const listed = { name: parts.history, backups, segments }
+  yield* checkForFork(parts, listed)
+  const newest = backups.at(-1)
+  const chain = newest === undefined ? [] : Catalog.findChain(listed, newest.lastIndex)
+  return { backups, chain, last: chain.at(-1) ?? newest }
+})
+
+/** The index up to which the segments that begin after `index` continue the log. It takes one short listing. */
+export const inspectAfter = Effect.fnUntraced(function* (parts: Parts, index: number) {
+  const listed = { name: parts.history, backups: [], segments: yield* listSegments(parts, index + 1) }
+  yield* checkForFork(parts, listed)
+  return Catalog.findChain(listed, index).at(-1)?.lastIndex ?? index
+})
