@@ -144,6 +144,10 @@ tests:
           values: _x20 1x400
         }
       - {
+          series: 'raft_replay_differences_total{job="effect-raft",group="default",node="n1"}',
+          values: _x20 1x100
+        }
+      - {
           series: 'raft_command_failures_total{job="effect-raft",group="default",node="n1"}',
           values: _x20 1x400
         }
@@ -156,6 +160,7 @@ tests:
         eval_time: 14m
         exp_samples:
           - { labels: '{alertname="StateDiffers"}', value: 1 }
+          - { labels: '{alertname="ReplayDiffers"}', value: 1 }
           - { labels: '{alertname="CommandsFail"}', value: 1 }
           - { labels: '{alertname="SnapshotsFail"}', value: 1 }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})

@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: Another member of {{ $labels.job }} has another state than {{ $labels.node }}
 
+      - alert: ReplayDiffers
+        # Like StateDiffers, it ends when the node restarts.
+        expr: raft_replay_differences_total > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A command of {{ $labels.job }} wrote different rows on {{ $labels.node }} than on the leader
+
       - alert: NodeDown
         expr: up{job=~"effect-raft.*"} == 0
         for: 2m

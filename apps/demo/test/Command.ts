@@ -65,6 +65,8 @@ export const scenario = <E>(
 export interface StartOptions {
   /** The program, if it is not that of the sources. */
   readonly program?: string
+  /** The binary of Node, if it is not that of the test. */
+  readonly node?: string
   /** A module that is loaded before the command's own. */
   readonly preload?: string
   readonly env?: Readonly<Record<string, string>>
@@ -127,13 +129,14 @@ const launch = (
   {
     detached = false,
     env = {},
+    node = process.execPath,
     preload,
     program = preload === undefined ? bundle : mainModule,
     shell = 'exec "$@"'
   }: StartOptions
 ): Running => {
   const before = preload === undefined ? [] : ["--import", preload]
-  const command = [process.execPath, ...before, program, ...args]
+  const command = [node, ...before, program, ...args]
   const child = NodeChildProcess.spawn("sh", ["-c", shell, "sh", ...command], {
     detached,
     stdio: "pipe",

@@ -16,8 +16,11 @@ for (const [installed, tested] of [
     Effect.gen(function* () {
       const folder = yield* temporaryDirectory
       writeFileSync(`${folder}/node`, `#!/bin/sh\necho v${installed}\n`, { mode: 0o755 })
-      for (const name of ["effect-raft", ...libraries]) writeFileSync(`${folder}/${name}-${manifest.version}.tgz`, "")
-      yield* run(["init", `${folder}/shop`, "--packages", folder], "", { shell: `PATH="${folder}" exec "$@"` })
+      for (const name of ["effect-raft", ...libraries])
+        writeFileSync(`${folder}/${name}-${manifest.version}.tgz`, "")
+      yield* run(["init", `${folder}/shop`, "--packages", folder], "", {
+        shell: `PATH="${folder}" exec "$@"`
+      })
       const read = (name: string) => readFileSync(`${folder}/shop/${name}`, "utf8")
       expect(/"node": "(.*)"/.exec(read("package.json"))?.[1] ?? installed).toBe(tested)
       expect(read("Dockerfile")).toContain(`\nFROM node:${tested}-slim\n`)

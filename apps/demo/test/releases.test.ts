@@ -153,8 +153,27 @@ for (const version of versions) {
     const shop = read("shop/expected.json") as ShopRecording.Expected
 
     // The node itself compares the venue with its digest in store.identity.
-    scenario("the shop replays the log in its directory, and has its rows, keys and failed jobs", () =>
+    scenario("the shop starts on its cleanly stopped directory, and has its rows, keys and failed jobs", () =>
       Effect.flatMap(copyToTemporary(file("shop/data")), (directory) => checkShop(directory, shop))
+    )
+
+    // CI runs this file on two versions of Node.
+    scenario(
+      `the shop replays a log with a migration on SQLite ${shop.sqlite}, and leaves it intact on any other`,
+      () =>
+        Effect.gen(function* () {
+          const directory = yield* copyToTemporary(file("shop/data"))
+          const database = path.join(directory, "state.0.db")
+          fs.copyFileSync(file("shop/earlier.db"), database)
+          if (process.versions["sqlite"] === shop.sqlite) return yield* checkShop(directory, shop)
+
+          const { message } = yield* RaftNode.use((node) => node.failure).pipe(
+            Effect.provide(App.layer(directory)),
+            Effect.flip
+          )
+          expect(message).toMatch(new RegExp(`runs migration 2.*with Node.js ${shop.node},`))
+          expect(fs.readFileSync(database).equals(fs.readFileSync(file("shop/earlier.db")))).toBe(true)
+        })
     )
 
     scenario("the shop starts a day later, and its timers and its cron run", () =>
@@ -184,7 +203,11 @@ for (const version of versions) {
       () =>
         Effect.gen(function* () {
           const backup = path.join(yield* temporaryDirectory, "exported.backup")
-          const { outputLines } = yield* exportShop(file("shop/archive"), backup, shop.index)
+          const { errorLines, outputLines } = yield* exportShop(file("shop/archive"), backup, shop.index)
+          const hasWarned = errorLines.some((line) =>
+            /the cluster ran migration 2 .* its result could differ/.test(String(line))
+          )
+          expect(hasWarned).toBe(process.versions["sqlite"] !== shop.sqlite)
           expect(outputLines.join("\n")).toMatch(new RegExp(`last checked index\\D+${shop.index}\\b`))
           expect(yield* ShopRecording.computeDigests(backup)).toEqual(shop.digests)
         })

@@ -28,11 +28,6 @@ export interface OnDisk<State> {
    * before any migration. The node has locked `directory`; the names in it that begin with `state` belong to the state machine.
    */
   readonly open: (directory: string) => Effect.Effect<Files<State>, StorageError, Scope.Scope>
-  /**
-   * The name and version of a library on which the results of commands depend, such as "SQLite 3.51.3". Members exchange
-   * it when they connect, and log a warning if it differs.
-   */
-  readonly engine?: string | undefined
   /** A state on disk has these instead of versions. Needs `evaluation`. Also used by a node that keeps the state in memory. */
   readonly migrations?: Migrations<State> | undefined
   /**
@@ -114,6 +109,8 @@ export interface StoredRow extends Row {
  * @since 0.1.0
  */
 export interface Evaluation<State> {
+  /** The library that runs the writes in this process. */
+  engine(): Engine
   /** Runs `batch`, in which each command sees the writes of those before it, and then undoes them all. Live queries notice nothing. */
   evaluate(state: State, batch: () => void): void
   /**
@@ -124,12 +121,42 @@ export interface Evaluation<State> {
    * is passed on as it is. Any other exception is a fault of this node.
    */
   capture(state: State, context: CaptureContext, run: () => boolean): Uint8Array | undefined
-  /** Repeats writes on the state on which they were captured, without code of the application. If it throws, the node stops. */
-  replay(state: State, writes: Uint8Array): void
+  /**
+   * Repeats writes on the state on which they were captured, without code of the application. Reports each result that is not
+   * the captured one, keeps it, and continues. If this or `onDifference` throws, the state must answer no more reads, and the
+   * node stops.
+   */
+  replay(state: State, writes: Uint8Array, onDifference: (difference: Difference) => void): void
   /** The number of rows that these writes insert, update or delete, without those of triggers and foreign keys. */
   countChanges(writes: Uint8Array): number
   /** The CPU time that this thread has used. Without it, a pause of the process counts against a command's time limit. */
   cpuMillis?(): number
+}
+
+/**
+ * The version of a library on which the results of writes depend.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Engine {
+  /** Such as "SQLite 3.53.4". Engines with the same name give the same results. */
+  readonly name: string
+  /** What an operator starts to get this engine, such as "Node.js 26.10.0". */
+  readonly runtime: string
+}
+
+/**
+ * A write whose replay has a different result than its evaluation on the leader.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Difference {
+  /** Names the write and both results, for the node's log. */
+  readonly detail: string
+  /** Identifies this node's result. It goes into the digest, so it must follow from the state alone, in every release. */
+  readonly result: string
 }
 
 /**

@@ -9,10 +9,12 @@
  */
 import * as Schema from "effect/Schema"
 import { CertificateRole } from "./CertificateRole.ts"
+import { hasSteps, replaceNodeSteps, withSteps } from "./internal/model/ErrorText.ts"
 import { LogIndex } from "./internal/model/LogIndex.ts"
 import { describe, MembershipRejection } from "./internal/model/Membership.ts"
 import { NodeId } from "./internal/model/NodeId.ts"
 import { SessionId, show } from "./internal/model/SessionId.ts"
+import { Engine } from "./internal/model/Snapshot.ts"
 import { Term } from "./internal/model/Term.ts"
 import * as V8Version from "./internal/model/V8Version.ts"
 
@@ -427,7 +429,10 @@ export class StorageFailure extends Schema.TaggedError<StorageFailure>()("Storag
   detail: Schema.String
 }) {
   override get message() {
-    return `The node stopped because its storage failed: ${this.detail}. Start it again when that is solved`
+    const cause = `The node stopped because its storage failed: ${this.detail}`
+    return hasSteps(cause)
+      ? cause
+      : withSteps(cause, "Remove that cause, and keep the directory as it is", "Start the node again")
   }
 }
 
@@ -610,15 +615,16 @@ export class MigrationFailed extends Schema.TaggedError<MigrationFailed>()("Migr
 }) {
   override get message() {
     if (this.lastThatFits !== undefined)
-      return (
-        `${this.machine}: ${this.migration} were not run, because ${this.detail}. ` +
-        `1. Deploy a release whose list ends with migration ${this.lastThatFits}. 2. Deploy this release again`
+      return withSteps(
+        `${this.machine}: ${this.migration} were not run, because ${this.detail}`,
+        `Deploy a release whose list ends with migration ${this.lastThatFits}`,
+        "Deploy this release again"
       )
-    return (
-      `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}. ` +
-      "1. Start the previous release on this node. " +
-      `2. Correct the migration; or correct the data, and run "effect-raft machine retry-migration ${this.machine}". ` +
-      "3. Deploy the new release again"
+    return withSteps(
+      `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}`,
+      "Start the previous release on this node",
+      `Correct the migration; or correct the data, and run "effect-raft machine retry-migration ${this.machine}"`,
+      "Deploy the new release again"
     )
   }
 }
@@ -635,15 +641,55 @@ export class MigrationChanged extends Schema.TaggedError<MigrationChanged>()("Mi
   migration: Schema.String
 }) {
   override get message() {
-    return `${this.machine}: ${this.migration} of this release differs from the one that the cluster has applied. The data is intact. Restore the text and order of the applied migrations, and append the change as a new one`
+    return withSteps(
+      `${this.machine}: ${this.migration} of this release differs from the one that the cluster has applied`,
+      "Start the previous release on this node; the data is intact",
+      "Restore the text and order of the applied migrations, and append the change as a new one"
+    )
+  }
+}
+
+/**
+ * The node stopped because a command or migration needs a different version of SQLite, which comes with Node.js. Its data is intact.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class EngineMismatch extends Schema.TaggedError<EngineMismatch>()("EngineMismatch", {
+  machine: Schema.String,
+  /** The versions of SQLite (`name`) and of Node.js (`runtime`) in this process. */
+  own: Engine,
+  /** Those of the leader that has written the entry, or those of `voter`. */
+  needed: Engine,
+  /** The statement or the migration. */
+  detail: Schema.String,
+  /** Present if the node has not asked for its migration, because this voter could not run it. */
+  voter: Schema.optionalKey(NodeId)
+}) {
+  override get message() {
+    const { detail, machine, needed, own, voter } = this
+    if (voter !== undefined)
+      return withSteps(
+        `${machine} cannot run ${detail} while this node has ${own.name} (${own.runtime}) and ${voter} has ${needed.name} (${needed.runtime}), because Node.js and the schema must change in separate releases`,
+        "Start this node with the previous release's migrations; nothing was changed",
+        'Give all nodes the same version of Node.js, one at a time ("effect-raft status" shows the versions)',
+        "Deploy the new migrations"
+      )
+    return withSteps(
+      `This node has ${own.name} (${own.runtime}), and cannot apply an entry of ${machine} that was written with ${needed.name}: ${detail}`,
+      "Pause any rollout, and leave the running nodes as they are; no data is lost",
+      `Start this node on its directory with ${needed.runtime}, and wait until it is ready`,
+      "If the nodes still need a different version of Node.js, stop them all cleanly and start them together with it (docs/guides/upgrading-node.md)"
+    )
   }
 }
 
 /** Every step concerns only the node that has stopped, because the quorum may now need all the others. */
-const majorityAdvice =
-  "The majority's state is the cluster's, even if an edited handler has made it. Leave those nodes running as they are: a rollback of one can end the quorum. " +
-  "Start this node with their binary and version of Node.js. If it had those already, or stops again, its saved state is wrong or damaged: " +
-  "remove it from the cluster and add it again with an empty directory"
+const majoritySteps = [
+  "Leave those nodes running as they are: their state is the cluster's, even if an edited handler has made it, and a rollback of one can end the quorum",
+  "Start this node with their binary and version of Node.js",
+  "If it had those already, or stops again, its saved state is wrong or damaged: remove it from the cluster and add it again with an empty directory"
+]
 
 /**
  * The node stopped because its state differs from that of a majority, or at its start, its database from that of a voter.
@@ -663,14 +709,26 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
   v8: Schema.optional(V8Version.Difference)
 }) {
   override get message() {
-    if (this.database !== undefined)
-      return (
-        `At index ${this.index} the database of ${this.machine} on this node differs from that on ${this.others.join(", ")}: ${V8Version.databaseCause}. ` +
-        (this.database.isOutvoted
-          ? "They are a majority, so leave them running. Start this node with their version of Node.js. If it had that already, or stops again, remove it from the cluster and add it again with an empty directory"
-          : "No majority has confirmed a state, so leave the running nodes as they are, and keep all directories. Start all nodes that are down, with the version of Node.js of the running ones")
+    const finding = `At index ${this.index} the database of ${this.machine} on this node differs from that on ${this.others.join(", ")}`
+    if (this.database?.isOutvoted === true)
+      return withSteps(
+        `${finding}, a majority, so it is damaged or was written differently by its version of SQLite`,
+        "Leave the other nodes running",
+        "Check this node's disk, and give it their version of Node.js",
+        ...replaceNodeSteps,
+        'Search the logs of the other nodes for "check its rows": those commands may have had a different effect than their callers were told'
       )
-    return `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority: ${V8Version.describeCause(this.v8)}. ${majorityAdvice}`
+    if (this.database !== undefined)
+      return withSteps(
+        `${finding}, and no majority has confirmed either: ${V8Version.databaseCause}`,
+        "Leave the running nodes as they are, and keep all directories",
+        "Start all nodes that are down at the same time, this one too, with the version of Node.js of the running ones",
+        "Follow the message of the node that then differs from the majority and stops"
+      )
+    return withSteps(
+      `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority: ${V8Version.describeCause(this.v8)}`,
+      ...majoritySteps
+    )
   }
 }
 
@@ -696,17 +754,18 @@ export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("Histor
     const finding = `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} another state than`
     const cause = V8Version.describeCause(this.v8)
     const others = this.others.join(", ")
-    if (this.isOutvoted) return `${finding} on ${others}, a majority: ${cause}. ${majorityAdvice}`
+    if (this.isOutvoted) return withSteps(`${finding} on ${others}, a majority: ${cause}`, ...majoritySteps)
     if (this.others.length > 0)
-      return (
-        `${finding} on ${others}: ${cause}. No majority has confirmed a state, so leave the running nodes as they are, and keep all directories. ` +
-        `Start this node, and any other that is down, with the binary and version of Node.js of ${this.others.join(" or ")}. ` +
+      return withSteps(
+        `${finding} on ${others}: ${cause}`,
+        "No majority has confirmed a state, so leave the running nodes as they are, and keep all directories",
+        `Start this node, and any other that is down, with the binary and version of Node.js of ${this.others.join(" or ")}`,
         'If it stops again, see "An edited handler" in docs/guides/rolling-upgrade.md'
       )
-    return (
-      `${finding} before this start: ${cause}. ` +
-      "Start this node with the binary and version of Node.js with which it last ran, even if this start was a rollback, and leave any other nodes running as they are. " +
-      "Change a handler only in a new version that names this one as previous. " +
+    return withSteps(
+      `${finding} before this start: ${cause}`,
+      "Start this node with the binary and version of Node.js with which it last ran, even if this start was a rollback, and leave any other nodes running as they are",
+      "Change a handler only in a new version that names this one as previous",
       "As a last resort, a cluster that is down anyway can start once with acceptHistory on all nodes, which changes what clients were told"
     )
   }
@@ -785,7 +844,8 @@ export const RaftErrorReason = Schema.Union([
   MigrationPending,
   MigrationFailed,
   MigrationChanged,
-  IdempotencyKeyReused
+  IdempotencyKeyReused,
+  EngineMismatch
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 

@@ -19,6 +19,7 @@ import type {
   IncompatibleSchema,
   MachineFailure,
   BinaryTooOld,
+  EngineMismatch,
   MigrationChanged,
   MigrationFailed,
   HistoryChanged,
@@ -148,6 +149,7 @@ export type StartError =
   | TransportError
   | MachineFailure
   | BinaryTooOld
+  | EngineMismatch
   | IncompatibleSchema
   | HistoryChanged
   | MigrationChanged

@@ -119,6 +119,28 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
   }
 })
 
+it.effect("after a suspicion a node asks for a check until a later round confirms its state", () =>
+  Effect.gen(function* () {
+    const clock = yield* Clock.Clock
+    let requests = 0
+    const { apply, check, receive } = yield* start({
+      nowMillis: () => clock.currentTimeMillisUnsafe(),
+      requestCheck: () => requests++
+    })
+    for (const index of [4, 5]) {
+      check.onSuspicion(index)
+      yield* settle
+    }
+    assert.strictEqual(requests, 1)
+    yield* TestClock.adjust(500)
+    assert.strictEqual(requests, 2)
+    apply(6, 0, () => 1, "Check")
+    yield* receive(n2, 6, checked(1))
+    yield* TestClock.adjust("1 minute")
+    assert.strictEqual(requests, 2)
+  })
+)
+
 it.effect("a single member with another state is logged by name and counted, once", () =>
   Effect.gen(function* () {
     const lines: Array<string> = []

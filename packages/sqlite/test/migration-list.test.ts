@@ -150,7 +150,7 @@ describe("a release with several migrations", () => {
     Effect.gen(function* () {
       const { cluster, follower, notes, other } = yield* start()
       expect((yield* Effect.flip(cluster.deploy(follower, withLarge(3)))).message).toMatch(
-        /migrations 2 to 4 were not run.*524288 bytes.*1\. Deploy a release whose list ends with migration 3/
+        /migrations 2 to 4 were not run.*524288 bytes.*\(1\) Deploy a release whose list ends with migration 3/
       )
       expect(yield* notes.Count()).toBe(2)
       yield* cluster.isolate(other)
@@ -222,15 +222,11 @@ describe("the entry of a migration", () => {
         list.map((sql) => ({ sql })),
         list.length - 1
       )
-      history = MigrationHistory.applyEntry(
-        history,
-        MigrationHistory.toEntry({ id: 1 }, batch).payload,
-        ({ migrations }) => {
-          const { sql } = migrations[0]!
-          if (sql !== "") run.push(sql)
-          return sql.startsWith("bad") ? { at: 0, error: "x".repeat(10_000) } : undefined
-        }
-      )
+      history = MigrationHistory.applyChange(history, batch, ({ migrations }) => {
+        const { sql } = migrations[0]!
+        if (sql !== "") run.push(sql)
+        return sql.startsWith("bad") ? { at: 0, error: "x".repeat(10_000) } : undefined
+      })
     }
     return { history, run }
   }

@@ -55,7 +55,7 @@ it.live("a database that differs at its start is blamed on damage or SQLite, not
     const { failure } = Context.get(yield* cluster.start("n1", Indexed), RaftNode.RaftNode)
     const { message, reason } = yield* Effect.flip(failure)
     assert.strictEqual(reason._tag, "StateDiverged")
-    assert.match(message, /damaged.*versions of SQLite/)
+    assert.match(message, /damaged.*versions? of SQLite/)
     assert.notInclude(message, "handler")
     // A node that fails its start check brings no migration.
     assert.strictEqual((yield* (yield* cluster.leader).status).machines[0]!.migrations!.applied, 1)

@@ -39,6 +39,7 @@ const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
   MigrationPending: "Retry.",
   MigrationFailed: "Correct it.",
   MigrationChanged: "Undo the edit.",
+  EngineMismatch: "Follow the steps in the message.",
   BinaryTooOld: "Start a newer binary.",
   StateDiverged: "Start it with the majority's binary, or replace it.",
   HistoryChanged: "Start only this node with the binary that the message names.",

@@ -185,11 +185,18 @@ const heading = [
 
 const tableOf = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): string => {
   const hasReleases = answers.some(({ status }) => status?.releases !== undefined)
+  const enginesDiffer = new Set(answers.flatMap(({ status }) => engineOf(status)?.name ?? [])).size > 1
   return Table.format([
-    hasReleases ? [...heading, "RELEASE"] : heading,
-    ...answers.map((answer) => rowOf(answer, colours))
+    [...heading, ...(hasReleases ? ["RELEASE"] : []), ...(enginesDiffer ? ["ENGINE"] : [])],
+    ...answers.map((answer) => {
+      const engine = enginesDiffer ? engineOf(answer.status) : undefined
+      return rowOf(answer, colours).concat(engine === undefined ? [] : `${engine.name} (${engine.runtime})`)
+    })
   ])
 }
+
+const engineOf = (status: Admin.Status | null) =>
+  status?.machines.find(({ engine }) => engine !== undefined)?.engine
 
 /** The cell with the node's own label and hash, if it has any. */
 const formatRelease = ({ nodeId, releases = [] }: Admin.Status): ReadonlyArray<string> =>

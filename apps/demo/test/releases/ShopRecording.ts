@@ -47,7 +47,7 @@ export const computeDigests = Effect.fnUntraced(
 
 export type Expected = Effect.Success<ReturnType<typeof record>>
 
-/** Block A is sold before the database file was last written, and block B is only in the log. */
+/** Block A is sold before `earlier.db` was written, and block B after the second migration. */
 export const record = Effect.fnUntraced(function* (directory: string) {
   const data = path.join(directory, "data")
   const backupFile = path.join(directory, "shop.backup")
@@ -108,7 +108,12 @@ export const record = Effect.fnUntraced(function* (directory: string) {
   // Without the backups that follow the migrations, an export has to replay all segments.
   for (const name of fs.globSync("archive/*/backups/*", { cwd: directory }).toSorted().slice(1))
     fs.rmSync(path.join(directory, name))
-  // As if the database had lost its last commits, so that a start must replay them.
-  fs.writeFileSync(databaseFile, earlierDatabase)
-  return { ...expected, digests: yield* computeDigests(backupFile) }
+  // In the place of the database, it is as if that had lost its last commits, so that a start must replay them.
+  fs.writeFileSync(path.join(directory, "earlier.db"), earlierDatabase)
+  return {
+    ...expected,
+    node: process.versions.node,
+    sqlite: process.versions["sqlite"],
+    digests: yield* computeDigests(backupFile)
+  }
 })

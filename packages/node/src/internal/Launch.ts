@@ -4,6 +4,7 @@
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import {
   BinaryTooOld,
+  EngineMismatch,
   HistoryChanged,
   IncompatibleSchema,
   MigrationChanged,
@@ -66,13 +67,19 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
       error instanceof TransportError ||
       error instanceof IncompatibleSchema ||
       error instanceof BinaryTooOld ||
+      error instanceof EngineMismatch ||
       error instanceof HistoryChanged ||
       error instanceof MigrationChanged ||
       error instanceof MigrationFailed ||
       (error instanceof RaftError &&
-        ["HistoryChanged", "StateDiverged", "MigrationChanged", "MigrationFailed", "StorageFailure"].includes(
-          error.reason._tag
-        ))
+        [
+          "EngineMismatch",
+          "HistoryChanged",
+          "StateDiverged",
+          "MigrationChanged",
+          "MigrationFailed",
+          "StorageFailure"
+        ].includes(error.reason._tag))
     )
       error.stack = `${error.name}: ${error.message}`
   })

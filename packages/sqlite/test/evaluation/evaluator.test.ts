@@ -58,7 +58,8 @@ it.effect("commands that an alarm overtakes are evaluated again in their order, 
       { _tag: "Add" },
       { _tag: "Add", "~caller": { kind: "client", id: "ann" } }
     ])
-    expect(committed.at(-1)!.index).toBe(node.appliedIndex())
+    // The last entry is the check for which a stale entry asks.
+    expect(committed.at(-1)!.index).toBe(node.appliedIndex() - 1)
   })
 )
 

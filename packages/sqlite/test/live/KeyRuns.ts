@@ -6,10 +6,9 @@ import * as Random from "effect/Random"
 import { inspect, isDeepStrictEqual } from "node:util"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as Digest from "../../src/internal/sql/Digest.ts"
-import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import { defaultMaxRows } from "../../src/internal/sql/RowBudget.ts"
 import { ConstraintViolated } from "../../src/SqlMachine.ts"
-import { evaluate, watch } from "../sql/Commands.ts"
+import { evaluate, replay, watch } from "../sql/Commands.ts"
 
 /** A run uses small integers and one of these families, whose members are equal under some affinity or collation. */
 const families: ReadonlyArray<ReadonlyArray<unknown>> = [
@@ -213,7 +212,7 @@ export const runSeeds = (count: number) => {
       const before = readTable("p")
       const write = makeStatement("<write>")
       const writes = evaluateWrite(leader, index, write)
-      if (writes !== undefined) for (const node of nodes) evaluation.replay(node, writes)
+      if (writes !== undefined) for (const node of nodes) replay(node, writes)
       const hasWrittenP = !isDeepStrictEqual(before, readTable("p"))
       // With mixed affinities, SQLite can accept a row that its own check of foreign keys, and so a migration, refuses.
       if (index === writeCount / 2 && leader.db.prepare("PRAGMA foreign_key_check").get() === undefined) {

@@ -169,7 +169,7 @@ it("a query that has ended or thrown is told nothing", () => {
 })
 
 it("a statement cannot find out whether its node has subscribers", () => {
-  expect(() => shared.all`WITH raft_key AS (SELECT raft_is_watched(0)) SELECT * FROM raft_key`).toThrow(
+  expect(() => shared.all`WITH raft_key AS (SELECT raft_on_row(0)) SELECT * FROM raft_key`).toThrow(
     "belong to the node"
   )
 })

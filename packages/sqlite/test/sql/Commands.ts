@@ -33,9 +33,15 @@ export const evaluate: typeof capture = (database, ...rest) => {
   return captured
 }
 
+/** Throws if a result is not the evaluated one. */
+export const replay = (database: Database, writes: Uint8Array): void =>
+  evaluation.replay(database, writes, ({ detail }) => {
+    throw new Error(detail)
+  })
+
 export const command = (...parameters: Parameters<typeof capture>): Outcome => {
   const { outcome, writes } = evaluate(...parameters)
-  if (writes !== undefined) evaluation.replay(parameters[0], writes)
+  if (writes !== undefined) replay(parameters[0], writes)
   return outcome
 }
 

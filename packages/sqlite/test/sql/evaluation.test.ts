@@ -5,7 +5,7 @@ import * as Result from "effect/Result"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import type { Sql } from "../../src/SqlMachine.ts"
-import { apply, capture, evaluate, execute, type Options, watch } from "./Commands.ts"
+import { apply, capture, evaluate, execute, replay, type Options, watch } from "./Commands.ts"
 
 const schema = `CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE); CREATE VIRTUAL TABLE f USING fts5(a);
   CREATE TABLE numbers AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100) SELECT i FROM n`
@@ -19,7 +19,7 @@ it("an evaluation leaves no row and no transaction, and only the replay wakes a 
   const hasChanged = watch(database, () => rowsOf(database))
   const writes = record(database, insert(1))
   expect([rowsOf(database), hasChanged(), database.db.isTransaction]).toEqual([[], false, false])
-  evaluation.replay(database, writes)
+  replay(database, writes)
   expect([rowsOf(database), hasChanged()]).toEqual([[1], true])
 })
 
@@ -63,20 +63,9 @@ it("the writes have each text once, the values as they were bound, and the count
   })
   expect(new TextDecoder().decode(writes).match(/VALUES \(\?\)/g)).toHaveLength(1)
   expect(evaluation.countChanges(writes)).toBe(5)
-  evaluation.replay(database, writes)
+  replay(database, writes)
   expect(rowsOf(database)).toEqual([Uint8Array.of(1), Uint8Array.of(2), 3, 4, 5])
 })
-
-it.each(["DELETE FROM t", "INSERT INTO t (a) VALUES (1)"])(
-  "a replay on other rows stops the node: %s",
-  (text) => {
-    const database = inMemory([schema])
-    const writes = record(database, (sql) => sql.execute(text))
-    apply(database, insert(1))
-    expect(() => evaluation.replay(database, writes)).toThrow("differs from the leader's")
-    expect(() => database.commit()).toThrow("differs from the leader's")
-  }
-)
 
 it("a failure after the handler, as of the reply's encoding, undoes the command", () => {
   const database = inMemory([schema])
@@ -114,7 +103,7 @@ describe("a command fails alone", () => {
       log.push(capture(database, {}, insert(3)).writes!)
       expect(rowsOf(database)).toEqual([1, 3])
     })
-    for (const writes of log) evaluation.replay(database, writes)
+    for (const writes of log) replay(database, writes)
     database.commit()
     expect(rowsOf(database)).toEqual([1, 3])
   }

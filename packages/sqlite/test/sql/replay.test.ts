@@ -10,7 +10,7 @@ import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import * as Writes from "../../src/internal/sql/Writes.ts"
 import type { Sql, Value } from "../../src/SqlMachine.ts"
-import { capture } from "./Commands.ts"
+import { capture, replay } from "./Commands.ts"
 
 const schema = `
   CREATE TABLE parents (id INTEGER PRIMARY KEY AUTOINCREMENT, name UNIQUE, n CHECK (n <> 3));
@@ -139,7 +139,7 @@ it.effect.each(Array.from({ length: scaled(20) }, (_, seed) => seed))("seed %i",
       if (choose(numbers) === 0) continue
       follower = reconnect(follower)
       for (const database of [leader, follower]) {
-        for (const writes of log) evaluation.replay(database, writes)
+        for (const writes of log) replay(database, writes)
         expect(dump(database)).toEqual(evaluated)
       }
       if (choose(numbers) < 2) leader.commit()

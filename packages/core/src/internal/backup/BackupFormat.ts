@@ -198,7 +198,8 @@ const checkRanges = ({ snapshot, takenAtMillis }: BackupHeader): string | undefi
     ["termStartMillis", snapshot.termStartMillis, snapshot.lastTimestampMillis],
     ["uptimeMillis", snapshot.uptimeMillis ?? 0, maxMillis],
     ...(snapshot.machines ?? []).flatMap(
-      ({ migrationIndex = 0, scheduleBytes, sessionBytes, upgradeIndex = 0 }) => [
+      ({ engineChangeIndex = 0, migrationIndex = 0, scheduleBytes, sessionBytes, upgradeIndex = 0 }) => [
+        ["engineChangeIndex", engineChangeIndex, snapshot.lastIndex] as const,
         ["migrationIndex", migrationIndex, snapshot.lastIndex] as const,
         ["upgradeIndex", upgradeIndex, snapshot.lastIndex] as const,
         ["sessionBytes", sessionBytes, maxSessionBytes] as const,

@@ -162,6 +162,7 @@ const reasonForSender = (reason: RaftErrorReason): RaftErrorReason => {
     case "ShuttingDown":
     case "StorageFailure":
     case "BinaryTooOld":
+    case "EngineMismatch":
     case "StateDiverged":
     case "HistoryChanged":
     case "MigrationPending":

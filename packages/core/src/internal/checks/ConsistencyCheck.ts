@@ -5,7 +5,7 @@
  * a state machine is not deterministic, its code was changed without a new version, or a copy is damaged. Nothing else
  * would detect this. So each member computes a digest of each machine, and sends them to the others: whenever the
  * timestamps in the log enter a new interval, and at a `Check` entry, for which a node asks when it starts (see
- * StartCheck). A member stops if its state differs from that of a majority. Other differences are logged and counted,
+ * StartCheck) or when a replay has differed (see ReplayCheck). A member stops if its state differs from that of a majority. Other differences are logged and counted,
  * and a member that differs from a voter is not ready until a majority confirms its state. It keeps running, because its
  * state may be the right one.
  *
@@ -45,6 +45,8 @@ export interface ConsistencyCheck {
   readonly onApplied: (entry: Omit<LogEntry, "machine" | "payload">, capture: () => Captured) => void
   /** The state was restored from a snapshot. `timestampMillis` is that of its last entry. */
   readonly onRestored: (timestampMillis: number) => void
+  /** The entry at `index` suggests that states differ. Asks for rounds until a later one confirms or disputes this state. */
+  readonly onSuspicion: (index: number) => void
   readonly onReport: (from: NodeId, report: ReportAt) => void
   /** Call it when the start check has passed: sends the last digests again, which now count at the peers. */
   readonly onChecked: () => void
@@ -109,6 +111,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
   let confirmedIndex = 0
   /** The first round after `confirmedIndex` in which a voter differs. */
   let disputed: Round | undefined
+  let suspectIndex = 0
   let recheckedMillis = Number.NEGATIVE_INFINITY
 
   const nextIntervalAfter = (timestampMillis: number): number =>
@@ -178,14 +181,26 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
     options.requestCheck()
   }
 
+  /** A damaged leader answers callers until it is outvoted, so the first request does not wait for the next interval. */
+  const checkSuspicion = (last: Round | undefined): void => {
+    const isUnderWay =
+      isComputing ||
+      (last !== undefined && last.index >= suspectIndex && !isOver(last, nowMillis(), electionTimeoutMillis))
+    if (!isChecked() || isUnderWay || nowMillis() - recheckedMillis < electionTimeoutMillis) return
+    recheckedMillis = nowMillis()
+    options.requestCheck()
+  }
+
   const compareNext = Effect.gen(function* () {
-    yield* disputed === undefined ? changed.await : Effect.timeoutOption(changed.await, electionTimeoutMillis)
+    const isSettled = disputed === undefined && suspectIndex <= confirmedIndex
+    yield* isSettled ? changed.await : Effect.timeoutOption(changed.await, electionTimeoutMillis)
     changed.closeUnsafe()
     const current = own.map((round) => ({ ...round, reports: reportsAt(round.index) }))
     if (isChecked()) yield* Effect.forEach(current, judge, { discard: true })
     // The node counts as diverged only after the timeout: digests of members that agree may still be under way.
     options.setDiverged(disputed !== undefined && isOver(disputed, nowMillis(), electionTimeoutMillis))
     if (disputed !== undefined) recheckIfDue(current.at(-1)!)
+    else if (suspectIndex > confirmedIndex) checkSuspicion(current.at(-1))
     yield* SubscriptionRef.set(rounds, current)
   })
 
@@ -199,6 +214,11 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
     },
     onRestored: (timestampMillis) => {
       nextMillis = nextIntervalAfter(timestampMillis)
+    },
+    onSuspicion: (index) => {
+      if (index <= suspectIndex) return
+      suspectIndex = index
+      changed.openUnsafe()
     },
     onReport: (from, report) => {
       const earlier = received.get(from)?.filter(({ index }) => index !== report.index) ?? []

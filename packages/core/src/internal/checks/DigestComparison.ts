@@ -3,6 +3,7 @@
  *
  * A member that has started is *unchecked* until its state is found to be the cluster's. Its digests cannot stop a checked
  * member: two nodes that have replayed the log with the same edited handler would otherwise outvote the last correct one.
+ * No handler runs when a database is replayed, so there an unchecked majority is right, also against a checked member.
  */
 import * as Quorum from "../consensus/Quorum.ts"
 import * as Membership from "../model/Membership.ts"
@@ -61,14 +62,15 @@ export const onlyChecked = (reports: ReadonlyMap<NodeId, Report>): ReadonlyMap<N
 
 /**
  * Whether an unchecked node has the cluster's state; `undefined` if that is not known yet. `isOver` says that the voters that
- * have not answered are not waited for.
+ * have not answered are not waited for. `database` is the name of the machine on disk.
  */
 export const judgeStart = (
   self: NodeId,
   own: MachineDigests,
   all: ReadonlyMap<NodeId, Report>,
   membership: Membership.Membership,
-  isOver: boolean
+  isOver: boolean,
+  database?: string
 ): (Comparison & { readonly isSame: boolean }) | undefined => {
   const voters = Membership.votingSets(membership).flat()
   const reports = new Map(Array.from(all).filter(([peer]) => voters.includes(peer)))
@@ -81,7 +83,11 @@ export const judgeStart = (
   if (isConfirmed && hasChecked(agreeing)) return verdict(true)
   // A majority of unchecked nodes must first hear the others, of which one may be checked.
   if (!isOver && voters.some((voter) => voter !== self && !reports.has(voter))) return undefined
-  if (hasChecked(differing)) return verdict(false)
+  const inMemory = own.filter(({ machine }) => machine !== database)
+  const objecting = isConfirmed
+    ? differing.filter((peer) => findDifference(inMemory, reports.get(peer)!.digests))
+    : differing
+  if (hasChecked(objecting)) return verdict(false)
   if (isConfirmed) return verdict(true)
   return reports.size === 0 ? undefined : verdict(differing.length === 0)
 }

@@ -66,20 +66,23 @@ export const complete = Effect.fnUntraced(function* (
       v8: V8Version.findDifference(V8Version.read(), [v8])
     })
   })
+  const membership = Membership.fromPayload(last.payload)
+  const describeAt = (index: LogIndex.LogIndex) => (taken: Omit<ReplicasSnapshot, "chunks">) =>
+    Snapshotter.makeMeta(recovery.by, 0, Configurations.beginning({ index, membership }), {
+      ...taken,
+      clock: { ...taken.clock, index }
+    })
   for (const each of blocks)
     for (const entry of LogEntry.entries(each)) {
       if (entry.index <= snapshotIndex) continue
+      if (replicas.needsCommitBefore(entry))
+        yield* disk!.commit(() => replicas.position(describeAt(replicas.clock.index)))
       yield* tryAtIndex(entry.index, () => replicas.routeEntry(entry))
+      for (const finding of replicas.replayCheck?.findings.splice(0) ?? []) yield* Effect.logError(finding)
       if (entry.index === recorded?.index) yield* checkReplay(recorded)
     }
 
-  const configurations = Configurations.beginning({
-    index: last.index,
-    membership: Membership.fromPayload(last.payload)
-  })
-  const clock = { ...replicas.clock, index: recovery.continuesAfter }
-  const describe = (taken: Omit<ReplicasSnapshot, "chunks" | "clock">) =>
-    Snapshotter.makeMeta(recovery.by, 0, configurations, { ...taken, clock })
+  const describe = describeAt(recovery.continuesAfter)
   const taken = yield* tryAtIndex(last.index, replicas.snapshotWithoutDisk)
   const meta = describe(taken)
   if (disk !== undefined) yield* disk.commit(() => replicas.position(describe))

@@ -4,10 +4,11 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Files } from "../../OnDisk.ts"
-import { messageOf } from "../../RaftError.ts"
+import { type EngineMismatch, messageOf } from "../../RaftError.ts"
 import * as Configurations from "../consensus/Configurations.ts"
 import type { Machine } from "../machine/Machine.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
@@ -51,7 +52,14 @@ const position = Uint8Array.of(0)
 const commitBytes = 4 * 1024 * 1024
 
 const attempt = <A>(index: number, use: () => A) =>
-  Effect.try({ try: use, catch: (cause) => new ReplayFailed({ index, detail: messageOf(cause) }) })
+  Effect.try({ try: use, catch: (cause) => new ReplayFailed({ index, detail: describeFailure(cause) }) })
+
+/** The message of an `EngineMismatch` has the steps for a node. A machine may come with its own copy of that class. */
+const describeFailure = (cause: unknown): string => {
+  if (!Predicate.isTagged(cause, "EngineMismatch")) return messageOf(cause)
+  const { detail, needed, own } = cause as typeof EngineMismatch.Encoded
+  return `${detail}. The cluster ran ${needed.runtime} with ${needed.name}, but this is ${own.runtime} with ${own.name}`
+}
 
 /** Returns the snapshot after the last entry, which can be read until the Scope closes. */
 export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
@@ -65,6 +73,8 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
     meta.lastIndex,
     () => new Replicas(machines, files && { files, position: undefined }, makeReplica)
   )
+  const { replayCheck } = replicas
+  if (replayCheck !== undefined) replayCheck.runsAnyMigration = true
   let { membership } = meta
   let checkedIndex: number | undefined
   let uncommittedBytes = 0
@@ -100,6 +110,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const applyEntries = Effect.fnUntraced(function* (entries: ReadonlyArray<LogEntry>) {
     for (const entry of entries) {
       yield* attempt(entry.index, () => applyEntry(entry))
+      for (const finding of replayCheck?.findings.splice(0) ?? []) yield* Effect.logWarning(finding)
       if (options.digests.has(entry.index)) yield* checkDigests(entry.index)
       if (uncommittedBytes >= commitBytes) yield* commit
     }

@@ -131,10 +131,17 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
   const isOver = (round: ConsistencyCheck.Round) =>
     ConsistencyCheck.isOver(round, nowMillis(), config.electionTimeoutMillis)
 
-  const judge = (round: ConsistencyCheck.Round) => {
+  const judge = (round: ConsistencyCheck.Round, database: string | undefined) => {
     const { digests, index, reports } = round
     const { membership } = node.state()
-    const verdict = DigestComparison.judgeStart(owner.nodeId, digests, reports, membership, isOver(round))
+    const verdict = DigestComparison.judgeStart(
+      owner.nodeId,
+      digests,
+      reports,
+      membership,
+      isOver(round),
+      database
+    )
     return verdict === undefined ? [] : [{ ...verdict, index }]
   }
 
@@ -147,7 +154,10 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
     // An earlier round would not cover all the entries that this node has missed.
     const missedIndex = Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
     const rounds = () => SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > missedIndex)
-    const findVerdict = () => rounds().flatMap(judge).at(0)
+    const findVerdict = () =>
+      rounds()
+        .flatMap((round) => judge(round, peers.database))
+        .at(0)
     // Each request costs every member a digest. The last one is not lost while its entry may be in this node's backlog.
     let backlogIndex = 0
     while (!isOnlyVoter() && findVerdict() === undefined) {

@@ -52,6 +52,7 @@ export const nodeFaultOf = (reason: RaftErrorReason): "NoEffect" | "UnknownEffec
     case "ShuttingDown":
     case "StorageFailure":
     case "BinaryTooOld":
+    case "EngineMismatch":
     case "StateDiverged":
     case "HistoryChanged":
     case "MigrationPending":

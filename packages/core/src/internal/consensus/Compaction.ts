@@ -35,12 +35,14 @@ export const lastToDrop = (state: NodeState, snapshots: Snapshots, context: Read
   )
 
 /**
- * The index of the last removal or upgrade of a state machine. A peer may lack the removed machine or the earlier version, so it
- * must get the snapshot instead of their entries.
+ * The index of the last removal or upgrade of a state machine, or change of its engine. A peer may lack the removed machine, the
+ * earlier version or the earlier engine, so it must get the snapshot instead of their entries.
  */
 export const lastMachineChange = ({ machines = [], removed }: SnapshotMeta): LogIndex.LogIndex =>
   machines
-    .map(({ upgradeIndex }) => upgradeIndex ?? LogIndex.zero)
+    .map(({ engineChangeIndex = LogIndex.zero, upgradeIndex = LogIndex.zero }) =>
+      LogIndex.max(engineChangeIndex, upgradeIndex)
+    )
     .reduce(LogIndex.max, removed?.at(-1)?.index ?? LogIndex.zero)
 
 /** The last index that can be removed, considering only the snapshot. */

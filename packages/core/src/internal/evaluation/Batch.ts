@@ -7,6 +7,7 @@ import * as Predicate from "effect/Predicate"
 import { fromReason, messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { CheckedEntry } from "../calls/Proposals.ts"
 import type { Machine } from "../machine/Machine.ts"
+import type { ReplayCheck } from "../machine/ReplayCheck.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
@@ -34,6 +35,7 @@ export interface EvaluatedReplica {
   readonly sessions: Pick<SessionTable, "isSettled">
   readonly keys: Pick<KeyTable, "findVerdict">
   readonly view: () => AppliedState
+  readonly replayCheck: ReplayCheck | undefined
   readonly isFull: () => boolean
   readonly stateName: () => StateName | undefined
 }

@@ -85,10 +85,14 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     }
   }
 
-  /** Whether this node leads, and has applied the entries of all earlier leaders. */
+  /** Whether this node leads, has applied the entries of all earlier leaders, and the log names its engine. */
   const isReady = (): boolean => {
     const { currentTerm, role } = node.state()
-    return role._tag === "Leader" && node.appliedClock().term === currentTerm
+    return (
+      role._tag === "Leader" &&
+      node.appliedClock().term === currentTerm &&
+      !node.replica.replayCheck!.differsFrom()
+    )
   }
 
   /** The log's clock as an entry would have it that is appended now. */

@@ -1,6 +1,7 @@
 /** Applies evaluated commands, on every node alike. No code of the application runs here. */
 import * as MutableRef from "effect/MutableRef"
-import type { Evaluation } from "../../OnDisk.ts"
+import type { Machine } from "../machine/Machine.ts"
+import { ReplayCheck } from "../machine/ReplayCheck.ts"
 import type { StateBackend } from "../machine/StateBackend.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import { CommandDefect } from "../model/Handler.ts"
@@ -11,14 +12,23 @@ import * as EvaluatedCommand from "./EvaluatedCommand.ts"
 
 /** The part of a state on disk's backend that applies commands. */
 export const make = (
-  evaluation: Evaluation<unknown>,
+  machine: Machine,
   applied: AppliedState,
   schedule: ScheduleTable
-): Required<Pick<StateBackend, "decode" | "execute" | "isStale" | "stateName">> => {
+): Required<Pick<StateBackend, "decode" | "execute" | "isStale" | "replayCheck" | "stateName">> => {
+  const evaluation = machine.evaluation!
+  const replayCheck = new ReplayCheck(machine.name, evaluation.engine())
   const stateName = MutableRef.make(nameStateAt(0))
   return {
     stateName,
-    isStale: (bytes, clock) => EvaluatedCommand.isStale(bytes, stateName.current, clock),
+    replayCheck,
+    isStale: (bytes, clock) => {
+      if (!EvaluatedCommand.isStale(bytes, stateName.current, clock)) return false
+      // This is rare and mostly harmless. But after damage to its own tables, a node may run a command that the others skip as
+      // a duplicate. All later commands are then stale on one side, where no replay could notice it.
+      if (EvaluatedCommand.decode(bytes) !== undefined) replayCheck.suspectIndex = clock.index
+      return true
+    },
     // A command that was not evaluated is stale, and does not get here.
     decode: (bytes, proposed) => proposed ?? EvaluatedCommand.decode(bytes)!,
     execute: (command, meta) => {
@@ -27,7 +37,10 @@ export const make = (
       if (outcome === "Defect") throw toDefect(evaluated)
       const { state, version } = applied.current
       MutableRef.set(stateName, after)
-      if (writes.byteLength > 0) evaluation.replay(state, writes)
+      if (writes.byteLength > 0)
+        evaluation.replay(state, writes, (difference) =>
+          replayCheck.onDifference(tag, meta.index, difference)
+        )
       for (const step of steps) {
         if (typeof step === "string") schedule.cancel(step)
         else schedule.add({ ...step, id: moveItemId(step.id, meta) })

@@ -10,6 +10,7 @@ import type { CommandResult, Restoration, SnapshotOrigin, Tagged } from "../mode
 import type { MigrationBatch } from "../model/RaftMessage.ts"
 import type { StateName } from "../model/Snapshot.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
+import type { ReplayCheck } from "./ReplayCheck.ts"
 
 /** All functions are synchronous. A `CommandDefect` fails one command, and any other exception stops the node. */
 export interface StateBackend {
@@ -19,6 +20,8 @@ export interface StateBackend {
   readonly beforeEntry?: (from: LogClock, to: LogClock, isPresent: boolean) => void
   /** Present if commands are evaluated. It changes with all that a handler can see. */
   readonly stateName?: MutableRef<StateName>
+  /** Present if commands are evaluated. */
+  readonly replayCheck?: ReplayCheck
   /** Whether the command of an entry was not evaluated on this state, and so must not be executed. */
   readonly isStale?: (bytes: Uint8Array, clock: LogClock) => boolean
   /** Decodes the command of an entry. `proposed` is what this node has decoded when it checked the proposal. */

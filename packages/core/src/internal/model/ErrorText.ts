@@ -19,3 +19,19 @@ export const listFrames = (thrown: unknown): ReadonlyArray<string> => {
 /** The escaped `message` on one line, and below it the stack trace of `cause`, if that has one. */
 export const format = ({ cause, message }: { readonly message: string; readonly cause?: unknown }): string =>
   [message, ...listFrames(cause)].map(escape).join("\n")
+
+/** Numbered steps for an operator. They stay on one line, as every message in the log does. */
+export const listSteps = (...steps: ReadonlyArray<string>): string =>
+  `What to do: ${steps.map((step, at) => `(${at + 1}) ${step}`).join(". ")}`
+
+/** The form of a message that stops a node: the cause in one sentence, and then numbered steps. */
+export const withSteps = (cause: string, ...steps: ReadonlyArray<string>): string =>
+  `${cause}. ${listSteps(...steps)}`
+
+export const hasSteps = (message: string): boolean => message.includes(listSteps(""))
+
+/** The steps for a node whose own data is wrong. */
+export const replaceNodeSteps = [
+  'Remove the node from the cluster ("effect-raft member remove")',
+  'Move its directory away, start it with the option "join", and add it again with an empty directory ("effect-raft member add")'
+]

@@ -7,7 +7,7 @@ import { ClusterId } from "./ClusterIdentity.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
 import { ClusterName, GroupId, NodeId } from "./NodeId.ts"
-import { Paused } from "./Snapshot.ts"
+import { Engine, Paused } from "./Snapshot.ts"
 import { Term } from "./Term.ts"
 
 /**
@@ -158,6 +158,8 @@ export type ScheduleStatus = typeof ScheduleStatus.Type
 /** A state machine on one node. */
 export const MachineStatus = Schema.Struct({
   name: Schema.String,
+  /** For a SQL machine: this node's versions, such as `{ name: "SQLite 3.53.4", runtime: "Node.js 26.10.0" }`. */
+  engine: Schema.optionalKey(Engine),
   /** `Waiting`: it was added to this node's list, and is created when every member has it. */
   state: Schema.Literals(["Active", "Waiting", "Removed"]),
   /** The version that the group runs. Commands that older binaries cannot decode are accepted only when it is high enough. */

@@ -45,6 +45,9 @@ const MigrationHistory = Schema.Struct({
 })
 export type MigrationHistory = typeof MigrationHistory.Type
 
+/** The Schema of `OnDisk.Engine`. */
+export const Engine = Schema.Struct({ name: Schema.String, runtime: Schema.String })
+
 /** What operators have paused in a schedule: everything, or the commands and jobs with these names. */
 export const Paused = Schema.Union([Schema.Literal("All"), Schema.Array(Schema.String)])
 export type Paused = typeof Paused.Type
@@ -69,6 +72,12 @@ export const Section = Schema.Struct({
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** Only for a state on disk. */
   stateName: Schema.optionalKey(StateName),
+  /** Only for a state on disk: the engine that the log has named last (see `machine/ReplayCheck`). */
+  engine: Schema.optionalKey(Engine),
+  /** The index of the entry with which that engine replaced a different one. */
+  engineChangeIndex: Schema.optionalKey(LogIndex),
+  /** A hash of the replays whose results were not the leader's. Absent if there was none. */
+  differences: Schema.optionalKey(Schema.Natural),
   /** The totals of a schedule whose items are rows of the state, so that a start need not count them. Absent if it is empty. */
   scheduleRows: Schema.optionalKey(
     Schema.Array(

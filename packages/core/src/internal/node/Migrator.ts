@@ -12,6 +12,7 @@ import { describeBatch, describeMigration, maxBatchBytes } from "../machine/Migr
 import { until } from "../model/Condition.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import type { MigrationBatch, RequestMigration } from "../model/RaftMessage.ts"
+import * as EngineCheck from "../peers/EngineCheck.ts"
 import * as MigrationHistory from "../replica/MigrationHistory.ts"
 import type { Replica } from "../replica/Replica.ts"
 import type { Node } from "./Node.ts"
@@ -47,6 +48,23 @@ export const serve = Effect.fnUntraced(function* (
           `${machine.name}: ${describeMigration(failure)} has failed, and changed nothing: ${failure.error}`
         )
       )
+  }
+})
+
+/** Names this node's engine in the log whenever it becomes the leader after one with a different engine. Its evaluator waits for that. */
+export const announceEngine = Effect.fnUntraced(function* (
+  node: Node,
+  running: RunningNode,
+  replica: Replica
+) {
+  let checkedTerm = 0
+  while (true) {
+    yield* until(node.status, ({ role, term }) => role === "Leader" && term > checkedTerm)
+    const { currentTerm } = node.state()
+    yield* until(node.applied, (applied) => applied > 0 && running.replicas.clock.term >= currentTerm)
+    if (replica.lifecycle() === "Removed" || !replica.replayCheck!.differsFrom()) checkedTerm = currentTerm
+    else if (!(yield* Effect.isSuccess(running.propose(MigrationHistory.toEntry(replica.machine, "None")))))
+      yield* Effect.sleep(node.config.heartbeatIntervalMillis)
   }
 })
 
@@ -94,6 +112,9 @@ export const run = Effect.fnUntraced(function* (
     const state = node.state()
     const leader = NodeState.leaderOf(state)
     if (leader === null) return
+    // Those voters would stop at the entry, and might take the quorum with them.
+    const mismatch = EngineCheck.checkVoters(machine, state, running.attributesOf, describeBatch(batch))
+    if (mismatch !== undefined && !isNew(replica)) return yield* mismatch
     // A new cluster gets its whole list, which is no news.
     if (batch.position !== loggedPosition && node.recovered.history !== "None")
       yield* Effect.logInfo(`${machine.name}: waiting for ${describeBatch(batch)}`)

@@ -46,7 +46,7 @@ export interface Peers {
 export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
   const { address, attributes, machines, nodeId } = options
   const { mailbox, supervisor, tracer } = node
-  const engine = machines.find(({ onDisk }) => onDisk !== undefined)?.onDisk?.engine
+  const engine = machines.find(({ kind }) => kind === "Disk")?.evaluation?.engine()
   const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
   const dropped = yield* DroppedMessages.make(node.nowMillis)
   const catchUpLog = CatchUpLog.make(node.nowMillis)

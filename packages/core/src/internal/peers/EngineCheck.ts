@@ -1,31 +1,52 @@
 /**
- * Warns about a peer whose state machine runs on another engine (see `OnDisk.engine`). It is not refused, because engines
- * must differ for a while during a rolling upgrade.
+ * Compares the engine of this node's database with those of its peers (see `OnDisk.Engine`). A peer with a different one is not
+ * refused, because engines must differ for a while during a rolling upgrade.
  */
 import * as Effect from "effect/Effect"
+import type { Engine } from "../../OnDisk.ts"
+import { EngineMismatch } from "../../RaftError.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import type { Machine } from "../machine/Machine.ts"
+import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { Endpoint } from "../ports/RaftTransport.ts"
 import type { Turn } from "../trace/RaftTrace.ts"
 
-const attribute = "engine"
-
 /** The transport attributes by which a node announces its engine. */
-export const attributesOf = (engine: string | undefined): Record<string, string> =>
-  engine === undefined ? {} : { [attribute]: engine }
+export const attributesOf = (engine: Engine | undefined): Record<string, string> =>
+  engine === undefined ? {} : { engine: engine.name, runtime: engine.runtime }
+
+const fromAttributes = ({ engine, runtime = "" }: Readonly<Record<string, string>>): Engine | undefined =>
+  engine === undefined ? undefined : { name: engine.slice(0, 100), runtime: runtime.slice(0, 100) }
+
+/** Why this node must not ask for a migration: a voter had a different engine when it last connected. */
+export const checkVoters = (
+  machine: Machine,
+  { membership, self }: NodeState,
+  attributesOfPeer: Endpoint["attributesOf"],
+  migration: string
+): EngineMismatch | undefined => {
+  const own = machine.evaluation!.engine()
+  for (const voter of Membership.votingSets(membership).flat()) {
+    const needed = voter === self ? undefined : fromAttributes(attributesOfPeer(voter))
+    if (needed !== undefined && needed.name !== own.name)
+      return new EngineMismatch({ machine: machine.name, own, needed, detail: migration, voter })
+  }
+  return undefined
+}
 
 /** Returns what to log after a turn: one warning for each peer, until that peer changes its engine again. */
-export const make = (engine: string | undefined, endpoint: Pick<Endpoint, "attributesOf">) => {
+export const make = (engine: Engine | undefined, endpoint: Pick<Endpoint, "attributesOf">) => {
   const known = new Map<NodeId, string>()
   const check = (peer: NodeId): Effect.Effect<void> => {
-    const other = endpoint.attributesOf(peer)[attribute]
+    const other = fromAttributes(endpoint.attributesOf(peer))?.name
     if (other === undefined || known.get(peer) === other) return Effect.void
     known.set(peer, other)
-    return other === engine
+    return other === engine!.name
       ? Effect.void
       : Effect.logWarning(
-          `This node runs its state machine on ${engine}, but ${peer} on ${other.slice(0, 100)}. The same command may ` +
-            "have different results on them, and a node whose state differs from the majority's stops. This is expected " +
-            "during a rolling upgrade: finish it soon, so that all members run the same version"
+          `This node runs ${engine!.name}, but ${peer} runs ${other}. This is expected while you change the version of Node.js. ` +
+            "Finish that soon: until then no migration can run, and a node stops if a command has a different result on it than on the leader"
         )
   }
   return ({ events }: Turn): Effect.Effect<void> | undefined => {

@@ -14,6 +14,7 @@ import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
+import { listSteps, replaceNodeSteps } from "../model/ErrorText.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -226,8 +227,10 @@ export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignSto
  * @category functions
  * @since 0.1.0
  */
-export const damageAdvice =
-  "Remove the node from the cluster and add it again with an empty directory; if it is the only node, restore a backup. Do not put an older copy of the directory in its place: the copy lacks votes and entries that the node has acknowledged"
+export const damageAdvice = listSteps(
+  "If it is the only node, restore a backup and skip the other steps. Never put an older copy of the directory in its place: the copy lacks votes and entries that the node has acknowledged",
+  ...replaceNodeSteps
+)
 
 /**
  * The store contains bytes that have changed since they were written. Nothing was changed.

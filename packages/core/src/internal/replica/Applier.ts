@@ -12,7 +12,7 @@ import * as Formatter from "effect/Formatter"
 import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import { type BinaryTooOld, CommandFailed, type MachineFailure } from "../../RaftError.ts"
+import { CommandFailed } from "../../RaftError.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Applied, PendingProposal, AppendedProposals } from "../calls/Proposals.ts"
@@ -67,10 +67,15 @@ export interface Observers {
   readonly consistencyCheck: {
     readonly onApplied: (entry: LogEntry.LogEntry, capture: Replicas["digest"]) => void
     readonly onRestored: (timestampMillis: number) => void
+    readonly onSuspicion: (index: number) => void
   }
   readonly startCheck: { readonly onApplied: (entry: LogEntry.EntryId) => void }
   readonly slowSteps: Pick<SlowSteps, "check">
-  readonly snapshots: { readonly onApplied: () => void; readonly onRestored: (sizeBytes: number) => void }
+  readonly snapshots: {
+    readonly onApplied: () => void
+    readonly onRestored: (sizeBytes: number) => void
+    readonly onDisk?: { readonly commit: Effect.Effect<void, StorageError> } | undefined
+  }
 }
 
 /** The state machines of a node, and how far they are. Only the fiber of {@link run} changes them. */
@@ -80,6 +85,8 @@ export class Applier {
   private readonly restorer: SnapshotRestorer.SnapshotRestorer
   private applied = LogIndex.zero
   private restored = LogIndex.zero
+  /** The last entry before which a batch has ended so that the files can be committed. */
+  commitBeforeIndex = 0
   /** The entries for which `tookEffect` is false, in ascending order. */
   private readonly notApplied = new Set<LogIndex.LogIndex>()
   /** Adds a chunk of a leader's snapshot, which may be installed later. */
@@ -171,6 +178,14 @@ export class Applier {
         const blockEnd = LogEntry.lastIndex(block)
         for (let index = block.firstIndex; index <= blockEnd; index = LogIndex.plus(index, 1)) {
           const entry = LogEntry.entryAt(block, index)
+          if (
+            entry.kind === "Migration" &&
+            index > this.commitBeforeIndex &&
+            this.replicas.needsCommitBefore(entry)
+          ) {
+            this.commitBeforeIndex = index
+            break batch
+          }
           const reply = this.replicas.routeEntry(entry, proposals.takeDecoded(entry))
           // One reading of the clock per entry times the handler and ends the slice.
           const nowMillis = this.node.nowMillis()
@@ -218,13 +233,14 @@ export const run = Effect.fnUntraced(function* (
   node: ApplyingNode,
   applier: Applier,
   observers: Observers
-): Effect.fn.Return<never, MachineFailure | BinaryTooOld | StorageError> {
+): Effect.fn.Return<never, SnapshotRestorer.Failure> {
   const publishAppliedIndex = () => {
     node.reads.onApplied(applier.appliedIndex())
     return SubscriptionRef.set(node.applied, applier.appliedIndex())
   }
   const change = <A, E>(effect: Effect.Effect<A, E>) => node.disk?.change(effect) ?? effect
   const { replicas } = applier
+  const { replayCheck } = replicas
   let reported = describeMachines(replicas)
   /** Logs switches of version and removals of machines, also when their entries are replayed after a restart. */
   const logChanges = () => {
@@ -248,6 +264,7 @@ export const run = Effect.fnUntraced(function* (
     }
     while (applier.appliedIndex() < message.commitIndex) {
       const { upgrades } = replicas
+      const { commitBeforeIndex } = applier
       const failures = yield* Effect.try({
         try: () => applier.applyBatch(message, observers),
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
@@ -256,6 +273,12 @@ export const run = Effect.fnUntraced(function* (
       if (replicas.upgrades !== upgrades) yield* logChanges()
       yield* publishAppliedIndex()
       if (failures.length > 0) yield* logFailedCommands(failures)
+      if (replayCheck !== undefined && replayCheck.suspectIndex > 0) {
+        if (replayCheck.findings.length > 0) yield* logDifferences(replayCheck.findings.splice(0))
+        observers.consistencyCheck.onSuspicion(replayCheck.suspectIndex)
+      }
+      // Even before the start check, which this process cannot pass if a later entry needs a different engine.
+      if (applier.commitBeforeIndex !== commitBeforeIndex) yield* observers.snapshots.onDisk!.commit
       // The runtime yields after a number of steps, however long they take.
       if (applier.appliedIndex() < message.commitIndex) yield* Effect.yieldNow
     }
@@ -305,4 +328,10 @@ const logFailedCommands = (failures: ReadonlyArray<CommandFailed>) =>
   Effect.andThen(
     Metric.update(RaftMetrics.commandFailures, failures.length),
     Effect.forEach(failures, (failure) => Effect.logError(ErrorText.format(failure)), { discard: true })
+  )
+
+const logDifferences = (findings: ReadonlyArray<string>) =>
+  Effect.andThen(
+    Metric.update(RaftMetrics.replayDifferences, findings.length),
+    Effect.forEach(findings, (finding) => Effect.logError(finding), { discard: true })
   )

@@ -8,6 +8,7 @@ import { describeBatch } from "../machine/MigrationList.ts"
 import type { StateBackend } from "../machine/StateBackend.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { lastHandler } from "../model/Handler.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import { IoFailed, StorageError } from "../ports/RaftStorage.ts"
 import * as Replay from "../evaluation/Replay.ts"
 import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
@@ -18,10 +19,12 @@ export const make = (machine: Machine, schedule: ScheduleTable): StateBackend =>
   const { migrations, scrub } = machine
   const structure = MemoryBackend.make(machine)
   const { applied } = structure
+  const replay = Replay.make(machine, applied, schedule)
 
   const migrate: NonNullable<StateBackend["migrate"]> = (batch, clock) => {
     const { state } = applied.current
     const name = describeBatch(batch)
+    replay.replayCheck.beforeMigration(name, clock.index)
     lastHandler.machine = machine.name
     lastHandler.name = name
     try {
@@ -37,11 +40,19 @@ export const make = (machine: Machine, schedule: ScheduleTable): StateBackend =>
 
   return {
     ...structure,
-    ...Replay.make(machine.evaluation!, applied, schedule),
+    ...replay,
     beforeEntry: (from, to, isPresent) => {
       if (isPresent && scrubStep(from) !== scrubStep(to)) scrub?.(applied.current.state)
     },
-    migrate
+    migrate,
+    // The digest of a large state covers only some rows at a time, but every digest must show a replay that has differed.
+    digest: () => {
+      const history = `${replay.stateName.current.join()} ${replay.replayCheck.saved.differences ?? 0}`
+      return StateDigest.combine([
+        StateDigest.ofChunks([new TextEncoder().encode(history)]),
+        structure.digest()
+      ])
+    }
   }
 }
 

@@ -7,7 +7,7 @@ import * as CallerHeader from "../model/CallerHeader.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
-import { decodeChange } from "./MigrationHistory.ts"
+import { decodeEntry } from "./MigrationHistory.ts"
 
 export interface EntrySummary {
   /** The name of a command, or in parentheses what else the entry does. */
@@ -56,6 +56,7 @@ const describeOther = ({ kind, payload }: LogEntry): string | undefined => {
     return version === UpgradeEntry.removed ? "removal of the machine" : `version ${version}`
   }
   if (kind !== "Migration") return undefined
-  const change = decodeChange(new TextDecoder().decode(payload))
+  const { change, engine } = decodeEntry(payload)
+  if (change === "None") return `change to ${engine.name} of ${engine.runtime}`
   return change === "Retry" ? "retry of migrations" : describeBatch(change)
 }

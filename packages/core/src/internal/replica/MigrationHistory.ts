@@ -17,7 +17,7 @@ import { describeMigration, maxBatchBytes, measureBytes } from "../machine/Migra
 import type { NewEntry } from "../model/LogEntry.ts"
 import { MigrationBatch } from "../model/RaftMessage.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
-import type { MigrationHistory } from "../model/Snapshot.ts"
+import { Engine, type MigrationHistory } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 
 /** Every commit of the state stores the history, so it must stay small. The oldest failure is dropped first. */
@@ -26,14 +26,20 @@ const maxErrorLength = 500
 
 export const empty: MigrationHistory = { hashes: [], failures: [] }
 
-/** The payload of a `Migration` entry, as JSON. "Retry" is an operator's request to forget the failures. */
-const Change = Schema.Union([MigrationBatch, Schema.Literal("Retry")])
-export const decodeChange = Schema.decodeSync(Schema.fromJsonString(Change))
+/** "Retry" is an operator's request to forget the failures. With "None", a leader only names its engine. */
+const Change = Schema.Union([MigrationBatch, Schema.Literals(["Retry", "None"])])
 
-export const toEntry = (machine: Pick<Machine, "id">, change: typeof Change.Type): NewEntry => ({
+/** The payload of a `Migration` entry, as JSON. `engine` is that of the leader (see `machine/ReplayCheck`). */
+const decodeJson = Schema.decodeSync(Schema.fromJsonString(Schema.Struct({ engine: Engine, change: Change })))
+export const decodeEntry = (payload: Uint8Array) => decodeJson(new TextDecoder().decode(payload))
+
+export const toEntry = (
+  machine: Pick<Machine, "evaluation" | "id">,
+  change: typeof Change.Type
+): NewEntry => ({
   kind: "Migration",
   machine: machine.id,
-  payload: new TextEncoder().encode(JSON.stringify(change))
+  payload: new TextEncoder().encode(JSON.stringify({ engine: machine.evaluation!.engine(), change }))
 })
 
 /** Git changes line endings on some systems, which must not count as an edit. Nor does a new name. */
@@ -67,12 +73,12 @@ export const isSettled = (history: MigrationHistory, batch: MigrationBatch): boo
   batch.position <= history.hashes.length || findFailure(history, batch) !== undefined
 
 /** Returns the history after a `Migration` entry. `run` changes the state, or returns why that has failed on all nodes alike. */
-export const applyEntry = (
+export const applyChange = (
   history: MigrationHistory,
-  payload: Uint8Array,
+  change: typeof Change.Type,
   run: (batch: MigrationBatch) => MigrationFailure | undefined
 ): MigrationHistory => {
-  const change = decodeChange(new TextDecoder().decode(payload))
+  if (change === "None") return history
   if (change === "Retry") return { ...history, failures: [] }
   const { failures, hashes, imported } = history
   const { isPartial, migrations, position, previousHash } = change

@@ -8,7 +8,7 @@
 import type * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as MutableRef from "effect/MutableRef"
-import { CommandFailed, messageOf, MachineNotActive } from "../../RaftError.ts"
+import { CommandFailed, EngineMismatch, messageOf, MachineNotActive } from "../../RaftError.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
 import * as ErrorText from "../model/ErrorText.ts"
@@ -46,6 +46,7 @@ import * as LiveQueries from "../live/LiveQueries.ts"
 import type { Machine, Interceptor } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 import type { StateBackend } from "../machine/StateBackend.ts"
+import type { ReplayCheck } from "../machine/ReplayCheck.ts"
 import * as Requests from "../live/Requests.ts"
 import * as DiskBackend from "./DiskBackend.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
@@ -75,6 +76,8 @@ export interface Replica {
   readonly keys: Pick<KeyTable, "findVerdict" | "has">
   /** Only a state on disk has one. */
   readonly stateName: () => StateName | undefined
+  /** Only a state on disk has one. */
+  readonly replayCheck: ReplayCheck | undefined
   /** "Absent" until the first entry of this machine is applied. */
   readonly lifecycle: () => "Absent" | "Present" | "Removed"
   /** The error for a read after the machine was removed. */
@@ -147,6 +150,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
   const { table } = machine
   const schedule = new ScheduleTable(table && (() => table(backend.applied.state, "schedule")))
   let backend: StateBackend = makeBackend(machine, files, schedule)
+  const { replayCheck } = backend
   let liveQueries = LiveQueries.make(machine, backend.applied)
   const sessions = new SessionTable()
   const keys = new KeyTable(table && (() => table(backend.applied.state, "keys")))
@@ -212,7 +216,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
     } catch (cause) {
       const isApplied = cause instanceof MissingReply
       planner.end(isApplied)
-      if (cause instanceof StorageError) throw cause
+      if (cause instanceof StorageError || cause instanceof EngineMismatch) throw cause
       const thrown = command === undefined ? cause : LocalCause.inCommand(machine.name, command._tag, cause)
       if (!(cause instanceof CommandDefect)) throw thrown
       result = new CommandFailed({ index: meta.index, isApplied, detail: messageOf(cause) })
@@ -284,6 +288,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
     sessions,
     keys,
     stateName: () => backend.stateName?.current,
+    replayCheck,
     lifecycle: () => lifecycle,
     checkRemoved: () =>
       lifecycle === "Removed"
@@ -324,9 +329,11 @@ export const make = (machine: Machine, files?: Files): Replica => {
         case "Upgrade":
           return upgrade(clock, UpgradeEntry.fromPayload(payload))
         case "Migration": {
+          const { change, engine } = MigrationHistory.decodeEntry(payload)
           const { length } = migrations.hashes
           renameState(nameStateAt(index))
-          migrations = MigrationHistory.applyEntry(migrations, payload, (next) =>
+          replayCheck!.setEngine(engine, index)
+          migrations = MigrationHistory.applyChange(migrations, change, (next) =>
             backend.migrate!(next, clock)
           )
           if (migrations.hashes.length > length) migrationIndex = index
@@ -396,6 +403,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           ...(isFull && { isFull }),
           ...ScheduleReport.summarize(schedule),
           ...(backend.stateName && { stateName: backend.stateName.current }),
+          ...replayCheck?.saved,
           signatureHash: Signature.hash(machine.signatures()[version]!),
           ...(totals && { keys: totals }),
           sessionBytes: sessionTable.byteLength + (totals?.savedBytes ?? 0),
@@ -456,6 +464,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           schedule.pauses.set(section.paused)
           setFull(section.isFull === true)
           renameState(section.stateName ?? nameStateAt(0))
+          replayCheck?.restore(section)
           upgradeIndex = section.upgradeIndex
           migrations = section.migrations ?? MigrationHistory.empty
           migrationIndex = section.migrationIndex

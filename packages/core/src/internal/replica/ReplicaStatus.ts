@@ -30,6 +30,7 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
     state: isRemoved ? "Removed" : node.admission.isWaiting(replica) ? "Waiting" : "Active",
     version,
     oldestVersion: inSnapshot?.version ?? machine.firstVersion,
+    ...(replica.replayCheck && { engine: replica.replayCheck.ownEngine }),
     ...(machine.migrations && {
       migrations: MigrationHistory.toStatus(replica.migrations(), machine.migrations.list.length)
     }),

@@ -23,6 +23,8 @@ import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import type { Position } from "../snapshots/Position.ts"
 import * as Sections from "../snapshots/Sections.ts"
 import type { SnapshotRestoration } from "../snapshots/SnapshotRestorer.ts"
+import type { ReplayCheck } from "../machine/ReplayCheck.ts"
+import * as MigrationHistory from "./MigrationHistory.ts"
 import * as Replica from "./Replica.ts"
 import type { Machine } from "../machine/Machine.ts"
 
@@ -39,6 +41,8 @@ export class Replicas {
   readonly all: ReadonlyArray<Replica.Replica>
   /** The replica whose state is in files. */
   readonly onDisk: Replica.Replica | undefined
+  /** That of the one replica whose commands are evaluated, with or without files. */
+  readonly replayCheck: ReplayCheck | undefined
   private readonly byId: ReadonlyMap<MachineId.MachineId, Replica.Replica>
   /** The index of the position with which the files were opened. */
   private readonly recoveredIndex: number
@@ -62,6 +66,7 @@ export class Replicas {
     this.byId = new Map(this.all.map((replica) => [replica.machine.id, replica]))
     this.listed = machines.map(({ id }) => this.byId.get(id)!)
     this.onDisk = disk && this.all.at(-1)
+    this.replayCheck = this.all.find(({ replayCheck }) => replayCheck !== undefined)?.replayCheck
     this.recoveredIndex = disk?.position?.meta.lastIndex ?? 0
     if (disk?.position === undefined) return
     const { meta, tables } = disk.position
@@ -104,9 +109,22 @@ export class Replicas {
     return replica === skipped ? undefined : replica.applyEntry(entry, clock, decoded)
   }
 
-  /** The index of the last removal or upgrade of a machine, or 0. */
+  /**
+   * Whether the files must be committed before this entry, because it changes their engine. Otherwise a start could have to
+   * replay entries of two engines, and neither engine might be able to apply them all.
+   */
+  needsCommitBefore({ index, kind, machine, payload }: LogEntry): boolean {
+    return (
+      kind === "Migration" &&
+      machine === this.onDisk?.machine.id &&
+      index > this.recoveredIndex &&
+      this.replayCheck!.differsFrom(MigrationHistory.decodeEntry(payload).engine)
+    )
+  }
+
+  /** The index of the last removal or upgrade of a machine, or change of its engine, or 0. */
   lastChangeIndex(): number {
-    let index: number = this.removed.at(-1)?.index ?? 0
+    let index = Math.max(this.removed.at(-1)?.index ?? 0, this.replayCheck?.saved.engineChangeIndex ?? 0)
     for (const { upgradeIndex } of this.all) index = Math.max(index, upgradeIndex() ?? 0)
     return index
   }

@@ -8,7 +8,7 @@
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
-import { MachineFailure, messageOf, BinaryTooOld } from "../../RaftError.ts"
+import { MachineFailure, messageOf, BinaryTooOld, EngineMismatch } from "../../RaftError.ts"
 import * as LocalCause from "../model/LocalCause.ts"
 import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
@@ -35,7 +35,7 @@ export interface SnapshotRestorer {
   readonly restore: (
     index: LogIndex.LogIndex,
     onReplaced: (restored: Restored) => void
-  ) => Effect.Effect<void, MachineFailure | BinaryTooOld | StorageError>
+  ) => Effect.Effect<void, Failure>
   /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
   readonly forget: (index: LogIndex.LogIndex) => void
 }
@@ -168,11 +168,10 @@ const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? fal
 const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
 
+export type Failure = MachineFailure | BinaryTooOld | EngineMismatch | StorageError
+
 /** The reason for stopping a node after its state machine threw at `index`. */
-export const failure = (
-  index: LogIndex.LogIndex,
-  cause: unknown
-): MachineFailure | BinaryTooOld | StorageError =>
-  cause instanceof BinaryTooOld || cause instanceof StorageError
+export const failure = (index: LogIndex.LogIndex, cause: unknown): Failure =>
+  cause instanceof BinaryTooOld || cause instanceof EngineMismatch || cause instanceof StorageError
     ? cause
     : LocalCause.attach(new MachineFailure({ index, detail: messageOf(cause) }), cause)

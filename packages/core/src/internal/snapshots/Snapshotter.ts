@@ -44,7 +44,7 @@ const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): n
 export interface SnapshotSource {
   readonly log: RaftLog.RaftLog
   readonly index: LogIndex.LogIndex
-  /** The index of the last removal or upgrade of a machine, or 0. A binary without the old code starts only from a later snapshot. */
+  /** See `Replicas.lastChangeIndex`. A binary without the old code or engine starts only from a later snapshot. */
   readonly machineChangeIndex: number
   /** Captures the current state. */
   readonly snapshot: () => MachineSnapshot

@@ -133,6 +133,11 @@ export const messagesDropped = Metric.counter("raft_messages_dropped_total", {
   incremental: true
 })
 
+export const replayDifferences = Metric.counter("raft_replay_differences_total", {
+  description: "SQL commands that wrote different rows on this node than on the leader, with the same SQLite",
+  incremental: true
+})
+
 export const stateDifferences = Metric.counter("raft_state_differences_total", {
   description: "Members with another state than this node at the same index",
   incremental: true

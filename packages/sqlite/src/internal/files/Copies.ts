@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import { scrubTable } from "../sql/Digest.ts"
 import { selectDropScript } from "../sql/NodeTables.ts"
+import * as ComputedIndexes from "./ComputedIndexes.ts"
 import * as CopyFormat from "./CopyFormat.ts"
 import * as Disk from "./Disk.ts"
 import { damaged, ioFailed, messageOf } from "./FileErrors.ts"
@@ -82,7 +83,7 @@ export const serve = Effect.fnUntraced(function* (path: string, position: Uint8A
   return copy
 })
 
-/** Writes the image in a snapshot durably to a new file. The caller removes that after a failure. */
+/** Writes the image in a snapshot durably to a new file, and returns the name of its SQLite. The caller removes the file after a failure. */
 export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
   snapshot: Stream.Stream<Uint8Array, E, R>,
   path: string,
@@ -101,8 +102,9 @@ export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
     unsyncedBytes += chunk.byteLength
     return decode(() => add(chunk)).pipe(Effect.flatMap(file.append), Effect.andThen(syncIfDue))
   })
-  yield* decode(finish)
+  const engine = yield* decode(finish)
   yield* file.sync
+  return engine
 }, Effect.scoped)
 
 /** Leaves only the machine's tables in an image. A snapshot has no position, but has the scrub and the schedule, which are replicated. */
@@ -119,12 +121,13 @@ export const receive = Effect.fnUntraced(function* (
   path: string,
   position: Uint8Array
 ) {
-  yield* writeImage(snapshot, path, (message) => ioFailed("install", path, message))
+  const engine = yield* writeImage(snapshot, path, (message) => ioFailed("install", path, message))
   yield* Effect.scoped(
     Effect.gen(function* () {
       const thread = yield* Thread.open(path)
       yield* thread.exec(`${asScratch}; ${Position.create}`)
       yield* thread.get(Position.write, ...Position.toValues(position))
+      yield* ComputedIndexes.rebuild(thread, { name: engine })
       yield* thread.exec("PRAGMA journal_mode = WAL")
     })
   )

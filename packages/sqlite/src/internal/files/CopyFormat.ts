@@ -8,12 +8,15 @@
  * | 4 | format version |
  * | 4 | CRC-32 of the image |
  * | 8 | length of the image (float64) |
+ * | 32 | the SQLite that has written it, such as "SQLite 3.53.4", padded with spaces |
  */
 import * as Bytes from "effect/Bytes"
+import * as Sqlite from "../sql/Sqlite.ts"
 
 const magic = new TextEncoder().encode("raft-sql")
 const formatVersion = 1
-const headerBytes = 24
+const [engineAt, engineBytes] = [24, 32]
+const headerBytes = engineAt + engineBytes
 
 const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
@@ -27,6 +30,7 @@ export const header = (imageBytes: number, imageChecksum: number): Uint8Array =>
   viewOf(bytes).setUint32(8, formatVersion, true)
   viewOf(bytes).setUint32(12, imageChecksum, true)
   viewOf(bytes).setFloat64(16, imageBytes, true)
+  bytes.set(new TextEncoder().encode(Sqlite.describeEngine().name.padEnd(engineBytes)), engineAt)
   return bytes
 }
 
@@ -40,7 +44,8 @@ export const wrap = (image: Uint8Array): Array<Uint8Array> => [
 export interface Decoder {
   /** Returns the part of `chunk` that belongs to the image. */
   readonly add: (chunk: Uint8Array) => Uint8Array
-  readonly finish: () => void
+  /** Returns the name of the SQLite that has written the image. */
+  readonly finish: () => string
 }
 
 export const decoder = (): Decoder => {
@@ -77,6 +82,7 @@ export const decoder = (): Decoder => {
         throw new Error(`the snapshot is damaged: it has ${found} bytes, expected ${expected}`)
       if (sum !== viewOf(head).getUint32(12, true))
         throw new Error("the snapshot is damaged: its checksum does not match")
+      return new TextDecoder().decode(head.subarray(engineAt)).trimEnd()
     }
   }
 }

@@ -22,9 +22,7 @@ import * as Generation from "./Generation.ts"
 import * as Position from "./Position.ts"
 
 export const onDisk = (limits: Generation.WalLimits = Generation.defaultLimits): OnDisk<Database> => ({
-  open: (directory) => open(directory, limits),
-  // A remote client also defines the machine, and may have no `process`.
-  engine: typeof process === "undefined" ? undefined : `SQLite ${process.versions["sqlite"]}`
+  open: (directory) => open(directory, limits)
 })
 
 export const nameOf = (generation: number) => `state.${generation}.db`
@@ -86,7 +84,7 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
       database.begin()
       current.db.exec(Position.create)
     })
-  }
+  } else yield* current.rebuildIndexes(recovered.engine, recovered.position)
   // After a crash of the process, the last commits may be only in the page cache.
   yield* current.flush
   let sizeBytes = yield* attempt("open", current.path, current.sizeBytes)
@@ -140,7 +138,7 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
 
   const files: Files<Database> = {
     state: database,
-    recovered,
+    recovered: recovered?.position,
     sizeBytes: () => sizeBytes,
     capacityBytes: (yield* Disk.space(directory)).capacityBytes || undefined,
     failure: Deferred.await(failure),

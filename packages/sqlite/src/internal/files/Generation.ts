@@ -4,11 +4,13 @@
  * A checkpoint copies SQLite's WAL into the database while commands continue. But the WAL is reset only after a
  * checkpoint that no commit has overtaken, so commands wait for a second, short one.
  */
+import type { Engine } from "@effect-raft/core/OnDisk"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Sqlite from "../sql/Sqlite.ts"
+import * as ComputedIndexes from "./ComputedIndexes.ts"
 import * as Copies from "./Copies.ts"
 import * as Disk from "./Disk.ts"
 import { attempt } from "./FileErrors.ts"
@@ -83,6 +85,9 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
   return {
     db,
     boundWal,
+    /** Run it before the first transaction. The position stays, and from then on names this version of SQLite. */
+    rebuildIndexes: (writtenBy: Engine, position: Uint8Array) =>
+      ComputedIndexes.rebuild(thread, writtenBy, thread.get(Position.write, ...Position.toValues(position))),
     /** Returns some free pages to the file system. Run it in a transaction. */
     shrink: () => {
       if (pragma("freelist_count", "freelist_count") > keptFreePages)

@@ -1,12 +1,15 @@
 /**
- * The keys of a row are its rowid and the first column of each index. Temporary triggers report those of each written row.
+ * The keys of a row are its rowid and the first column of each index. Temporary triggers report those of each written row,
+ * and add the row to the `Checksum` of its statement.
  *
  * A trigger changes the order in which a statement visits rows. So these are among the `Guards`: the same on every node, with
  * or without subscribers, in an evaluation and in a replay. Only what their functions do differs, which SQL cannot observe.
  */
+import * as Arr from "effect/Array"
 import * as Hash from "effect/Hash"
 import type { DatabaseSync, SQLInputValue } from "node:sqlite"
 import * as Catalog from "../sql/Catalog.ts"
+import * as Checksum from "../sql/Checksum.ts"
 import * as Rules from "../sql/Rules.ts"
 
 /** Columns have the numbers that SQLite's pragmas give them. */
@@ -76,18 +79,27 @@ export interface Listener {
 /** A connection holds its functions outside the heap, so the listener, which leads back to it, is set only during a replay. */
 export interface Capture {
   listener: Listener | undefined
+  /** The checksum of the rows that were written since it was set to 0. */
+  checksum: number
 }
 
 const report = `${Rules.reservedPrefix}key`
 
 export const install = (db: DatabaseSync, capture: Capture): void => {
-  db.function(Rules.isWatched, (table) => (capture.listener?.onRow(table as number) === true ? 1 : 0))
+  // Takes the table's id and the row's values, and returns whether the row's keys are wanted.
+  db.function(Rules.onRow, { varargs: true, useBigIntArguments: true }, (...values) => {
+    capture.checksum = values.reduce(Checksum.add, capture.checksum)
+    return capture.listener?.onRow(Number(values[0])) === true ? 1 : 0
+  })
   db.function(report, { useBigIntArguments: true }, (table, column, before, after) => {
     capture.listener?.onKey(Number(table), Number(column), toKey(before))
     if (after !== before) capture.listener?.onKey(Number(table), Number(column), toKey(after))
     return null
   })
 }
+
+/** A function takes at most 1,000 arguments, so the row of a wide table needs several calls. */
+const maxTermsPerCall = 900
 
 const events = [
   ["INSERT", "new", "new"],
@@ -99,15 +111,19 @@ const events = [
 export const createTriggers = (db: DatabaseSync): void => {
   for (const { id, keys, name } of readTables(db)) {
     if (keys.size === 0) continue
+    const terms = Checksum.listTerms(db, name, keys.has(rowid))
     for (const [event, before, after] of events) {
       const calls = Array.from(
         keys,
         ([at, key]) =>
           `${report}(${id}, ${at}, ${before}.${Catalog.quote(key)}, ${after}.${Catalog.quote(key)})`
       )
+      const isWatched = Arr.chunksOf(terms[event], maxTermsPerCall)
+        .map((some) => `${Rules.onRow}(${id}, ${some.join()})`)
+        .join(" | ")
       db.exec(
         `CREATE TEMP TRIGGER ${report}_${id}_${event} AFTER ${event} ON main.${Catalog.quote(name)}
-         WHEN ${Rules.isWatched}(${id}) BEGIN SELECT ${calls.join()}; END`
+         WHEN ${isWatched} BEGIN SELECT ${calls.join()}; END`
       )
     }
   }

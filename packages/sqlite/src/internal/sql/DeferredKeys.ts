@@ -7,7 +7,6 @@
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
-import { ConstraintViolated } from "./Sql.ts"
 
 const [parent, child, onRead] = ["parent", "child", "on_read"].map((name) => Rules.reservedPrefix + name)
 
@@ -22,8 +21,8 @@ export const install = (db: DatabaseSync, probe: Probe): void =>
     return null
   })
 
-/** Returns a function that throws `ConstraintViolated`, or `undefined` if no key is deferred. Call it outside a savepoint. */
-export const makeCheck = (db: DatabaseSync, probe: Probe): (() => void) | undefined => {
+/** Returns a function that says whether a key is violated, or `undefined` if no key is deferred. Call it outside a savepoint. */
+export const makeCheck = (db: DatabaseSync, probe: Probe): (() => boolean) | undefined => {
   if (!Catalog.definitionsOf(db).some(({ sql }) => /\bINITIALLY\s+DEFERRED\b/i.test(Rules.mask(sql))))
     return undefined
   db.exec(`
@@ -41,6 +40,9 @@ export const makeCheck = (db: DatabaseSync, probe: Probe): (() => void) | undefi
     insert.get()
     const isViolated = probe.reads > before
     clear.get()
-    if (isViolated) throw new ConstraintViolated({ kind: "ForeignKey", constraint: "" })
+    return isViolated
   }
 }
+
+/** Sets the count of open violations to 0, so that the next commit succeeds. The rows stay as they are. */
+export const forgetViolations = (db: DatabaseSync): void => db.exec("PRAGMA defer_foreign_keys = OFF")

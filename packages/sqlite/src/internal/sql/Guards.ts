@@ -11,7 +11,7 @@ import * as Growth from "./Growth.ts"
 export interface Guards {
   readonly isOverQuota: boolean
   readonly checkVirtualRowids: () => void
-  readonly checkDeferredKeys: (() => void) | undefined
+  readonly hasDeferredViolation: (() => boolean) | undefined
   /** Only over the quota. */
   readonly watchGrowth: Growth.Watch | undefined
 }
@@ -29,7 +29,7 @@ export const create = (
   return {
     isOverQuota,
     checkVirtualRowids: Catalog.rowidCheck(db, "virtual"),
-    checkDeferredKeys: DeferredKeys.makeCheck(db, probe),
+    hasDeferredViolation: DeferredKeys.makeCheck(db, probe),
     watchGrowth: isOverQuota ? Growth.watch(db, growth) : undefined
   }
 }

@@ -7,8 +7,8 @@ import * as Sqlite from "./Sqlite.ts"
 /** Tables whose names begin like this belong to the node: handlers cannot use them, and the digest skips them. */
 export const reservedPrefix = "raft_"
 
-/** The function by which the node's triggers ask whether a table has subscribers. Its result differs between nodes. */
-export const isWatched = `${reservedPrefix}is_watched`
+/** The function by which the node's triggers report a row, and ask whether its table has subscribers. Its result differs between nodes. */
+export const onRow = `${reservedPrefix}on_row`
 
 const literalsAndComments = /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*[^]*?(?:\*\/|$)/g
 

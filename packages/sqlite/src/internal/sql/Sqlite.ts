@@ -1,4 +1,5 @@
 /** Loads `node:sqlite` on first use, so that a remote client can import a state machine in any runtime. */
+import type { Engine } from "@effect-raft/core/OnDisk"
 import type * as NodeSqlite from "node:sqlite"
 
 /** Earlier versions can corrupt a database when one connection resets the WAL while another makes a checkpoint. */
@@ -8,6 +9,11 @@ let loaded: typeof NodeSqlite | undefined
 
 /** Throws if this runtime is unsuitable. Import only types from `node:sqlite`. */
 export const load = (): typeof NodeSqlite => (loaded ??= suitable(globalThis.process))
+
+export const describeEngine = (): Engine => ({
+  name: `SQLite ${process.versions["sqlite"]}`,
+  runtime: `Node.js ${process.versions.node}`
+})
 
 interface Runtime {
   readonly version?: string

@@ -2,6 +2,7 @@
 import type { Migration, Migrations } from "@effect-raft/core/OnDisk"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import { describeMigration } from "@effect-raft/core/unstable"
+import * as ComputedIndexes from "../files/ComputedIndexes.ts"
 import * as CopyFormat from "../files/CopyFormat.ts"
 import { isFullDisk, messageOf, toStorageError } from "../files/FileErrors.ts"
 import * as Files from "../files/Files.ts"
@@ -32,7 +33,11 @@ export const make = (
     const chunks: Array<Uint8Array> = []
     return {
       add: (chunk) => void chunks.push(chunk.slice()),
-      finish: () => inMemory([], CopyFormat.unwrap(chunks))
+      finish: () => {
+        const database = inMemory([], CopyFormat.unwrap(chunks))
+        ComputedIndexes.rebuildInMemory(database.db)
+        return database
+      }
     }
   },
   trackReads: (database, read, onChange) => database.tracker.track(read, onChange),

@@ -4,7 +4,7 @@
  * ```
  * writes    = timestampMillis:f64 seed:f64 isOverQuota:u8 statement*
  * statement = textNumber:varint [text, at the first use of its number] draws:varint violation:varint changes:varint
- *             valueCount:varint (type:u8 value)*
+ *             checksum:i32 valueCount:varint (type:u8 value)*
  * ```
  */
 import type { SQLInputValue } from "node:sqlite"
@@ -16,15 +16,22 @@ export interface Header {
   readonly isOverQuota: boolean
 }
 
-export interface Write {
+/** What a statement has done. */
+export interface Result {
+  /** SQLite's code for the constraint that it has violated, or 0. With OR FAIL such a statement keeps rows. */
+  readonly violation: number
+  /** The number of rows that it has written itself. */
+  readonly changes: number
+  /** The `Checksum` of those rows, and of those that triggers and foreign keys have written. */
+  readonly checksum: number
+}
+
+export interface Write extends Result {
   /** As SQLite has run it, after the node's rewriting. */
   readonly text: string
   readonly values: ReadonlyArray<SQLInputValue>
   /** The random numbers that the command had taken before it, also in statements that only read. */
   readonly draws: number
-  /** SQLite's code for the constraint that it has violated, or 0. With OR FAIL such a statement keeps rows. */
-  readonly violation: number
-  readonly changes: number
 }
 
 const headerBytes = 17
@@ -43,7 +50,7 @@ export class Encoder {
     this.buffer[16] = Number(isOverQuota)
   }
 
-  add({ changes, draws, text, values, violation }: Write): void {
+  add({ changes, checksum, draws, text, values, violation }: Write): void {
     const number = this.textNumbers.get(text)
     this.varint(number ?? this.textNumbers.size)
     if (number === undefined) {
@@ -53,6 +60,8 @@ export class Encoder {
     this.varint(draws)
     this.varint(violation)
     this.varint(changes)
+    this.reserve(4)
+    this.sizeBytes = this.buffer.writeInt32LE(checksum, this.sizeBytes)
     this.varint(values.length)
     for (const value of values) this.value(value)
   }
@@ -140,7 +149,14 @@ export const decode = (bytes: Uint8Array): Header & { readonly writes: ReadonlyA
   while (at < buffer.length) {
     const text = (texts[readVarint()] ??= readText())
     const values: Array<SQLInputValue> = []
-    writes.push({ text, draws: readVarint(), violation: readVarint(), changes: readVarint(), values })
+    writes.push({
+      text,
+      draws: readVarint(),
+      violation: readVarint(),
+      changes: readVarint(),
+      checksum: buffer.readInt32LE(skip(4)),
+      values
+    })
     for (let left = readVarint(); left > 0; left--) values.push(readValue())
   }
   return {
