@@ -95,6 +95,7 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
     self: n1,
     intervalMillis: 1000,
     electionTimeoutMillis: 500,
+    onOutvoted: () => {},
     setDiverged: () => {},
     requestCheck: () => {},
     compareV8: () => undefined,

@@ -49,7 +49,7 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   await table(/^seats 2$/)
   await page.locator(".releases li", { hasText: /^n1 v42 \w+$/ }).waitFor()
   const status = () => ({ lagMillis: 61_500, problem: "it cannot write a segment" })
-  const archiver = { status, onApplied: () => {}, onConfirmed: () => {} }
+  const archiver = { status, onApplied: () => {}, onConfirmed: () => {}, onOutvoted: () => {} }
   node.runFork(
     RaftNode.use((raft) => raft["~archive"].attach(archiver)).pipe(
       Effect.andThen(Effect.never),

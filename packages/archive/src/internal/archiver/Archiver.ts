@@ -88,6 +88,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   yield* source.attach({
     onApplied: tail.onApplied,
     onConfirmed: tail.onConfirmed,
+    onOutvoted: tail.onOutvoted,
     status: () => ({ lagMillis: findLagMillis(), problem: problems.describe() })
   })
   const probeStore = probe(requests, `probe-${node.nodeId}`)

@@ -33,7 +33,9 @@ export class Tail {
   /** The snapshot with which the tail began. It has the timestamp of an entry that the log may lack. */
   private restored: SnapshotMeta | undefined
   digests: Segment["digests"] = []
-  /** Opens when entries are added. */
+  /** The last index at which a member was found to have a wrong state, or 0. */
+  outvotedIndex = 0
+  /** Opens when entries are added, or a member is outvoted. */
   readonly grown = Latch.makeUnsafe(false)
 
   constructor(maxBytes: number, source: Source) {
@@ -64,6 +66,11 @@ export class Tail {
 
   readonly onConfirmed = (digests: Segment["digests"][number]): void => {
     this.digests = [...this.digests, digests].slice(-maxDigests)
+  }
+
+  readonly onOutvoted = (index: number): void => {
+    this.outvotedIndex = Math.max(this.outvotedIndex, index)
+    this.grown.openUnsafe()
   }
 
   /** Whether all applied entries after `index` are still there. */

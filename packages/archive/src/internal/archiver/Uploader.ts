@@ -89,9 +89,14 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   /**
    * The running release may be unable to replay the entries before a change of the machines, so each change needs a backup.
    * Both indexes are stored, so the next leader knows it too.
+   *
+   * A member with a wrong state counts as a change, because the newest backup may be a copy of that state.
    */
   const findChangeMillis = () =>
-    (changeMillis = lastChangeIndex() > (newest?.lastIndex ?? 0) ? (changeMillis ?? logMillis()) : undefined)
+    (changeMillis =
+      Math.max(lastChangeIndex(), tail.outvotedIndex) > (newest?.lastIndex ?? 0)
+        ? (changeMillis ?? logMillis())
+        : undefined)
 
   /** Since when the latest state has needed a new backup to be restored. */
   const findBackupNeededMillis = () => gap?.sinceMillis ?? findChangeMillis()

@@ -69,6 +69,8 @@ export interface Options {
   readonly broadcast: (report: ReportAt) => void
   /** Called when a majority has the same digests as this node. */
   readonly onConfirmed: (digests: RecordedDigests) => void
+  /** Called when a peer begins to differ from a majority that includes this node, even in its start check. */
+  readonly onOutvoted: (index: number) => void
   /** Whether this node differs from a voter, and no majority shares its state. */
   readonly setDiverged: (isDiverged: boolean) => void
   /** Asks the leader for a `Check` entry. The request may be lost. */
@@ -108,6 +110,8 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
   const received = new Map<NodeId, ReadonlyArray<ReportAt>>()
   /** The last index at which a difference from each peer was logged. */
   const logged = new Map<NodeId, number>()
+  /** For each peer, the last confirmed round in which it took part, and whether it differed. */
+  const verdicts = new Map<NodeId, { readonly index: number; readonly differs: boolean }>()
   let confirmedIndex = 0
   /** The first round after `confirmedIndex` in which a voter differs. */
   let disputed: Round | undefined
@@ -140,6 +144,17 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
       )
     )
 
+  /** A damaged node that its supervisor keeps restarting is reported only once. */
+  const reportOutvoted = ({ digests, index, reports }: Round): void => {
+    for (const [peer, report] of reports) {
+      const last = verdicts.get(peer)
+      if (last !== undefined && last.index >= index) continue
+      const differs = DigestComparison.findDifference(digests, report.digests) !== undefined
+      verdicts.set(peer, { index, differs })
+      if (differs && last?.differs !== true) options.onOutvoted(index)
+    }
+  }
+
   const judge = Effect.fnUntraced(function* (round: Round) {
     const { digests, index, reports, term } = round
     const { differing, isConfirmed, machine, outvotedBy } = DigestComparison.compare(
@@ -153,6 +168,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
       disputed = undefined
       options.onConfirmed({ index, term, digests })
     }
+    if (isConfirmed) reportOutvoted(round)
     if (machine === undefined) return
     if (index > confirmedIndex && differing.some((peer) => Membership.isVoter(options.membership(), peer)))
       disputed ??= round

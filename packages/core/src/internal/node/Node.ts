@@ -62,6 +62,8 @@ export const RaftRules = Context.Reference<Rules>("@effect-raft/core/RaftRules",
 /** The archiver of a node (see ArchiveSource). Its functions run in the node's fibers, and must not throw. */
 export interface ArchiveObserver extends LogObserver {
   readonly onConfirmed: (digests: RecordedDigests) => void
+  /** At `index`, a member had a different state than the majority. */
+  readonly onOutvoted: (index: number) => void
   readonly status: () => ArchiveStatus
 }
 

@@ -73,6 +73,7 @@ export const make = Effect.fnUntraced(function* (parts: {
       record(digests)
       node.archive.current?.onConfirmed(digests)
     },
+    onOutvoted: (index) => node.archive.current?.onOutvoted(index),
     setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
     requestCheck,
     database,
