@@ -1,9 +1,11 @@
 /** Members with different versions of SQLite, which are simulated. `node-versions.process.test.ts` of the demo uses real ones. */
 import type { Evaluation } from "@effect-raft/core/OnDisk"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import type { Database } from "../../src/internal/sql/Database.ts"
 import { define, withLog } from "./Scripts.ts"
 
@@ -38,11 +40,25 @@ const on = (version: number, { internals: { machine } } = First, unchanged?: num
 /** All nodes have version 1, and n1 leads. */
 const start = Effect.gen(function* () {
   const deployed = new Map<string, TestCluster.Version>()
+  const disk = MemoryDisk.make()
+  /** While it is closed, no node finishes a snapshot or compacts its log. */
+  const mayCompact = yield* Latch.make(true)
+  const storage: typeof disk.storage = {
+    open: (owner) =>
+      Effect.map(disk.storage.open(owner), (store) => ({
+        ...store,
+        snapshots: {
+          ...store.snapshots,
+          writer: (options) => mayCompact.whenOpen(store.snapshots.writer(options))
+        }
+      }))
+  }
   const cluster = yield* TestCluster.make(
     First,
     {
       size: 3,
       spares: 1,
+      disk: { ...disk, storage },
       seed: "engines",
       states: new StateDisk({
         seed: "engines",
@@ -75,7 +91,7 @@ const start = Effect.gen(function* () {
   yield* cluster.client.Run(same)
   yield* lead("n1")
   yield* cluster.advance("1 second")
-  return { cluster, deploy, lead, stopReason }
+  return { cluster, deploy, lead, mayCompact, stopReason }
 })
 
 type Started = Effect.Success<typeof start>
@@ -132,13 +148,14 @@ scenario(
 
 scenario(
   "a node commits before a change of the leader's SQLite, so no start needs two versions",
-  function* ({ cluster, deploy, lead, stopReason }) {
+  function* ({ cluster, deploy, lead, mayCompact }) {
     yield* deploy("n3", on(2, First, 1))
-    // n2 applies both commands before its next regular commit.
+    yield* Effect.andThen(mayCompact.close, cluster.stop("n2"))
     yield* cluster.at("n1").Run(different)
     yield* lead("n3")
     yield* cluster.at("n3").Run({ text: "INSERT INTO t VALUES (sign(2))" })
-    yield* cluster.until("n2 stops", () => stopReason("n2") !== undefined)
+    // n2 gets both commands before its start check, and so before any regular commit.
+    expect((yield* deploy("n2", on(1)))?.message).toContain("sign(2)")
     expect(yield* deploy("n2", on(2))).toBeUndefined()
     expect(yield* cluster.at("n2").Ask(rows)).toBe("0 1 2")
   }
@@ -183,3 +200,14 @@ scenario(
     for (const version of [1, 2]) expect(yield* deploy("n3", on(version, Second))).toBeUndefined()
   }
 )
+
+scenario("a new leader evaluates no command until the log names its SQLite", function* ({ cluster, deploy }) {
+  yield* deploy("n3", on(2))
+  for (const id of ["n1", "n2"]) yield* cluster.disk.setWriteLatency(cluster.ownerOf(id), "50 millis")
+  yield* Effect.forkChild(cluster.raftNode("n1").transferLeadership({ to: "n3" }))
+  yield* cluster.until("n3 leads", () => cluster.leaders().includes("n3"))
+  const { lastIndex } = cluster.state("n3").log
+  yield* cluster.at("n3").Run(same)
+  // The name of the SQLite, and one evaluation.
+  expect(cluster.state("n3").log.lastIndex).toBe(lastIndex + 2)
+})
