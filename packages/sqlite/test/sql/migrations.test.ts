@@ -113,3 +113,13 @@ it.effect("a start with many migrations makes the guards once", () =>
     expect(guards).toHaveLength(5)
   })
 )
+
+it.each([
+  "CREATE VIRTUAL TABLE page USING fts5(body, content = page_content)",
+  "CREATE VIRTUAL TABLE page USING fts5(body, content = ''); DROP TABLE page",
+  "CREATE VIRTUAL TABLE search USING fts5(body, content = ''); ALTER TABLE search RENAME TO page"
+])("a virtual table whose name claims an ordinary table is refused: %s", (script) => {
+  const database = inMemory(["CREATE TABLE page_content (body)"])
+  expect(() => database.migrate([script])).toThrow("page_content for a part of this virtual table")
+  expect(execute(database, "INSERT INTO page_content VALUES ('a')")).toEqual({ success: [] })
+})

@@ -144,7 +144,10 @@ const runStatement = (
     if (/\bsqlite_(temp_)?(master|schema)\b/i.test(Rules.removeComments(text)))
       throw new Error(Rules.internalTables)
     if (mustNotCascade) checkNoCascade(writes, children)
+    const mayNameVirtualTable = /\b(CREATE\s+VIRTUAL|RENAME\s+TO)\b/i.test(Rules.mask(text))
+    const tablesBefore = mayNameVirtualTable ? Catalog.tablesOf(connection.db) : undefined
     connection.execute(prepared)
+    if (tablesBefore !== undefined) checkShadowTables(connection.db, tablesBefore)
     if (keyword === "ALTER" && /\bAS\s*\(/i.test(Rules.mask(text))) checkGeneratedColumns(connection.db)
     return text.length
   } catch (cause) {
@@ -175,6 +178,19 @@ const checkDefaults = (connection: Connection, script: string, masked: string): 
 const checkGeneratedColumns = (db: DatabaseSync): void => {
   for (const { name, type } of Catalog.tablesOf(db))
     if (type === "table") db.prepare(`SELECT * FROM ${Catalog.quote(name)}`)
+}
+
+/**
+ * SQLite recognizes the shadow tables of a virtual table by their names alone, and makes them read-only. After a DROP of the
+ * virtual table, an ordinary table with such a name would stay read-only, but only on the nodes that have not restarted.
+ */
+const checkShadowTables = (db: DatabaseSync, before: ReadonlyArray<Catalog.Table>): void => {
+  const ordinary = new Set(before.filter(({ type }) => type === "table").map(({ name }) => name))
+  const claimed = Catalog.tablesOf(db).find(({ name, type }) => type === "shadow" && ordinary.has(name))
+  if (claimed !== undefined)
+    throw new Error(
+      `SQLite would take ${claimed.name} for a part of this virtual table, and make it read-only; give the virtual table a different name`
+    )
 }
 
 /** The tables that have a foreign key. */
