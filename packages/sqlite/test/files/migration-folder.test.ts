@@ -91,6 +91,12 @@ it.each([
   "-- !Downs",
   "---- create above / drop below ----",
   "-- +goose ENVSUB ON",
+  "-- migrate: down",
+  "-- migrate down",
+  "-- goose Down",
+  "-- + goose Down",
+  "-- down.sql --",
+  "/* Down */",
   "-- migrate:dwon"
 ])("the unknown directive %s is refused", (line) =>
   expect(() => read({ "1.sql": `A;\n${line}\nX;` })).toThrow(`1.sql has the unknown directive "${line}"`)

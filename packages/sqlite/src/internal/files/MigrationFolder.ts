@@ -123,9 +123,9 @@ const orderByJournal = (
 const partDirective = /^\s*--\s*(?:migrate:|\+goose\s+)(up|down)\b/i
 /** These change nothing: SQLite finds the end of a statement itself, and what cannot run in a transaction is refused anyway. */
 const ignoredDirective = /^\s*--\s*\+goose\s+(StatementBegin|StatementEnd|NO TRANSACTION)\s*$/i
-/** Other directives of these two, those of sql-migrate and tern, and a heading such as "-- Down". */
+/** Other or mistyped directives of these two, those of sql-migrate, tern and Atlas, and a heading such as "-- Down". */
 const unknownDirective =
-  /^\s*--\W*(?:\+goose\b|\+migrate\b|migrate:\w|create above \/ drop below|(?:downs?|undo|rollback)(?: migration)?\W*$)/i
+  /^\s*(?:--|\/\*)\W*(?:\+goose\b|\+migrate\b|migrate:\w|create above \/ drop below|(?:(?:goose|migrate)\W+)?(?:downs?|undo|rollback)(?: migration|\.sql)?\W*$)/i
 
 /** A script without parts is returned as it is. */
 const selectUpPart = (file: string, script: string): string => {
