@@ -40,6 +40,17 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{alertname="NodeBehind",node="n2"}', value: 1 }]
 
+  - name: a node whose backup is damaged is reported until it has a sound one
+    interval: 15s
+    input_series:
+      - { series: 'raft_backup_damaged{job="effect-raft",node="n1"}', values: 0x40 }
+      - { series: 'raft_backup_damaged{job="effect-raft",node="n2"}', values: 1x20 0x19 }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertname="BackupDamaged",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="BackupDamaged",node="n2"}', value: 1 }]
+      - { expr: 'ALERTS{alertname="BackupDamaged"}', eval_time: 8m, exp_samples: [] }
+
   - name: a disk that hangs is reported within a minute, and a slow one later
     interval: 15s
     input_series:

@@ -190,6 +190,12 @@ groups:
         annotations:
           summary: "Failed jobs and timers of {{ $labels.machine }} in {{ $labels.job }}: {{ $value }}. `effect-raft schedule list` shows their errors"
 
+      - alert: BackupDamaged
+        expr: raft_backup_damaged == 1
+        labels: { severity: warning }
+        annotations:
+          summary: The database of {{ $labels.node }} of {{ $labels.job }} and its last backup are damaged; its log has the steps
+
       - alert: SnapshotsFail
         # A node tries again after at most 5 minutes.
         expr: sum by (job, node, purpose) (increase(raft_snapshots_failed_total[15m])) > 0

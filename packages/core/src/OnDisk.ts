@@ -287,4 +287,9 @@ export interface Copy {
   readonly sizeBytes: number
   /** At least one byte, and at most `maxBytes`, from an `offset` below `sizeBytes`. Any offset may be read again. */
   readonly read: (offset: number, maxBytes: number) => Effect.Effect<Uint8Array, StorageError>
+  /**
+   * A check that is too slow for every copy, such as a comparison of indexes with their tables. Returns its first finding. The
+   * node runs it beside a backup, and only warns. It is interrupted only when the node stops, which may spoil the copy.
+   */
+  readonly checkIntegrity?: Effect.Effect<string | undefined, StorageError> | undefined
 }

@@ -60,12 +60,13 @@ export const make = Effect.fnUntraced(function* (
         ...(nodeId in members ? { members } : { join: true, address: nodeId }),
         config: { electionTimeout: "2 seconds", requestTimeout: "1 minute", ...config }
       }).pipe(Layer.provide([transport, storageOf(nodeId)]))
+      const registry = new Map()
       const context = yield* Layer.buildWithScope(Layer.fresh(layer), scope).pipe(
-        Effect.provideService(Metric.MetricRegistry, new Map()),
+        Effect.provideService(Metric.MetricRegistry, registry),
         Effect.onError(() => Scope.close(scope, Exit.void))
       )
       running.set(nodeId, { scope, node: Context.getUnsafe(context, RaftNode.RaftNode) })
-      return context
+      return Context.add(context, Metric.MetricRegistry, registry)
     })
 
   const findLeader = Effect.map(

@@ -12,6 +12,7 @@ import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { MachineSnapshot, ReplicasSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
+import * as BackupCheck from "../snapshots/BackupCheck.ts"
 import { bytesOf, type DiskState } from "../snapshots/DiskState.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
@@ -47,7 +48,7 @@ export interface DiskSnapshots {
   readonly commit: Effect.Effect<void, StorageError>
   /** Call it after every turn: wakes a commit that waits for the log to be durable. */
   readonly onTurn: () => void
-  /** Commits the state while it changes. Fails when any commit or flush has failed. */
+  /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
   readonly run: Effect.Effect<never, StorageError>
 }
 
@@ -67,6 +68,7 @@ export const make = (
 ): DiskSnapshots => {
   const { replicas } = applier
   const replica = replicas.onDisk!
+  const backupCheck = BackupCheck.make(disk.machine)
   let copiesForPeers = 0
   const persisted = Latch.makeUnsafe(false)
   /** Held for a commit, and from the commit of a copy until later ones no longer affect that copy. */
@@ -142,7 +144,7 @@ export const make = (
 
   return {
     store: { writer: ({ meta }) => Effect.andThen(commit, disk.markWriter(meta)) },
-    backup: Effect.map(captureAll, ({ files, snapshot }) => ({
+    backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
       meta: snapshot.meta,
       chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
     })),
@@ -155,11 +157,15 @@ export const make = (
       return logBytes < heldLogFactor * config.snapshotTrailingBytes
     },
     onTurn: () => void persisted.openUnsafe(),
-    run: Effect.raceFirst(node.checked.whenOpen(Effect.forever(commitLater)), disk.failure)
+    run: Effect.raceAllFirst([
+      node.checked.whenOpen(Effect.forever(commitLater)),
+      disk.failure,
+      backupCheck.run
+    ])
   }
 }
 
-type Files = Pick<Copy, "read" | "sizeBytes">
+type Files = Pick<Copy, "checkIntegrity" | "read" | "sizeBytes">
 
 const noFiles: Files = { sizeBytes: 0, read: () => Effect.succeed(new Uint8Array()) }
 

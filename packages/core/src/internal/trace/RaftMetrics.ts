@@ -109,6 +109,11 @@ export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
   incremental: true
 })
 
+export const backupDamaged = Metric.gauge("raft_backup_damaged", {
+  description:
+    "After a backup of a database: 1 if the last integrity check has found damage, such as a wrong index"
+})
+
 export const snapshotsInstalled = Metric.counter("raft_snapshots_installed_total", {
   description: "Snapshots of a leader that replaced the state of this node",
   incremental: true

@@ -2,6 +2,7 @@
 import type { Copy } from "@effect-raft/core/OnDisk"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import { scrubTable } from "../sql/Digest.ts"
 import { selectDropScript } from "../sql/NodeTables.ts"
@@ -51,6 +52,22 @@ const checkAndCompact = Effect.fnUntraced(function* (path: string) {
   )
 }, Effect.scoped)
 
+/** Also compares each index with its table. CHECK constraints are ignored, because one that reads the time can be false by now. */
+const checkIntegrity = Effect.fnUntraced(
+  function* (path: string) {
+    const thread = yield* Thread.open(path)
+    yield* thread.exec("PRAGMA ignore_check_constraints = ON")
+    // The statement can take minutes and cannot be aborted, but it ends at once when its pages are gone.
+    const abort = Disk.orWarn(Effect.flatMap(Disk.open(path, "r+"), (file) => file.truncate(0)))
+    const running = yield* Effect.forkScoped(thread.get("PRAGMA integrity_check(1)"))
+    const row = yield* Effect.onInterrupt(Fiber.join(running), () => abort)
+    const finding = String(row?.["integrity_check"])
+    return finding === "ok" ? undefined : finding
+  },
+  Effect.scoped,
+  Effect.catchReason("StorageError", "DamagedStore", ({ detail }) => Effect.succeed(detail))
+)
+
 /** Turns the result of {@link copyLastCommit} into the bytes of a snapshot. Fails with `DamagedStore` if its pages are damaged. */
 export const serve = Effect.fnUntraced(function* (path: string, position: Uint8Array) {
   yield* checkAndCompact(path)
@@ -72,6 +89,7 @@ export const serve = Effect.fnUntraced(function* (path: string, position: Uint8A
   const header = CopyFormat.header(imageBytes, checksum)
   const copy: Copy = {
     position,
+    checkIntegrity: checkIntegrity(path),
     sizeBytes: header.byteLength + imageBytes,
     read: (offset, maxBytes) =>
       Effect.suspend(() =>
