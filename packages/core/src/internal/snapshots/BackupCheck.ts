@@ -22,9 +22,12 @@ const report = Effect.fnUntraced(
     yield* Metric.update(RaftMetrics.backupDamaged, finding === undefined ? 0 : 1)
     if (finding === undefined) return
     yield* Effect.logWarning(
-      `${machine}: this node's database and the backup just taken from it are damaged: ${ErrorText.escape(finding)}. ` +
-        "1. Take a backup from another node. 2. If that node finds no damage, remove this node, and add it again with an " +
-        "empty directory. If all nodes report the same index, release a migration with REINDEX"
+      ErrorText.withSteps(
+        `${machine}: this node's database and the backup just taken from it are damaged: ${ErrorText.escape(finding)}`,
+        "Take a backup from another node",
+        "If that node finds no damage, remove this node, and add it again with an empty directory",
+        "If all nodes report the same index, release a migration with REINDEX"
+      )
     )
   },
   (reported, machine) =>
