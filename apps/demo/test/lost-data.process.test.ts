@@ -48,8 +48,8 @@ describe("a node whose disk fails, or is full,", () => {
       const [first, second, victim] = places as [Serving.Place, Serving.Place, Serving.Place]
       yield* Effect.forEach([first, second], Serving.serve, { concurrency: 2 })
       for (const [code, words] of [
-        ["EIO", /the disk reports an error \(EIO\); check the disk. Start it again/],
-        ["ENOSPC", /the disk is full \(ENOSPC\); free space. Start it again/]
+        ["EIO", /the disk reports an error \(EIO\); check the disk. What to do: .*Start the node again/],
+        ["ENOSPC", /the disk is full \(ENOSPC\); free space. What to do: .*Start the node again/]
       ] as const) {
         const fault = NodePath.join(yield* temporaryDirectory, "fault")
         const node = yield* Serving.serveWith(victim, [], {
