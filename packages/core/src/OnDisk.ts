@@ -289,7 +289,7 @@ export interface Copy {
   readonly read: (offset: number, maxBytes: number) => Effect.Effect<Uint8Array, StorageError>
   /**
    * A check that is too slow for every copy, such as a comparison of indexes with their tables. Returns its first finding. The
-   * node runs it beside a backup, and only warns. It is interrupted only when the node stops, which may spoil the copy.
+   * node runs it beside a backup, and before it sends a disputed state to a peer. An interruption may spoil the copy.
    */
   readonly checkIntegrity?: Effect.Effect<string | undefined, StorageError> | undefined
 }

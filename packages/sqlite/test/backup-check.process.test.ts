@@ -1,16 +1,18 @@
-/** The integrity check of the copy for a backup, on real files. */
+/** The integrity check of the copy for a backup or a peer, on real files. */
 import { RaftNode } from "@effect-raft/core"
 import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
+import * as References from "effect/References"
 import * as Stream from "effect/Stream"
 import * as NodeFs from "node:fs"
 import { DatabaseSync } from "node:sqlite"
 import * as FileCluster from "./FileCluster.ts"
 import { filesOf, namesIn } from "./files/support.ts"
 import { define } from "./Notes.ts"
+import * as Scripts from "./replay/Scripts.ts"
 
 const scripts = [
   "CREATE INDEX by_text ON notes (text); INSERT INTO notes VALUES ('needle')",
@@ -97,4 +99,50 @@ it.live(
       yield* cluster.stop("n1")
       expect(listFiles(directory)).toEqual(["state.0.db"])
     })
+)
+
+it.live(
+  "a disputed leader with a damaged index stops, instead of copying the damage to the node that decides",
+  () =>
+    Effect.gen(function* () {
+      const App = Scripts.define(
+        "CREATE TABLE notes (text TEXT, n INT); CREATE INDEX by_text ON notes (text); INSERT INTO notes VALUES ('needle', 0)"
+      )
+      const cluster = yield* FileCluster.make(["n1", "n2", "n3"], {
+        snapshotEveryEntries: 5,
+        snapshotTrailingEntries: 1
+      })
+      const start = (id: string) =>
+        Effect.map(cluster.start(id, App), (services) => ({
+          ...Context.get(services, App),
+          node: Context.get(services, RaftNode.RaftNode)
+        }))
+      const awaitHealth = ({ status }: RaftNode.RaftNode["Service"], state: string) =>
+        FileCluster.waitUntil(status, ({ health }) => health.state === state)
+      const [first, healthy] = yield* Effect.all([start("n1"), start("n2"), start("n3")])
+      yield* awaitHealth(first.node, "Healthy")
+      yield* Effect.andThen(Effect.scoped(first.node.backup), cluster.stop("n1"))
+      flipBitInIndex(`${cluster.directoryOf("n1")}/state.0.db`)
+      const damaged = yield* start("n1")
+      yield* awaitHealth(damaged.node, "Healthy")
+      yield* (yield* cluster.leader).transferLeadership({ to: "n1" })
+      yield* cluster.stop("n3")
+
+      const { lastIndex } = yield* damaged.node.status
+      const write = damaged.Run({ text: "UPDATE notes SET n = 0" })
+      yield* FileCluster.waitUntil(
+        Effect.andThen(write, damaged.node.log),
+        ({ baseIndex }) => baseIndex > lastIndex
+      )
+      yield* damaged.Run({ text: "UPDATE notes SET n = 1 WHERE text = 'needle'" })
+      yield* awaitHealth(damaged.node, "Diverged")
+      const late = yield* start("n3")
+
+      const { message } = yield* Effect.flip(Effect.raceFirst(damaged.node.failure, healthy.node.failure))
+      expect(message).toMatch(/n1 is damaged.*index by_text/)
+      for (const { Ask, node } of [late, healthy]) {
+        yield* awaitHealth(node, "Healthy")
+        expect(yield* Ask({ text: "SELECT n FROM notes WHERE text = 'needle'" })).toBe("1")
+      }
+    }).pipe(Effect.provideService(References.MinimumLogLevel, "None"))
 )

@@ -58,6 +58,7 @@ interface CommittingNode {
   readonly state: () => NodeState
   /** Opens when the state has passed the start check. */
   readonly checked: Latch.Latch
+  readonly health: { readonly isDiverged: boolean }
 }
 
 export const make = (
@@ -139,6 +140,12 @@ export const make = (
     if (!node.checked.isOpen() && applier.appliedIndex() > disk.index)
       yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
     const { files, snapshot } = yield* captureAll
+    // The peer will side with this node, because it gets its state. Two copies of a damaged one would outvote the healthy node.
+    const finding = node.health.isDiverged && files.checkIntegrity ? yield* files.checkIntegrity : undefined
+    if (finding !== undefined)
+      return yield* disk.reportDamage(
+        `the database differs from that of another node, and its check reports "${finding}"`
+      )
     return toReader(snapshot.meta, yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks), files)
   })
 

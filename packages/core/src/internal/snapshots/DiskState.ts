@@ -173,6 +173,14 @@ export class DiskState {
       : Effect.fail(replaced())
   }
 
+  /** Stops the node, because a check has found its files damaged. */
+  reportDamage(detail: string): Effect.Effect<never, StorageError> {
+    const error = new StorageError({
+      reason: new DamagedStore({ location: this.directory, offset: 0, detail })
+    })
+    return Effect.suspend(() => Effect.andThen(this.stop(error), error))
+  }
+
   private encode(position: Position.Position): Uint8Array {
     return Position.codec.encode({ ...position, storeId: this.storeId! })
   }
