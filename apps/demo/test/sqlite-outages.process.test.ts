@@ -89,6 +89,8 @@ Command.scenario(
     Effect.gen(function* () {
       const { expectServing, members, nodes, operate, places, ready, start, stop } = yield* underWrites
       const { directory, id } = places[0]!
+      // A backup makes the node apply and commit the inserts. If its next start had to replay one, it would meet the damage too early.
+      expect((yield* Http.request("GET", `${places[0]!.url}/backup`)).status).toBe(200)
       yield* stop(0)
       // The page of an index, which neither the writes nor the digests read.
       const path = NodePath.join(directory, "state.0.db")
