@@ -84,10 +84,9 @@ describe("the archiver", () => {
       yield* cluster.advance("1 hour")
       process.stdout.write(`Requests of three nodes in an idle hour: ${requests.length}\n`)
       expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
-      expect(requests).toEqual([
-        expect.stringMatching(/^list .*backups/),
-        expect.stringMatching(/^list .*segments/)
-      ])
+      expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
+      // Two listings a minute, and two for the retention.
+      expect(requests.length).toBeLessThanOrEqual(122)
     })
   )
 
@@ -243,12 +242,20 @@ describe("the archiver", () => {
     })
   )
 
-  it.effect("takes a new backup when the archive was emptied", () =>
+  it.effect.each([
+    [0, "1 minute"],
+    [1, "3 seconds"]
+  ] as const)("takes a new backup when the archive was emptied, after %j", ([writes, within]) =>
     Effect.gen(function* () {
-      const { cluster, history, store } = yield* start({ retention: "8 seconds" })
+      const { cluster, history, leader, store, write } = yield* start()
+      yield* Effect.andThen(write(), cluster.advance("20 seconds"))
       for (const { key } of yield* store.list("")) yield* store.delete(key)
-      yield* cluster.advance("3 seconds")
+      yield* Effect.andThen(write(writes), cluster.advance(within))
       expect((yield* history).backups).toHaveLength(1)
+
+      const follower = cluster.nodeIds.find((id) => id !== leader)!
+      yield* Effect.andThen(cluster.restart(follower), cluster.advance("10 seconds"))
+      expect((yield* cluster.node(follower).status).archive!.problem).toBeNull()
     })
   )
 

@@ -75,3 +75,7 @@ export const parse = (
     }
   }
 }
+
+/** Each node writes a marker, by which the others see that they share its store. */
+export const toMarkerKey = (history: string, nodeId: string): string =>
+  `${history}/nodes/node-${nodeId}.marker`

@@ -115,7 +115,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   /** Each node writes a marker, and looks for that of its leader, which is missing if they have different stores. */
   const checkShared = Effect.fnUntraced(function* (leader: string) {
     const history = yield* readHistory
-    const toKey = (nodeId: string) => `${history}/nodes/node-${nodeId}.marker`
+    const toKey = (nodeId: string) => Keys.toMarkerKey(history, nodeId)
     yield* problems.retry(
       "write to the archive",
       requests.put(toKey(node.nodeId), new Uint8Array(1)),

@@ -17,7 +17,7 @@ export interface Parts {
   readonly requests: Requests
 }
 
-const listBackups = ({ history, requests }: Parts) =>
+export const listBackups = ({ history, requests }: Parts) =>
   Effect.map(
     requests.list(`${history}/backups/`),
     (objects) => Catalog.toHistories(objects)[0]?.backups ?? []

@@ -62,9 +62,7 @@ export const make = () => {
     describe: (): string | null => {
       if ([...failing.values()].includes(true))
         return "it has found a fork: a cluster with copied or rolled-back disks uses the same archive; its log says what to do"
-      return failing.size === 0
-        ? null
-        : `it cannot ${[...failing.keys()].join(" or ")}; its log has the cause`
+      return failing.size === 0 ? null : `it cannot ${failing.keys().next().value}; its log has the cause`
     }
   }
 }

@@ -33,6 +33,8 @@ export const maxBackoffMillis = 2_000
 const maxBackupBackoffMillis = 300_000
 /** The pause between two checks of the new segments. A large directory is slow to list, and gets a longer one. */
 const checkPause = { minMillis: 5_000, maxMillis: 300_000, timesDuration: 50 }
+/** Without writes, the status would otherwise stay green after the archive has disappeared. */
+const idleCheckMillis = 55_000
 const maxCheckBackoffMillis = 10_000
 /** The voters' clocks are compared in whole seconds, so a smaller offset of the log's time means nothing. */
 const toleratedOffsetMillis = 2_000
@@ -60,7 +62,7 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const { backups, chain, last } = yield* Inspection.inspectLatest(parts)
   if (last === undefined && !node["~archive"].isNewCluster)
     yield* Effect.logWarning(
-      "The archive has no backup of this cluster, so it begins now. If it should have earlier times, check its URL and that its share is mounted"
+      "The archive has no backup of this cluster, so it begins now. That is expected after a restore, a recovery or a change of the URL. Otherwise check its URL and that its share is mounted"
     )
   let newest = backups.at(-1)
   /** The last entry that was uploaded or skipped. */
@@ -173,12 +175,16 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     yield* Effect.logWarning(
       `An object that index ${expectedIndex} needs has disappeared from the archive, which has a gap until the next backup`
     )
+    // The marker may be gone too, and the followers would report that they have a different store.
+    yield* requests.put(Keys.toMarkerKey(history, node.nodeId), new Uint8Array(1))
     return undefined
   })
 
   const checkNewSegments = Effect.gen(function* () {
     const { lastIndex } = end
-    if ((yield* Inspection.inspectAfter(parts, checkedIndex)) < lastIndex) yield* checkLatest
+    // New segments can be complete in an archive that was emptied before them.
+    const hasBackup = (yield* Inspection.listBackups(parts)).some(({ key }) => key === newest?.key)
+    if (!hasBackup || (yield* Inspection.inspectAfter(parts, checkedIndex)) < lastIndex) yield* checkLatest
     checkedIndex = lastIndex
   })
 
@@ -224,7 +230,7 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   })
 
   const nextCheck = Effect.gen(function* () {
-    yield* needsCheck.await
+    yield* Effect.timeoutOption(needsCheck.await, idleCheckMillis)
     needsCheck.closeUnsafe()
     const [duration] = yield* problems.retry(
       "check the new segments",
