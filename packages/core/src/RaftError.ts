@@ -622,7 +622,7 @@ export class MigrationFailed extends Schema.TaggedError<MigrationFailed>()("Migr
       )
     return withSteps(
       `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}`,
-      "Start the previous release on this node",
+      "Start the previous release on this node; none of the new migrations was applied",
       `Correct the migration; or correct the data, and run "effect-raft machine retry-migration ${this.machine}"`,
       "Deploy the new release again"
     )
@@ -679,7 +679,7 @@ export class EngineMismatch extends Schema.TaggedError<EngineMismatch>()("Engine
       `This node has ${own.name} (${own.runtime}), and cannot apply an entry of ${machine} that was written with ${needed.name}: ${detail}`,
       "Pause any rollout, and leave the running nodes as they are; no data is lost",
       `Start this node on its directory with ${needed.runtime}, and wait until it is ready`,
-      "If the nodes still need a different version of Node.js, stop them all cleanly and start them together with it (docs/guides/upgrading-node.md)"
+      "To change Node.js after that, stop all nodes cleanly and start them together with the new version, so that none has to replay such an entry (docs/guides/upgrading-node.md)"
     )
   }
 }
