@@ -68,10 +68,18 @@ it("the digest tells values apart, but not the order of fields or a field that i
     Uint8Array.of(n),
     new Map([[0, n]]),
     new Set([n]),
-    Option.some(n),
-    Redacted.make(`secret ${n}`)
+    Option.some(n)
   ])
   expect(new Set(values.map(digest)).size).toBe(values.length)
+})
+
+it("two secrets give one digest, wherever they are in the payload", () => {
+  const digest = (text: string) => {
+    const secret = Redacted.make(text)
+    const nested = [{ secret }, Option.some(secret), new Map([[secret, secret]]), new Set([secret])]
+    return KeyHeader.digestCall("Shop", "SetPassword", { secret, nested })
+  }
+  expect(digest("summer")).toBe(digest("a much longer password"))
 })
 
 it.each([

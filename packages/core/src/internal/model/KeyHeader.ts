@@ -48,6 +48,8 @@ export interface KeyedCall {
 /**
  * The digest of a call. `input` has no constructor defaults yet, because a default such as a new id differs for each retry. It
  * need not be cryptographic: with a collision, a caller only gets an earlier reply of its own.
+ *
+ * `Redacted` values are left out. The digest is in the log and in backups, and would let their readers try millions of passwords.
  */
 export const digestCall = (machine: string, method: string, input: object = {}): number =>
   StateDigest.ofBytes(encoder.encode(JSON.stringify([machine, method, toCanonical(input)])))
@@ -57,7 +59,7 @@ const toCanonical = (value: unknown): unknown => {
   if (typeof value !== "object" || value === null) return `${typeof value} ${String(value)}`
   if (value instanceof Uint8Array) return `bytes ${Hex.encode(value)}`
   if (value instanceof RegExp) return `pattern ${String(value)}`
-  if (Redacted.isRedacted(value)) return toCanonical(Redacted.value(value))
+  if (Redacted.isRedacted(value)) return "redacted"
   if (Array.isArray(value) || value instanceof Map || value instanceof Set)
     return Array.from(value as Iterable<unknown>, toCanonical)
   const { toJSON } = value as { readonly toJSON?: () => unknown }
