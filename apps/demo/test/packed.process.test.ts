@@ -341,7 +341,7 @@ const sellThroughFaults = async (open: Open, cluster: Running, directory: string
   await ann.getByRole("button", { name: "Log out" }).click()
   for (const tab of tabs) await seat(tab, "C4, sold").waitFor()
   await bob.context().addCookies(cookies)
-  expect(await get(bob, "Orders")).toMatchObject({ status: 403 })
+  expect(await get(bob, "Orders")).toMatchObject({ status: 401 })
 }
 
 scenario(

@@ -7,6 +7,7 @@
 import type { Caller } from "@effect-raft/core/Caller"
 import type * as Contract from "@effect-raft/core/Contract"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import type { RaftError } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import { type AnyClass, startTimeSlices, subscriberSliceMillis } from "@effect-raft/core/unstable"
@@ -50,6 +51,10 @@ export interface Limits {
   readonly subscriptions?: number
   /** Default: 1,024. */
   readonly subscriptionsPerCaller?: number
+  /** The bytes that have arrived of unfinished HTTP bodies above 16 KiB. Default: 256 MiB. */
+  readonly uploadBytes?: number
+  /** At least the size of your largest command. Default: 16 MiB. */
+  readonly uploadBytesPerCaller?: number
   /** Commands and live queries. Default: 256. */
   readonly callsPerSocket?: number
 }
@@ -63,9 +68,12 @@ export interface Limits {
 export interface Options<R = never> {
   /**
    * Returns `Caller.web(id)`, for each HTTP request and once for each socket. Without a valid login return
-   * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused.
+   * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused. Never make an id of an
+   * unverified token: whoever can invent ids escapes all limits for a caller.
+   *
+   * It may query the machine. At most 256 run at a time. After a `RaftError` or 5 seconds, the request gets a 503.
    */
-  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller, ApiError, R>
+  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller, ApiError | RaftError, R>
   /**
    * The origins of the pages, such as "https://example.com". A request with another `Origin` gets 403. Default: the
    * request's `Host`. For HTTP from another origin, also add `HttpRouter.cors`.

@@ -22,6 +22,7 @@ import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { createServer } from "node:http"
 import { Closing, defaultLimits, maxBodyBytes } from "./internal/Admission.ts"
 import * as Connections from "./internal/Connections.ts"
+import * as Refusals from "./internal/Refusals.ts"
 import { validateLimits, validateMillis } from "./internal/Settings.ts"
 import * as SlicedEvents from "./internal/SlicedEvents.ts"
 
@@ -98,8 +99,15 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     yield* Effect.context<R>()
   )
 
-  const server = createServer({ keepAliveTimeout: idleMillis, requestTimeout: 60_000 }).setTimeout(idleMillis)
-  const { awaitTurn, onRequest } = yield* Connections.make(server, bufferedBytes)
+  const server = createServer({
+    keepAliveTimeout: idleMillis,
+    headersTimeout: 20_000,
+    // `Connections` closes a body that stalls much earlier.
+    requestTimeout: 300_000,
+    connectionsCheckingInterval: 1000
+  }).setTimeout(idleMillis)
+  const report = Refusals.make()
+  const { awaitTurn, onRequest } = yield* Connections.make(server, bufferedBytes, report)
   const listening = yield* NodeHttpServer.make(() => server, {
     host: options.host ?? "127.0.0.1",
     port: options.port,
@@ -108,7 +116,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     // A larger frame closes its socket. Below that, an oversized command fails alone.
     websocket: {
       maxPayload: 2 * (yield* maxBodyBytes),
-      WebSocket: yield* SlicedEvents.install(server)
+      WebSocket: yield* SlicedEvents.install(server, report)
     }
   }).pipe(Effect.mapError(toInvalidAddress))
 
@@ -177,6 +185,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * Fails with `InvalidOptions` if it cannot listen.
  *
  * A socket is closed at a frame of more than twice `HttpIncomingMessage.MaxBodySize`, by default 2 MiB, or with 16 MiB unsent.
+ * It is read at no more than about 1,000 frames a second. The headers of a request must arrive within 20 seconds. Its body may pause for
+ * as long, must average 500 bytes a second, and may take five minutes.
  * Pipelined requests run one at a time, and more than 16 that wait close their connection.
  *
  * @category layers

@@ -63,7 +63,7 @@ it.effect.each([undefined, "https://notes.example"])(
     })
 )
 
-it.effect("invalid input fails alone, and only an oversized frame closes the socket", () =>
+it.effect("invalid input fails alone, but an oversized frame closes the socket", () =>
   Effect.gen(function* () {
     const { closed, request, send, socket } = yield* (yield* serve()).connect(ann)
     const deep = "[".repeat(100_000) + "]".repeat(100_000)
@@ -75,7 +75,8 @@ it.effect("invalid input fails alone, and only an oversized frame closes the soc
       expect(yield* request("Add", { key, input })).toMatchObject(failure(400))
     expect(yield* request("Add", { key, input: { text: "x".repeat(1_100_000) } })).toMatchObject(failure(413))
     expect(yield* request("Mine", { text: "x".repeat(20_000) })).toMatchObject(failure(413))
-    for (const text of ["null", "{", deep]) expect(yield* send(text)).toMatchObject({ _tag: "Defect" })
+    for (const unkeyed of [null, { key }, { key: 1, input: {} }])
+      expect(yield* request("Add", unkeyed)).toMatchObject(failure(400))
     expect(yield* request("Mine", {})).toMatchObject({ values: [[]] })
     socket.send("x".repeat(2_200_000))
     expect(yield* closed).toBe(1009)

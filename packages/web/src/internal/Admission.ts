@@ -1,16 +1,21 @@
 /** Who may use a served contract, how much of it, and for how long. HTTP and the socket share these limits. */
 import * as Caller from "@effect-raft/core/Caller"
+import { RaftError } from "@effect-raft/core/RaftError"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { ApiError } from "../ApiError.ts"
 import { hideDefect } from "./Calls.ts"
 import * as Errors from "./Errors.ts"
+import * as Refusals from "./Refusals.ts"
 
 /** Completes when the server closes. A live query or a socket does not end by itself, so a drain must end it. */
 export const Closing = Context.Reference<Effect.Effect<void>>("@effect-raft/web/Closing", {
@@ -29,11 +34,21 @@ export const defaultLimits = {
   callsPerCaller: 256,
   subscriptions: 50_000,
   subscriptionsPerCaller: 1024,
+  uploadBytes: 256 * 1024 * 1024,
+  uploadBytesPerCaller: 16 * 1024 * 1024,
   callsPerSocket: 256
 }
 
+/** The option `caller` may look up a session. That happens before any limit for a caller applies, so it has bounds of its own. */
+const lookups = { concurrency: 256, timeout: "5 seconds" } as const
+
+const loginUnavailable = Errors.make(
+  503,
+  "The login could not be checked. The call had no effect; retry it, here or at another server."
+)
+
 interface Settings {
-  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller.Caller, ApiError>
+  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller.Caller, ApiError | RaftError>
   readonly origins: ReadonlyArray<string> | undefined
   readonly limits: typeof defaultLimits
   readonly maxAgeMillis: number
@@ -47,7 +62,15 @@ interface Settings {
  * Counts a use once for each `unitBytes` of its input, so that the limits also bound memory. Anonymous
  * callers cannot be told apart, so together they get half of the total.
  */
-const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitBytes = Infinity) => {
+const makeCounter = (
+  { limits, report }: Pick<Settings, "limits"> & { readonly report: Refusals.Report },
+  limit: "sockets" | "calls" | "subscriptions" | "uploadBytes",
+  what: string,
+  unitBytes = Infinity
+) => {
+  const [maxTotal, maxPerCaller] = [limits[limit], limits[`${limit}PerCaller`]]
+  const refuse = (name: string, reason: string, error: ApiError) =>
+    Effect.andThen(report(name, `has refused a request, because ${reason}`), Effect.fail(error))
   const counts = new Map<string | null, number>()
   let total = 0
   const add = (id: string | null, change: number) => {
@@ -60,14 +83,18 @@ const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitB
     Effect.suspend(() => {
       const max = id === null ? Math.ceil(maxTotal / 2) : maxPerCaller
       if ((counts.get(id) ?? 0) >= max)
-        return Effect.fail(
+        return refuse(
+          `${limit}PerCaller`,
+          `${id === null ? "anonymous callers have" : "one caller has"} too many ${what}`,
           Errors.make(
             429,
             `This caller may have at most ${max} ${what} at a time, or fewer large ones; end one first`
           )
         )
       if (total >= maxTotal)
-        return Effect.fail(
+        return refuse(
+          limit,
+          `it has too many ${what}`,
           Errors.make(503, `This server has too many ${what}; retry, here or at another server`)
         )
       const weight = Math.max(1, Math.ceil(inputBytes / unitBytes))
@@ -82,6 +109,17 @@ const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitB
     /** Counts until the Scope closes. */
     scoped: (caller: Caller.Caller, inputBytes = 0) =>
       Effect.acquireRelease(acquire(caller, inputBytes), release(caller)),
+    /** Returns a function that counts further bytes. They all count until the Scope closes. */
+    growing: (caller: Caller.Caller) =>
+      Effect.suspend(() => {
+        let held = 0
+        const count = (bytes: number) =>
+          Effect.uninterruptible(Effect.map(acquire(caller, bytes), (weight) => (held += weight)))
+        return Effect.as(
+          Effect.addFinalizer(() => release(caller)(held)),
+          count
+        )
+      }),
     /** Counts while `use` runs. */
     during: <A, E, R>(caller: Caller.Caller, inputBytes: number, use: Effect.Effect<A, E, R>) =>
       Effect.acquireUseRelease(acquire(caller, inputBytes), () => use, release(caller))
@@ -91,13 +129,35 @@ const makeCounter = (what: string, maxTotal: number, maxPerCaller: number, unitB
 export type Admission = ReturnType<typeof make>
 
 export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }: Settings) => {
+  const report = Refusals.make()
+  const shared = { limits, report }
+  const lookingUp = Semaphore.makeUnsafe(lookups.concurrency)
+  const failLookup = (reason: string) =>
+    Effect.andThen(report("login", `could not check a login: ${reason}`), Effect.fail(loginUnavailable))
+
+  /** A lookup that fails never makes a caller anonymous, which would look like a logout. */
+  const findCaller = (request: HttpServerRequest): Effect.Effect<Caller.Caller, ApiError> => {
+    const lookup = caller(request)
+    // A result that is already there needs no timer.
+    if (Exit.isExit(lookup) && Exit.isSuccess(lookup)) return Effect.succeed(lookup.value as Caller.Caller)
+    return lookingUp.withPermit(lookup).pipe(
+      Effect.catch((error) =>
+        error instanceof RaftError ? failLookup(ErrorText.escape(error.message)) : Effect.fail(error)
+      ),
+      Effect.timeoutOrElse({
+        duration: lookups.timeout,
+        orElse: () => failLookup(`it took more than ${lookups.timeout}`)
+      })
+    )
+  }
+
   /** CORS does not apply to a WebSocket. A browser names the origin of each socket and POST. */
   const isOriginAllowed = ({ headers: { host, origin } }: HttpServerRequest) =>
     origin === undefined || (origins ?? [`http://${host}`, `https://${host}`]).includes(origin)
 
   const authenticate = (request: HttpServerRequest): Effect.Effect<Caller.Caller, ApiError> =>
     isOriginAllowed(request)
-      ? Effect.suspend(() => caller(request)).pipe(
+      ? Effect.suspend(() => findCaller(request)).pipe(
           // Only the id is taken, so that no mistake in the application makes an operator of a web user.
           Effect.flatMap(({ id }) =>
             id === null || typeof id === "string"
@@ -108,10 +168,11 @@ export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }
         )
       : Effect.fail(Errors.make(403, "The page's origin is not among the server's `origins`"))
 
-  const countCall = makeCounter("calls", limits.calls, limits.callsPerCaller, 64 * 1024).during
+  const countCall = makeCounter(shared, "calls", "calls", 64 * 1024).during
 
   return {
     authenticate,
+    report,
     awaitTurn,
     maxAgeMillis,
     callsPerSocket: limits.callsPerSocket,
@@ -120,15 +181,15 @@ export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }
       Effect.flatMap(Random.nextBetween(0.9, 1), (share) => Effect.sleep(share * maxAgeMillis)),
       Effect.andThen(Effect.flatten(Closing), awaitTurn)
     ),
-    countSocket: makeCounter("sockets", limits.sockets, limits.socketsPerCaller).scoped,
+    countSocket: makeCounter(shared, "sockets", "sockets").scoped,
     countCall,
+    countUpload: makeCounter(shared, "uploadBytes", "bytes of unfinished uploads", 1).growing,
     /** A proposal cannot be taken back, so a command counts until it ends, even if its caller has left. */
     runCommand: <A, E>(sender: Caller.Caller, inputBytes: number, command: Effect.Effect<A, E>) =>
       countCall(sender, inputBytes, command).pipe(
         Effect.forkIn(scope, { startImmediately: true }),
         Effect.flatMap(Fiber.join)
       ),
-    countSubscription: makeCounter("live queries", limits.subscriptions, limits.subscriptionsPerCaller, 1024)
-      .scoped
+    countSubscription: makeCounter(shared, "subscriptions", "live queries", 1024).scoped
   }
 }

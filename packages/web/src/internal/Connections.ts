@@ -4,10 +4,23 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage, Server, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
+import type * as Refusals from "./Refusals.ts"
 
 const maxUnsentBytes = 16 * 1024 * 1024
 const maxPipelinedRequests = 16
-const checkInterval = "250 millis"
+const checkMillis = 250
+
+/**
+ * A body begins with `maxMillis` to spare, and earns more with each byte, but never has more than at first. So it may pause for
+ * 20 seconds, and must average 500 bytes a second.
+ */
+const bodyTime = { maxMillis: 20_000, millisPerByte: 2 }
+
+interface Upload {
+  readonly request: IncomingMessage
+  bytesRead: number
+  spareMillis: number
+}
 
 /** For the connection of a WebSocket: its `bytesRead` at the last complete message. */
 const deliveredBytes = new WeakMap<Socket, number>()
@@ -18,6 +31,8 @@ export class BoundedWebSocket extends NodeWS.WebSocket {
   declare protected readonly _socket: Socket
 
   override emit(event: string | symbol, ...args: Array<unknown>) {
+    // When a connection breaks, `ws` delivers all frames that it has not read yet at once.
+    if (event === "message" && this.readyState !== this.OPEN) return false
     if (event === "open" || event === "message") deliveredBytes.set(this._socket, this._socket.bytesRead)
     return super.emit(event, ...args)
   }
@@ -37,9 +52,15 @@ const countBuffered = (socket: Socket): number =>
   socket.writableLength + socket.bytesRead - (deliveredBytes.get(socket) ?? socket.bytesRead)
 
 /** Watches the connections of `server` until the Scope closes. */
-export const make = Effect.fnUntraced(function* (server: Server, maxBufferedBytes: number) {
+export const make = Effect.fnUntraced(function* (
+  server: Server,
+  maxBufferedBytes: number,
+  report: Refusals.Report
+) {
   /** Each with the turns of its pipelined requests. */
   const connections = new Map<Socket, Set<Deferred.Deferred<void>>>()
+  /** The last request of each connection, until its body is complete. */
+  const uploads = new Map<Socket, Upload>()
   const turns = new WeakMap<object, Effect.Effect<void>>()
 
   server.on("connection", (socket) => {
@@ -52,6 +73,11 @@ export const make = Effect.fnUntraced(function* (server: Server, maxBufferedByte
   })
 
   const onRequest = (request: IncomingMessage, response: ServerResponse) => {
+    uploads.set(request.socket, {
+      request,
+      bytesRead: request.socket.bytesRead,
+      spareMillis: bodyTime.maxMillis
+    })
     // A response gets the socket once those before it are sent.
     if (response.socket !== null) return
     const waiting = connections.get(request.socket)
@@ -70,7 +96,23 @@ export const make = Effect.fnUntraced(function* (server: Server, maxBufferedByte
     })
   }
 
-  const closeLargest = Effect.sync(() => {
+  /** Counts checks instead of reading a clock, so that a blocked event loop does not count against the clients. */
+  const closeStalled = Effect.gen(function* () {
+    for (const [socket, upload] of uploads) {
+      if (upload.request.complete || socket.destroyed) uploads.delete(socket)
+      // A paused connection waits for its handler.
+      else if (!socket.isPaused()) {
+        const earnedMillis = (socket.bytesRead - upload.bytesRead) * bodyTime.millisPerByte
+        upload.bytesRead = socket.bytesRead
+        upload.spareMillis = Math.min(bodyTime.maxMillis, upload.spareMillis + earnedMillis) - checkMillis
+        if (upload.spareMillis >= 0) continue
+        socket.destroy()
+        yield* report("slowBody", "has closed a connection whose request body was not arriving")
+      }
+    }
+  })
+
+  const closeLargest = Effect.gen(function* () {
     let total = 0
     for (const socket of connections.keys()) total += countBuffered(socket)
     if (total <= maxBufferedBytes) return
@@ -79,10 +121,16 @@ export const make = Effect.fnUntraced(function* (server: Server, maxBufferedByte
     )) {
       total -= countBuffered(socket)
       socket.destroy()
+      yield* report(
+        "bufferedBytes",
+        "has closed a connection that held unsent answers or an incomplete message"
+      )
       if (total <= maxBufferedBytes) return
     }
   })
-  yield* Effect.forkScoped(Effect.forever(Effect.delay(closeLargest, checkInterval)))
+  yield* Effect.forkScoped(
+    Effect.forever(Effect.delay(Effect.andThen(closeStalled, closeLargest), checkMillis))
+  )
 
   return {
     /** Must listen before the handler does. */

@@ -66,9 +66,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
     const { call } = Calls.make(service, name, method)
     handlers[name] = Effect.fnUntraced(function* (caller: Caller) {
       const request = yield* HttpServerRequest
-      const maxBytes = yield* maxBodyBytes
-      const declaredBytes = Math.min(maxBytes, Number(request.headers["content-length"] ?? maxBytes))
-      const body = yield* admission.countCall(caller, declaredBytes, readBody(request, maxBytes))
+      const body = yield* readBody(request, caller, admission)
       const json = yield* Effect.mapError(parseBody(body), Calls.toBadRequest)
       // The IETF's draft puts the key in quotes, and most clients do not.
       const key = request.headers["idempotency-key"]?.replace(/^"(.*)"$/, "$1")
@@ -107,20 +105,36 @@ const expired = Errors.make(503, "The live query has expired, or its server stop
 
 const toIncomplete = () => Errors.make(400, "The body is missing or incomplete; expected a JSON object")
 
-/** Effect's own limit for a body ends in a defect, without a response that the caller could understand. */
-const readBody = Effect.fnUntraced(function* (request: HttpServerRequest, maxBytes: number) {
+/** A body of this size is not counted, because it holds no more memory than the headers of its request may. */
+const smallBodyBytes = 16 * 1024
+
+/**
+ * Counts the bytes that have arrived, and never the declared length, which costs its sender nothing. Effect's own limit for a
+ * body ends in a defect, without a response that the caller could understand.
+ */
+const readBody = Effect.fnUntraced(function* (
+  request: HttpServerRequest,
+  caller: Caller,
+  admission: Admission
+) {
+  const maxBytes = yield* maxBodyBytes
   // Another site can post some other types, or none, with the user's cookies.
   if (!/^application\/json\s*(;|$)/i.test(request.headers["content-type"] ?? ""))
     return yield* Effect.fail(Errors.make(415))
   // The server reads no more than the declared length, and a Stream costs more than most commands.
-  if (Number(request.headers["content-length"]) <= maxBytes)
+  if (Number(request.headers["content-length"]) <= Math.min(smallBodyBytes, maxBytes))
     return yield* Effect.mapError(request.text, toIncomplete)
   let bytes = 0
-  const text = yield* request.stream.pipe(
-    Stream.takeUntil((chunk) => (bytes += chunk.length) > maxBytes),
-    Stream.decodeText,
-    Stream.mkString,
-    Effect.mapError(toIncomplete)
+  const text = yield* Effect.scoped(
+    Effect.flatMap(admission.countUpload(caller), (count) =>
+      request.stream.pipe(
+        Stream.mapError(toIncomplete),
+        Stream.takeUntil((chunk) => (bytes += chunk.length) > maxBytes),
+        Stream.tap((chunk) => (bytes > smallBodyBytes ? count(chunk.length) : Effect.void)),
+        Stream.decodeText,
+        Stream.mkString
+      )
+    )
   )
   if (bytes <= maxBytes) return text
   return yield* Effect.fail(toTooLarge(text, `The body is too large; at most ${maxBytes} bytes are allowed`))

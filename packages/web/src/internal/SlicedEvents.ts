@@ -2,12 +2,15 @@
  * Handles the network events of sockets and event streams in time slices. Node handles those of all ready connections before
  * any timer, so thousands that connect, ping or close together would delay the heartbeats of the process's node.
  */
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import { startTimeSlices, subscriberSliceMillis } from "@effect-raft/core/unstable"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type { EventEmitter } from "node:events"
 import type { IncomingMessage, Server, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
 import { BoundedWebSocket } from "./Connections.ts"
+import type * as Refusals from "./Refusals.ts"
 
 /** Runs `work` in a later time slice, in the order of the calls. */
 type Defer = (work: () => void) => void
@@ -34,11 +37,28 @@ const isEnding = (event: EventName) => event === "end" || event === "error" || e
 const isEventStream = ({ url }: IncomingMessage, { socket }: ServerResponse) =>
   socket !== null && /\/changes(\?|$)/.test(url!)
 
-const makeWebSocket = (defer: Defer): typeof BoundedWebSocket =>
+/** `ws` handles all frames of the bytes that it gets at once, and a frame can have six bytes. So it gets small pieces. */
+const pieceBytes = 512
+const perTurn = { frames: 16, pieces: 64 }
+const framesPerSecond = 1000
+
+interface Turns {
+  readonly nowMillis: () => number
+  readonly defer: Defer
+  /** For a socket that has used up a turn. It has a queue of its own, so that a page's few frames do not wait behind floods. */
+  readonly deferBusy: Defer
+  /** For a socket that has used up its second, which ends after `millis`. */
+  readonly throttle: (millis: number) => Defer
+}
+
+const makeWebSocket = ({ defer, deferBusy, nowMillis, throttle }: Turns): typeof BoundedWebSocket =>
   class extends BoundedWebSocket {
     private isReadPending = false
+    private secondEndMillis = -Infinity
+    private framesInSecond = 0
 
     override emit(event: EventName, ...args: Array<unknown>) {
+      if (event === "message" || event === "ping" || event === "pong") this.framesInSecond++
       // With this listener, the connection emits data only during `read`. Until then, TCP holds back further input.
       if (event === "open") this._socket.on("readable", () => this.deferRead())
       if (event !== "close") return super.emit(event, ...args)
@@ -51,23 +71,44 @@ const makeWebSocket = (defer: Defer): typeof BoundedWebSocket =>
       this.deferRead()
     }
 
-    private deferRead() {
+    private deferRead(until = defer) {
       if (this.isReadPending) return
       this.isReadPending = true
-      defer(() => {
+      until(() => {
         this.isReadPending = false
-        let hasMore = true
-        while (hasMore && !this.isPaused) hasMore = this._socket.read() !== null
+        this.readTurn()
       })
+    }
+
+    private readTurn() {
+      const beganMillis = nowMillis()
+      if (beganMillis >= this.secondEndMillis) {
+        this.secondEndMillis = beganMillis + 1000
+        this.framesInSecond = 0
+      }
+      if (this.framesInSecond >= framesPerSecond)
+        return this.deferRead(throttle(this.secondEndMillis - beganMillis))
+      const maxFrames = this.framesInSecond + perTurn.frames
+      for (let pieces = 0; pieces < perTurn.pieces && this.framesInSecond < maxFrames; pieces++) {
+        const bytes = this._socket.readableLength > pieceBytes ? pieceBytes : undefined
+        if (this.isPaused || this._socket.read(bytes) === null) return
+      }
+      this.deferRead(deferBusy)
     }
   }
 
 /** Returns the class for the WebSockets of `server`. After the Scope has closed, no event waits. */
-export const install = Effect.fnUntraced(function* (server: Server) {
+export const install = Effect.fnUntraced(function* (server: Server, report: Refusals.Report) {
   const { awaitTurn } = yield* startTimeSlices(subscriberSliceMillis)
+  const busy = yield* startTimeSlices(subscriberSliceMillis)
+  const clock = yield* Clock.Clock
   const runFork = Effect.runForkWith(yield* Effect.context())
   const logDefect = (defect: unknown) => Effect.logError("A listener of a connection has failed", defect)
-  const defer: Defer = (work) => runFork(Effect.catchDefect(Effect.map(awaitTurn, work), logDefect))
+  const deferUntil =
+    (turn: Effect.Effect<void>): Defer =>
+    (work) =>
+      runFork(Effect.catchDefect(Effect.map(turn, work), logDefect))
+  const defer = deferUntil(awaitTurn)
   const subscribers = new WeakSet<Socket>()
 
   deferEvents(server, defer, (event, args) => {
@@ -79,5 +120,14 @@ export const install = Effect.fnUntraced(function* (server: Server) {
     }
     return isSubscriber
   })
-  return makeWebSocket(defer)
+  const reportFlood = report(
+    "frameRate",
+    `has slowed down a socket that sends more than ${framesPerSecond} frames a second`
+  )
+  return makeWebSocket({
+    nowMillis: () => Monotonic.millisOf(clock),
+    defer,
+    deferBusy: deferUntil(busy.awaitTurn),
+    throttle: (millis) => deferUntil(Effect.andThen(reportFlood, Effect.delay(busy.awaitTurn, millis)))
+  })
 })

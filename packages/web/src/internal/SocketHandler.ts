@@ -6,6 +6,8 @@ import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
@@ -27,6 +29,7 @@ class Connection extends Context.Service<
     readonly caller: Caller
     readonly endMillis: number
     readonly close: Effect.Effect<unknown>
+    readonly badFrame: Deferred.Deferred<void>
     calls: number
   }
 >()("@effect-raft/web/Connection") {}
@@ -37,13 +40,17 @@ const maxQueryBytes = 16 * 1024
 const RequestId = Schema.Union([Schema.Int, Schema.String.check(Schema.isMaxLength(64))])
 
 /** `RpcServer` trusts the shape of a message. This also drops its headers, and the flags that turn off backpressure. */
-const decodeMessage = Schema.decodeUnknownSync(
-  Schema.Union([
-    Schema.TaggedStruct("Request", { id: RequestId, tag: Schema.String, payload: Schema.Unknown }),
-    Schema.Struct({ _tag: Schema.Literals(["Ack", "Interrupt"]), requestId: RequestId }),
-    Schema.Struct({ _tag: Schema.Literals(["Ping", "Eof"]) })
-  ])
+const decodeMessage = Schema.decodeUnknownOption(
+  Schema.fromJsonString(
+    Schema.Union([
+      Schema.TaggedStruct("Request", { id: RequestId, tag: Schema.String, payload: Schema.Unknown }),
+      Schema.Struct({ _tag: Schema.Literals(["Ack", "Interrupt"]), requestId: RequestId }),
+      Schema.Struct({ _tag: Schema.Literals(["Ping", "Eof"]) })
+    ])
+  )
 )
+
+const isKeyed = Schema.is(Schema.Struct({ key: Schema.String, input: Schema.Unknown }))
 
 /** A request that cannot be served becomes a call of this method, so that it fails alone and with an `ApiError`. */
 const refuse = "~refuse"
@@ -68,29 +75,44 @@ const makeSerialization = (
   service: object,
   maxCommandBytes: number
 ): RpcSerialization.RpcSerialization["Service"] => {
-  const findRefusal = (name: string, bytes: number) => {
+  const findRefusal = (name: string, payload: unknown, bytes: number) => {
     const isCommand = Object.hasOwn(commands, name)
     if (!isCommand && !Object.hasOwn(queries, name))
       return Calls.releasesDiffer(service)
         ? Calls.deployInProgress
         : Errors.make(400, `This server has no method ${name.slice(0, 100)}; reload the page`)
+    if (isCommand && !isKeyed(payload))
+      return Errors.make(400, "The payload of a command must be { key, input }")
     const maxBytes = isCommand ? maxCommandBytes : maxQueryBytes
     return bytes > maxBytes
       ? Errors.make(413, `The input is too large; at most ${maxBytes} bytes are allowed`)
       : undefined
   }
-  const decode = (frame: string | Uint8Array) => {
-    const message = decodeMessage(
-      JSON.parse(Predicate.isString(frame) ? frame : new TextDecoder().decode(frame))
+  /** It must not throw, because `RpcServer` would log each bad frame, answer it, and read on. */
+  const decode = (frame: string | Uint8Array, badFrame: Deferred.Deferred<void>) => {
+    if (Deferred.isDoneUnsafe(badFrame)) return []
+    const message = Option.getOrUndefined(
+      decodeMessage(Predicate.isString(frame) ? frame : new TextDecoder().decode(frame))
     )
+    if (message === undefined) {
+      Deferred.doneUnsafe(badFrame, Effect.void)
+      return []
+    }
     if (message._tag !== "Request") return [message]
     const bytes = Buffer.byteLength(frame)
-    const refusal = findRefusal(message.tag, bytes)
+    const refusal = findRefusal(message.tag, message.payload, bytes)
     return [
       { ...message, headers: [[sizeHeader, `${bytes}`]], ...(refusal && { tag: refuse, payload: refusal }) }
     ]
   }
-  return { ...RpcSerialization.json, makeUnsafe: () => ({ decode, encode }) }
+  return {
+    ...RpcSerialization.json,
+    // `RpcServer` calls this in the fiber of each socket.
+    makeUnsafe: () => {
+      const { badFrame } = Context.getUnsafe(Fiber.getCurrent()!.context, Connection)
+      return { decode: (frame) => decode(frame, badFrame), encode }
+    }
+  }
 }
 
 /** `outdated` completes when the node has lost its cluster. It would still answer pings, so it must send its pages away. */
@@ -113,13 +135,15 @@ export const make = Effect.fnUntraced(function* (
       Effect.sync(() => ++connection.calls),
       () => Effect.sync(() => connection.calls--)
     )
-    if (calls > admission.callsPerSocket)
+    if (calls > admission.callsPerSocket) {
+      yield* admission.report("callsPerSocket", "has refused a request, because its socket has too many")
       return yield* Effect.fail(
         Errors.make(
           429,
           `A socket may have at most ${admission.callsPerSocket} calls and live queries; end one first`
         )
       )
+    }
     return connection
   })
 
@@ -167,7 +191,8 @@ export const make = Effect.fnUntraced(function* (
     yield* admission.awaitTurn
     const endMillis = (yield* Clock.currentTimeMillis) + admission.maxAgeMillis
     const ended = yield* Deferred.make<void>()
-    const connection = { caller, endMillis, close: Deferred.succeed(ended, undefined), calls: 0 }
+    const badFrame = yield* Deferred.make<void>()
+    const connection = { caller, endMillis, badFrame, close: Deferred.succeed(ended, undefined), calls: 0 }
     const served = Effect.provideService(serve, Connection, connection).pipe(
       Effect.asVoid,
       // A broken connection, an oversized frame or a repeated request id is the client's matter, and must not fill the log.
@@ -177,7 +202,11 @@ export const make = Effect.fnUntraced(function* (
           : Effect.failCause(cause)
       )
     )
-    for (const end of [outdated, admission.expired, served])
+    const misused = Effect.andThen(
+      Deferred.await(badFrame),
+      admission.report("badFrame", "has closed a socket that sent an invalid frame")
+    )
+    for (const end of [outdated, admission.expired, misused, served])
       if (!Deferred.isDoneUnsafe(ended))
         yield* Effect.forkScoped(Deferred.into(end, ended), { startImmediately: true })
     // Unlike a race, this leaves all cleanup until the socket has a time slice, also after an interruption.

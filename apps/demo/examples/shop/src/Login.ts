@@ -11,8 +11,12 @@ import { Shop } from "./Shop.ts"
 const toGuest = (token: string) => hash("sha256", token, "base64url")
 const readGuest = ({ cookies: { session } }: HttpServerRequest) => (session ? toGuest(session) : null)
 
-/** Anyone can invent a token. `isGuest` checks that it has a session. */
-export const caller = (request: HttpServerRequest) => Effect.succeed(Caller.web(readGuest(request)))
+/** Anyone can invent a token, and each caller gets limits of its own. So a token without a session is anonymous. */
+export const caller = Effect.fnUntraced(function* (request: HttpServerRequest) {
+  const guest = readGuest(request)
+  const hasSession = guest !== null && (yield* Shop.use((shop) => shop.HasSession({ guest })))
+  return Caller.web(hasSession ? guest : null)
+})
 
 const setCookie = ({ headers }: HttpServerRequest, token: string) =>
   HttpServerResponse.setCookieUnsafe(HttpServerResponse.empty(), "session", token, {
@@ -25,8 +29,7 @@ const setCookie = ({ headers }: HttpServerRequest, token: string) =>
 
 const logIn = Effect.fnUntraced(function* (request: HttpServerRequest) {
   const shop = yield* Shop
-  const guest = readGuest(request)
-  if (guest !== null && (yield* shop.HasSession({ guest }))) return HttpServerResponse.empty()
+  if ((yield* caller(request)).id !== null) return HttpServerResponse.empty()
   const token = randomUUID()
   yield* shop.StartSession({ guest: toGuest(token) })
   return setCookie(request, token)
