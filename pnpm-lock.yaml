@@ -650,6 +650,9 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
+      '@effect-raft/transport-tcp':
+        specifier: workspace:*
+        version: link:../transport-tcp
     devDependencies:
       '@effect-raft/node':
         specifier: workspace:*

@@ -54,11 +54,11 @@ scenario("a node that may open 256 files continues its log while 600 clients are
     for (let count = 0; count < 20; count++)
       expect(yield* put(httpPort, 900_000, agent)).toMatchObject({ status: 200 })
     expect(node.stderr()).not.toContain("too many open files")
-    // A quarter of the files for each kind of clients, and an eighth for peers.
+    // An eighth of the files for each port.
     for (const limit of [
-      "limit of 64 connections is reached for HTTP",
-      "limit of 64 connections is reached for clients",
-      "limit of 32 connections"
+      "limit of 32 connections is reached for HTTP",
+      "limit of 32 connections is reached for clients",
+      "limit of 32 connections is reached for peers"
     ])
       yield* until(Effect.sync(() => node.stderr().includes(limit)))
   })

@@ -60,7 +60,7 @@ export interface Options {
   readonly insecure?: boolean | undefined
   /**
    * At this limit, the oldest connection that has sent nothing or has no valid certificate is closed; without one, further
-   * connections are. Default: a quarter of the files that the process may open, at most 10,000.
+   * connections are. Default: an eighth of the files that the process may open, at most 10,000.
    */
   readonly maxConnections?: number | undefined
   /**

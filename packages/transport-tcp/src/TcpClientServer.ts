@@ -47,7 +47,7 @@ export interface Options {
   readonly maxAnswerBytes?: ByteSize.Input | undefined
   /**
    * A further connection evicts the one that has been idle longest, or is closed if all have calls or subscriptions.
-   * Default: 10,000, or a quarter of the files that the process may open.
+   * Default: 10,000, or an eighth of the files that the process may open.
    */
   readonly maxConnections?: number | undefined
   /** Time limit for the handshake. Default: 5 seconds. */

@@ -1,12 +1,12 @@
 /**
- * The internals that the HTTP server and the etcd server share with the transports: the listener behind all ports of a
+ * The internals that the HTTP, etcd and web servers share with the transports: the listener behind all ports of a
  * node, with its limit of connections and its memory budget, and the TLS credentials.
  *
  * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
  *
  * @since 0.1.0
  */
-export { maxConnections as defaultMaxConnections } from "./internal/net/ConnectionLimit.ts"
+export { makeSlots, maxConnections as defaultMaxConnections } from "./internal/net/ConnectionLimit.ts"
 export { type Accepted, type Listener, make as makeListener } from "./internal/net/Listener.ts"
 export { MemoryBudget, type Share } from "./internal/net/MemoryBudget.ts"
 export { checkServer, make as makeCredentials } from "./internal/tls/Credentials.ts"

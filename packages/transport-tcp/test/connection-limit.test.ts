@@ -12,11 +12,11 @@ describe("a process that may open few files", () => {
   it("keeps more than a quarter of them for its own use when all listeners are full", () => {
     const limit = ConnectionLimit.limitIn(limits)
     assert.strictEqual(limit, 128)
-    const [clients, peers] = [
-      ConnectionLimit.maxConnections("clients", limit),
-      ConnectionLimit.maxConnections("peers", limit)
-    ]
-    assert.deepStrictEqual([clients, peers], [32, 16])
+    const ports = ["web", "clients", "clients", "peers"] as const
+    assert.deepStrictEqual(
+      ports.map((port) => ConnectionLimit.maxConnections(port, limit)),
+      [42, 16, 16, 16]
+    )
   })
 })
 

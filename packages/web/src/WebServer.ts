@@ -7,6 +7,7 @@
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { Drains } from "@effect-raft/core/unstable"
+import { defaultMaxConnections } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -20,7 +21,7 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ServeError } from "effect/http/HttpServerError"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { createServer } from "node:http"
-import { Closing, defaultLimits, maxBodyBytes } from "./internal/Admission.ts"
+import { defaultLimits, maxBodyBytes, Server } from "./internal/Admission.ts"
 import * as Connections from "./internal/Connections.ts"
 import * as Refusals from "./internal/Refusals.ts"
 import { validateLimits, validateMillis } from "./internal/Settings.ts"
@@ -52,6 +53,11 @@ export interface Options<R = never> {
          * closed within 250 ms. Default: 256 MiB.
          */
         readonly bufferedBytes?: number
+        /**
+         * A further connection displaces the one that has been idle longest, or is closed if none is idle. Sockets and event streams
+         * may take seven eighths of them. Default: a third of the files that the process may open, at most 20,000.
+         */
+        readonly connections?: number
       }
     | undefined
   /**
@@ -92,7 +98,10 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     1000,
     dayMillis
   )
-  const { bufferedBytes } = yield* validateLimits({ bufferedBytes: 256 * 1024 * 1024 }, options.limits)
+  const limits = yield* validateLimits(
+    { bufferedBytes: 256 * 1024 * 1024, connections: defaultMaxConnections("web") },
+    options.limits
+  )
   const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
   const ready = Effect.provideContext(
     options.ready ?? node?.catchUp ?? Effect.void,
@@ -107,7 +116,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     connectionsCheckingInterval: 1000
   }).setTimeout(idleMillis)
   const report = Refusals.make()
-  const { awaitTurn, onRequest } = yield* Connections.make(server, bufferedBytes, report)
+  const { awaitTurn, onRequest, onUpgrade, setBusy } = yield* Connections.make(server, limits, report)
   const listening = yield* NodeHttpServer.make(() => server, {
     host: options.host ?? "127.0.0.1",
     port: options.port,
@@ -163,12 +172,12 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
         if (isDraining) yield* closeAfterResponse
         return yield* request.url === "/readyz" ? readyz : app
       })
-      server.on("request", onRequest).on("checkContinue", onRequest)
-      yield* Effect.provideService(
-        listening.serve(handle, middleware!),
-        Closing,
-        closing.await
-      ) as Effect.Effect<void>
+      server.on("request", onRequest).on("checkContinue", onRequest).on("upgrade", onUpgrade)
+      yield* Effect.provideService(listening.serve(handle, middleware!), Server, {
+        closing: closing.await,
+        maxConnections: limits.connections,
+        setBusy
+      }) as Effect.Effect<void>
       const drains = yield* Drains
       drains?.add(drain)
       // After a failure, for example of the node, there is nothing left to serve.

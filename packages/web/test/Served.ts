@@ -74,11 +74,13 @@ const connect = Effect.fnUntraced(function* (url: string, headers: Record<string
 
 interface Options extends Partial<MachineWeb.Options> {
   readonly via?: "node" | "client"
+  readonly connections?: number
   readonly size?: number
   readonly drainDelay?: number
 }
 
 export const serve = Effect.fnUntraced(function* ({
+  connections = 1000,
   drainDelay = 0,
   size = 1,
   via = "node",
@@ -95,7 +97,7 @@ export const serve = Effect.fnUntraced(function* ({
   })
   const scope = yield* Scope.fork(yield* Effect.scope)
   const context = yield* HttpRouter.serve(routes, { disableLogger: true, disableListenLog: true }).pipe(
-    Layer.provideMerge(WebServer.layer({ port: 0, drainDelay })),
+    Layer.provideMerge(WebServer.layer({ port: 0, drainDelay, limits: { connections } })),
     Layer.provide(Layer.succeedContext(machine)),
     Layer.buildWithScope(scope)
   )

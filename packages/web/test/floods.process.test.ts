@@ -162,3 +162,38 @@ it.effect("a login that cannot be looked up is a 503, and only so many lookups r
     expect(warnings).toHaveLength(1)
   })
 )
+
+it.effect(
+  "new connections displace idle sockets and stalled uploads, but no subscriber and no running upload",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, connect, get, upload, url, warnings } = yield* start({ connections: 10 })
+      const [subscribed, idle, stalled] = [yield* connect(ann), yield* connect(ann), yield* upload("eve", 1)]
+      yield* subscribed.request("Mine", {})
+      const events = (yield* get("/notes/Mine/changes", ann)).body!.getReader()
+      const nextEvent = Effect.promise(async () => new TextDecoder().decode((await events.read()).value))
+      yield* Effect.andThen(nextEvent, cluster.advance("2 seconds"))
+      const running = yield* upload("ann", 1)
+
+      const silent = Array.from({ length: 30 }, () =>
+        createConnection(Number(new URL(url).port), "127.0.0.1")
+      )
+      yield* waitUntil(() => silent.filter(({ closed }) => !closed).length <= 7)
+      yield* idle.closed
+      expect(yield* stalled.status).toBe("closed")
+      yield* running.send('a"}')
+      expect([yield* running.status, yield* nextEvent]).toEqual(["200", 'data: ["a"]\n\n'])
+      expect(yield* subscribed.send('{"_tag":"Ping"}')).toEqual({ _tag: "Pong" })
+      expect(warnings).toEqual([expect.stringContaining("limits.connections")])
+    })
+)
+
+it.effect("anonymous subscribers leave connections for others", () =>
+  Effect.gen(function* () {
+    const { connect, get } = yield* start({ connections: 9 })
+    const responses = yield* Effect.replicateEffect(get("/notes/Mine/changes"), 5)
+    expect(yield* Effect.flip(connect())).toBe(429)
+    yield* connect(ann)
+    expect(responses.map(({ status }) => status)).toEqual([200, 200, 200, 200, 429])
+  })
+)

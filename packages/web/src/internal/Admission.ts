@@ -7,6 +7,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
+import { constVoid, memoize } from "effect/Function"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
@@ -17,9 +18,15 @@ import { hideDefect } from "./Calls.ts"
 import * as Errors from "./Errors.ts"
 import * as Refusals from "./Refusals.ts"
 
-/** Completes when the server closes. A live query or a socket does not end by itself, so a drain must end it. */
-export const Closing = Context.Reference<Effect.Effect<void>>("@effect-raft/web/Closing", {
-  defaultValue: () => Effect.never
+/** What a `WebServer` tells the handlers of its requests. */
+export const Server = Context.Reference<{
+  /** Completes when the server closes. A live query or a socket does not end by itself, so a drain must end it. */
+  readonly closing: Effect.Effect<void>
+  readonly maxConnections: number
+  /** A new connection may displace that of `request` whenever it is not busy. */
+  readonly setBusy: (request: object, isBusy: () => boolean) => void
+}>("@effect-raft/web/Server", {
+  defaultValue: () => ({ closing: Effect.never, maxConnections: Infinity, setBusy: constVoid })
 })
 
 /** The size of a command's JSON. By default that of `maxCommandBytes`. */
@@ -62,9 +69,15 @@ interface Settings {
  * Counts a use once for each `unitBytes` of its input, so that the limits also bound memory. Anonymous
  * callers cannot be told apart, so together they get half of the total.
  */
-const makeCounter = (
-  { limits, report }: Pick<Settings, "limits"> & { readonly report: Refusals.Report },
-  limit: "sockets" | "calls" | "subscriptions" | "uploadBytes",
+const makeCounter = <Limit extends string>(
+  {
+    limits,
+    report
+  }: {
+    readonly limits: Record<NoInfer<Limit | `${Limit}PerCaller`>, number>
+    readonly report: Refusals.Report
+  },
+  limit: Limit,
   what: string,
   unitBytes = Infinity
 ) => {
@@ -168,6 +181,17 @@ export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }
         )
       : Effect.fail(Errors.make(403, "The page's origin is not among the server's `origins`"))
 
+  /** Nothing displaces a subscriber's connection, so subscribers must leave room for requests, and for one another. */
+  const streamsOf = memoize(({ maxConnections }: typeof Server.Service) => {
+    const streams = Math.ceil((7 / 8) * maxConnections)
+    const streamsPerCaller = Math.max(limits.socketsPerCaller, Math.floor(streams / 8))
+    return makeCounter(
+      { limits: { streams, streamsPerCaller }, report },
+      "streams",
+      "sockets and event streams"
+    )
+  })
+
   const countCall = makeCounter(shared, "calls", "calls", 64 * 1024).during
 
   return {
@@ -179,9 +203,14 @@ export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }
     /** Completes when a socket or stream must end. The jitter spreads the pages that have connected together. */
     expired: Effect.raceFirst(
       Effect.flatMap(Random.nextBetween(0.9, 1), (share) => Effect.sleep(share * maxAgeMillis)),
-      Effect.andThen(Effect.flatten(Closing), awaitTurn)
+      Effect.andThen(
+        Effect.flatMap(Server, ({ closing }) => closing),
+        awaitTurn
+      )
     ),
     countSocket: makeCounter(shared, "sockets", "sockets").scoped,
+    countStream: (sender: Caller.Caller) =>
+      Effect.flatMap(Server, (server) => streamsOf(server).scoped(sender)),
     countCall,
     countUpload: makeCounter(shared, "uploadBytes", "bytes of unfinished uploads", 1).growing,
     /** A proposal cannot be taken back, so a command counts until it ends, even if its caller has left. */

@@ -1,7 +1,9 @@
-/** Bounds what the TCP connections of a `WebServer` hold before a call is admitted, and after it has ended. */
+/** Bounds the number of TCP connections of a `WebServer`, and what they hold before a call is admitted, and after it has ended. */
+import { makeSlots } from "@effect-raft/transport-tcp/unstable"
 import * as NodeWS from "@effect/platform-node/NodeWS"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import { constFalse, constTrue } from "effect/Function"
 import type { IncomingMessage, Server, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
 import type * as Refusals from "./Refusals.ts"
@@ -15,6 +17,17 @@ const checkMillis = 250
  * 20 seconds, and must average 500 bytes a second.
  */
 const bodyTime = { maxMillis: 20_000, millisPerByte: 2 }
+
+/** An upload that is so far behind counts as idle. */
+const idleUploadMillis = 1000
+
+interface Connection {
+  /** The turns of its pipelined requests. */
+  readonly waiting: Set<Deferred.Deferred<void>>
+  readonly touch: () => void
+  /** Whether its last request is still being answered, or its WebSocket has a call or a live query. */
+  isBusy: () => boolean
+}
 
 interface Upload {
   readonly request: IncomingMessage
@@ -51,22 +64,51 @@ export class BoundedWebSocket extends NodeWS.WebSocket {
 const countBuffered = (socket: Socket): number =>
   socket.writableLength + socket.bytesRead - (deliveredBytes.get(socket) ?? socket.bytesRead)
 
+/** The returned function does not keep the response, and so the body of its request, in memory. */
+const untilClosed = (response: ServerResponse): (() => boolean) => {
+  let isOpen = true
+  response.once("close", () => (isOpen = false))
+  return () => isOpen
+}
+
 /** Watches the connections of `server` until the Scope closes. */
 export const make = Effect.fnUntraced(function* (
   server: Server,
-  maxBufferedBytes: number,
+  {
+    bufferedBytes: maxBufferedBytes,
+    connections: maxConnections
+  }: { readonly bufferedBytes: number; readonly connections: number },
   report: Refusals.Report
 ) {
-  /** Each with the turns of its pipelined requests. */
-  const connections = new Map<Socket, Set<Deferred.Deferred<void>>>()
+  const runFork = Effect.runForkWith(yield* Effect.context())
+  const isFull = `has closed a connection, because it has ${maxConnections} (limits.connections, by default a third of ulimit -n)`
+  const slots = makeSlots({ connectionsFrom: "the web", maxConnections }, () =>
+    runFork(report("connections", isFull))
+  )
+  const connections = new Map<Socket, Connection>()
   /** The last request of each connection, until its body is complete. */
   const uploads = new Map<Socket, Upload>()
   const turns = new WeakMap<object, Effect.Effect<void>>()
 
+  const isStalled = (upload: Upload | undefined) =>
+    upload?.request.complete === false && upload.spareMillis < bodyTime.maxMillis - idleUploadMillis
+
+  const setBusy = ({ socket }: IncomingMessage, isBusy: () => boolean): void => {
+    const connection = connections.get(socket)
+    if (connection === undefined) return
+    connection.isBusy = isBusy
+    connection.touch()
+  }
+
   server.on("connection", (socket) => {
+    const slot = slots.take(undefined, () => socket.destroy())
+    if (slot === undefined) return void socket.destroy()
     const waiting = new Set<Deferred.Deferred<void>>()
-    connections.set(socket, waiting)
+    const connection: Connection = { waiting, touch: slot.touch, isBusy: constFalse }
+    slot.isIdle = () => !connection.isBusy() || isStalled(uploads.get(socket))
+    connections.set(socket, connection)
     socket.once("close", () => {
+      slots.release(slot)
       connections.delete(socket)
       for (const turn of waiting) Deferred.doneUnsafe(turn, Effect.interrupt)
     })
@@ -78,9 +120,10 @@ export const make = Effect.fnUntraced(function* (
       bytesRead: request.socket.bytesRead,
       spareMillis: bodyTime.maxMillis
     })
+    setBusy(request, untilClosed(response))
     // A response gets the socket once those before it are sent.
     if (response.socket !== null) return
-    const waiting = connections.get(request.socket)
+    const waiting = connections.get(request.socket)?.waiting
     if (waiting === undefined || waiting.size >= maxPipelinedRequests) {
       turns.set(request, Effect.interrupt)
       request.socket.destroy()
@@ -135,6 +178,8 @@ export const make = Effect.fnUntraced(function* (
   return {
     /** Must listen before the handler does. */
     onRequest,
+    onUpgrade: (request: IncomingMessage) => setBusy(request, constTrue),
+    setBusy: (request: object, isBusy: () => boolean) => setBusy(request as IncomingMessage, isBusy),
     /** Node would run all pipelined requests at once, keep their answers, and not end them when their connection closes. */
     awaitTurn: (request: object): Effect.Effect<void> => turns.get(request) ?? Effect.void
   }

@@ -88,6 +88,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
       )
     handlers[`${name}.changes`] = Effect.fnUntraced(function* (caller: Caller) {
       yield* admission.countSubscription(caller, (yield* HttpServerRequest).url.length)
+      yield* admission.countStream(caller)
       yield* admission.awaitTurn
       const expiry = yield* Effect.forkScoped(admission.expired, { startImmediately: true })
       const pull = yield* Stream.toPull(subscribe(caller, yield* parameters))

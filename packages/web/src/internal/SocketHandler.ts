@@ -18,7 +18,7 @@ import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as Socket from "effect/socket/Socket"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
-import { type Admission, maxBodyBytes } from "./Admission.ts"
+import { type Admission, maxBodyBytes, Server } from "./Admission.ts"
 import * as Calls from "./Calls.ts"
 import * as Errors from "./Errors.ts"
 import * as Rpcs from "./Rpcs.ts"
@@ -183,16 +183,20 @@ export const make = Effect.fnUntraced(function* (
   )
 
   return Effect.fnUntraced(function* (caller: Caller) {
-    if ((yield* HttpServerRequest).headers["upgrade"]?.toLowerCase() !== "websocket")
+    const request = yield* HttpServerRequest
+    if (request.headers["upgrade"]?.toLowerCase() !== "websocket")
       return yield* Effect.fail(
         Errors.make(400, "Expected a WebSocket. A proxy must pass on the headers Upgrade and Connection")
       )
     yield* admission.countSocket(caller)
+    yield* admission.countStream(caller)
     yield* admission.awaitTurn
     const endMillis = (yield* Clock.currentTimeMillis) + admission.maxAgeMillis
     const ended = yield* Deferred.make<void>()
     const badFrame = yield* Deferred.make<void>()
     const connection = { caller, endMillis, badFrame, close: Deferred.succeed(ended, undefined), calls: 0 }
+    const { setBusy } = yield* Server
+    setBusy(request.source, () => connection.calls > 0)
     const served = Effect.provideService(serve, Connection, connection).pipe(
       Effect.asVoid,
       // A broken connection, an oversized frame or a repeated request id is the client's matter, and must not fill the log.

@@ -28,7 +28,7 @@ export interface Options {
   /** How long an idle connection stays open. Use more than the load balancer's timeout. Default: 75 seconds. */
   readonly keepAliveTimeout?: Duration.Input | undefined
   /**
-   * A further connection evicts one that has been idle for 5 seconds, or gets 503. Default: a quarter of the files that the
+   * A further connection evicts one that has been idle for 5 seconds, or gets 503. Default: an eighth of the files that the
    * process may open, at most 10,000.
    */
   readonly maxConnections?: number | undefined

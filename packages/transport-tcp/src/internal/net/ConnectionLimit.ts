@@ -21,18 +21,95 @@ const limitOfProcess = (): number => {
 }
 
 /**
- * How many connections a listener accepts: a quarter of the limit for each kind of clients and an eighth for peers.
- * More than a quarter remains for the node's own files and connections.
+ * How many connections a port accepts: a third of the limit for the web, and an eighth each for peers, native clients and the admin
+ * API. When all four are full, about a quarter remains for the node's own files and connections.
  *
  * @category functions
  * @since 0.1.0
  */
 export const maxConnections = (
-  connectionsFrom: "clients" | "peers",
+  connectionsFrom: keyof typeof shares,
   limit: number = limitOfProcess()
 ): number => {
   const { most, share } = shares[connectionsFrom]
   return Math.min(most, Math.max(1, Math.floor(limit * share)))
 }
 
-const shares = { clients: { most: 10_000, share: 1 / 4 }, peers: { most: 256, share: 1 / 8 } } as const
+const shares = {
+  web: { most: 20_000, share: 1 / 3 },
+  clients: { most: 10_000, share: 1 / 8 },
+  peers: { most: 256, share: 1 / 8 }
+} as const
+
+/**
+ * A connection's place among the listener's `maxConnections`. It begins as idle, and eviction interrupts its handler, so
+ * that sockets which never complete a handshake cannot keep others out. The handler replaces these functions.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Slot {
+  isIdle: () => boolean
+  /** Must end the connection soon. */
+  evict: () => void
+  /** Records that the connection is in use now. */
+  readonly touch: () => void
+  /** It is above the limit: see `acceptsExcess`. */
+  readonly isExcess: boolean
+}
+
+/**
+ * Keeps the number of connections at one port within its limit. The options are those of a listener.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeSlots = (
+  {
+    acceptsExcess,
+    connectionsFrom,
+    maxConnections
+  }: {
+    readonly acceptsExcess?: boolean | undefined
+    readonly connectionsFrom: string
+    readonly maxConnections: number
+  },
+  warn: (message: string) => void
+) => {
+  const slots = new Set<Slot & { lastUse: number }>()
+  /** Orders the uses of all connections, which is cheaper than reading a clock. */
+  let uses = 0
+  const limitReached = `the limit of ${maxConnections} connections is reached for ${connectionsFrom}`
+  const warnOfLimit = (host: string | undefined) => warn(`Closed a connection from ${host}: ${limitReached}`)
+
+  /** Returns `false` if no connection is idle. */
+  const evictIdlest = (): boolean => {
+    let idlest: (Slot & { lastUse: number }) | undefined
+    for (const slot of slots) if (slot.lastUse < (idlest?.lastUse ?? Infinity) && slot.isIdle()) idlest = slot
+    if (idlest === undefined) return false
+    slots.delete(idlest)
+    idlest.evict()
+    warn(`Closed an idle connection for a new one: ${limitReached}`)
+    return true
+  }
+
+  return {
+    warnOfLimit,
+    /** `undefined` if the connection must be closed. */
+    take: (host: string | undefined, evict: () => void): Slot | undefined => {
+      const isExcess = slots.size >= maxConnections && !evictIdlest()
+      if (isExcess) warnOfLimit(host)
+      if (isExcess && acceptsExcess !== true) return undefined
+      const slot = {
+        lastUse: ++uses,
+        isExcess,
+        isIdle: () => true,
+        evict,
+        touch: () => void (slot.lastUse = ++uses)
+      }
+      if (!isExcess) slots.add(slot)
+      return slot
+    },
+    release: (slot: Slot): void => void slots.delete(slot as Slot & { lastUse: number })
+  }
+}

@@ -13,6 +13,7 @@ import * as Credentials from "../tls/Credentials.ts"
 import * as SecureSocket from "../tls/SecureSocket.ts"
 import * as Address from "./Address.ts"
 import * as Connection from "./Connection.ts"
+import { makeSlots, type Slot } from "./ConnectionLimit.ts"
 import * as Handshake from "./Handshake.ts"
 import { MemoryBudget, type Share } from "./MemoryBudget.ts"
 import * as RateLimitedWarning from "./RateLimitedWarning.ts"
@@ -80,23 +81,6 @@ export interface Listener {
 export interface Accepted extends SecureSocket.CheckedSocket {
   readonly slot: Slot
   readonly share: Share
-}
-
-/**
- * A connection's place among the listener's `maxConnections`. It begins as idle, and eviction interrupts its handler, so
- * that sockets which never complete a handshake cannot keep others out. The handler replaces these functions.
- *
- * @category models
- * @since 0.1.0
- */
-export interface Slot {
-  isIdle: () => boolean
-  /** Must end the connection soon. */
-  evict: () => void
-  /** Records that the connection is in use now. */
-  readonly touch: () => void
-  /** It is above the limit: see `acceptsExcess`. */
-  readonly isExcess: boolean
 }
 
 /**
@@ -196,49 +180,6 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
 
 /** The system's keep-alive ends connections whose other end has vanished, in protocols without pings. */
 const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
-
-/** Keeps the number of connections within the limit. */
-const makeSlots = (
-  { acceptsExcess, connectionsFrom, maxConnections }: Options,
-  warn: (message: string) => void
-) => {
-  const slots = new Set<Slot & { lastUse: number }>()
-  /** Orders the uses of all connections, which is cheaper than reading a clock. */
-  let uses = 0
-  const limitReached = `the limit of ${maxConnections} connections is reached for ${connectionsFrom}`
-  const warnOfLimit = (host: string | undefined) => warn(`Closed a connection from ${host}: ${limitReached}`)
-
-  /** Returns `false` if no connection is idle. */
-  const evictIdlest = (): boolean => {
-    let idlest: (Slot & { lastUse: number }) | undefined
-    for (const slot of slots) if (slot.lastUse < (idlest?.lastUse ?? Infinity) && slot.isIdle()) idlest = slot
-    if (idlest === undefined) return false
-    slots.delete(idlest)
-    idlest.evict()
-    warn(`Closed an idle connection for a new one: ${limitReached}`)
-    return true
-  }
-
-  return {
-    warnOfLimit,
-    /** `undefined` if the connection must be closed. */
-    take: (host: string | undefined, evict: () => void): Slot | undefined => {
-      const isExcess = slots.size >= maxConnections && !evictIdlest()
-      if (isExcess) warnOfLimit(host)
-      if (isExcess && acceptsExcess !== true) return undefined
-      const slot = {
-        lastUse: ++uses,
-        isExcess,
-        isIdle: () => true,
-        evict,
-        touch: () => void (slot.lastUse = ++uses)
-      }
-      if (!isExcess) slots.add(slot)
-      return slot
-    },
-    release: (slot: Slot): void => void slots.delete(slot as Slot & { lastUse: number })
-  }
-}
 
 /** Explains why the node cannot listen at an address. */
 const explain = (error: NodeJS.ErrnoException): string => {
