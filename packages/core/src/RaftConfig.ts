@@ -99,6 +99,11 @@ export interface RaftConfig {
    * heap count. It needs a `RaftNode.Heap`, which `NodeRaft` provides. Default: 40 % of the heap's limit.
    */
   readonly memoryQuotaBytes?: ByteSize.Input | undefined
+  /**
+   * The size of the answers that a node keeps for live queries, of which one caller may have an eighth. All anonymous callers
+   * together may have half. Beyond that, a live query fails with `Overloaded`. Default: 128 MiB.
+   */
+  readonly maxLiveQueryBytes?: ByteSize.Input | undefined
 }
 
 /**

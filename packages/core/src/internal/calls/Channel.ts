@@ -15,6 +15,7 @@ import {
   fromReason,
   InvalidCommand,
   InvalidQuery,
+  Overloaded,
   QueryTooExpensive,
   messageOf,
   type RaftError,
@@ -116,6 +117,7 @@ export const invalidQuery = (cause: unknown): RaftError => {
   return fromReason(
     cause instanceof AccessDenied ||
       cause instanceof Forbidden ||
+      cause instanceof Overloaded ||
       cause instanceof QueryTooExpensive ||
       cause instanceof ReleaseMismatch ||
       cause instanceof VersionNotActive

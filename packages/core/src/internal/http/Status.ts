@@ -12,7 +12,7 @@ export const toStatus = ({ outcome, reason }: RaftError): number => {
     case "IdempotencyKeyReused":
       return 422
     case "Overloaded":
-      return reason.bound === "idempotencyKeys" ? 429 : 503
+      return ["idempotencyKeys", "liveQueryBytesPerCaller"].includes(reason.bound) ? 429 : 503
     case "QuotaExceeded":
       return 507
     case "AccessDenied":

@@ -90,7 +90,8 @@ export const configNames: ReadonlyArray<keyof typeof ResolvedConfig.fields> = [
   "consistencyCheckIntervalMillis",
   "maxMachineVersion",
   "diskQuotaBytes",
-  "memoryQuotaBytes"
+  "memoryQuotaBytes",
+  "maxLiveQueryBytes"
 ]
 
 /** Converts the `config` of a node to numbers. */

@@ -19,12 +19,14 @@ import type { Structure } from "../machine/Definition.ts"
 import { isBuiltIn, type Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 import type { Sender } from "../model/CallerHeader.ts"
-import type { RaftErrorReason } from "../../RaftError.ts"
+import type { Overloaded, RaftErrorReason } from "../../RaftError.ts"
+import { KeptAnswers } from "./KeptAnswers.ts"
 
 export interface LiveQueries {
   /**
    * Follows an encoded query; throws if it is invalid. `next` returns the current answer unless that equals the one
-   * before, and throws if the query does or the caller may not ask it. `onReady` is as in `Subscribe`.
+   * before, and throws if the query does, the caller may not ask it, or the answer exceeds `KeptAnswers`.
+   * `onReady` is as in `Subscribe`.
    */
   readonly follow: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Subscription
   /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
@@ -42,7 +44,7 @@ interface Computation {
   subscribers: number
   /** The subscribers that have taken `result`, and are to be woken when it differs. */
   readonly waiting: Set<() => void>
-  result?: Result.Result<Uint8Array, unknown>
+  result?: Result.Result<Uint8Array, unknown> | undefined
   /** Set as long as `result` is current. */
   stopTracking?: (() => void) | undefined
 }
@@ -52,6 +54,11 @@ const allowed = new Uint8Array()
 
 /** The result of a shared run that has asked for the caller. It is compared by identity. */
 const dependsOnCaller = new Uint8Array()
+
+const answerOf = ({ result }: Computation): Uint8Array | undefined => {
+  const bytes = result && Result.getOrUndefined(result)
+  return bytes === allowed || bytes === dependsOnCaller ? undefined : bytes
+}
 
 /** The shared run never learns a caller, so neither its answer nor its exception can leak one's data to another. */
 const answerForAll = (machine: Machine, at: StateAt<unknown>, asked: Tagged): Uint8Array => {
@@ -66,7 +73,7 @@ const answerForAll = (machine: Machine, at: StateAt<unknown>, asked: Tagged): Ui
   return hasReadCaller ? dependsOnCaller : Result.getOrThrow(answer)
 }
 
-export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
+export const make = (machine: Machine, applied: AppliedState, kept = new KeptAnswers()): LiveQueries => {
   const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
   const computations = new Map<string, Computation>()
   const changed = Latch.makeUnsafe(false)
@@ -89,6 +96,12 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
 
   const release = (computation: Computation): void => {
     computation.subscribers -= 1
+    const answer = answerOf(computation)
+    if (answer !== undefined && !kept.has(answer) && computation.waiting.size === 0) {
+      // The remaining subscribers are behind, so nobody's limit would cover this answer.
+      invalidate(computation)
+      computation.result = undefined
+    }
     if (computation.subscribers > 0) return
     invalidate(computation)
     outdated.delete(computation)
@@ -175,15 +188,42 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       return answerForAll(machine, at, asked)
     })
     let personal: Computation | undefined
-    // `waiting` tells subscribers apart by their listeners, and two of them may pass the same `onReady`.
-    const listener = () => onReady()
+    /** The answer that the subscriber has taken, and a newer one for which it was woken. Both count for its caller. */
+    const held: { last?: Uint8Array | undefined; next?: Uint8Array | undefined } = {}
+    let refusal: Overloaded | undefined
+    let isClosed = false
+
+    /** At the limit the subscription ends at once, because a subscriber that does not read would never close it. */
+    const hold = (slot: keyof typeof held, answer: Uint8Array | undefined): void => {
+      if (held[slot] === answer) return
+      if (held[slot] !== undefined) kept.release(caller, held[slot])
+      refusal ??= answer && kept.keep(caller, answer)
+      held[slot] = refusal === undefined ? answer : undefined
+      if (refusal !== undefined) close()
+    }
+    const close = (): void => {
+      if (isClosed) return
+      isClosed = true
+      hold("last", undefined)
+      hold("next", undefined)
+      for (const computation of [permission, shared, personal]) {
+        if (computation === undefined) continue
+        computation.waiting.delete(listener)
+        release(computation)
+      }
+    }
+    const listener = (): void => {
+      if (isClosed) return
+      hold("next", answerOf(shared) ?? (personal && answerOf(personal)))
+      onReady()
+    }
     const take = (computation: Computation): Uint8Array => {
+      if (refusal !== undefined) throw refusal
       computation.waiting.delete(listener)
       const value = Result.getOrThrow(refresh(computation))
       computation.waiting.add(listener)
       return value
     }
-    let last: Uint8Array | undefined
     return {
       next: () => {
         if (permission !== undefined) take(permission)
@@ -195,17 +235,13 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
           })
           latest = take(personal)
         } else personal?.waiting.delete(listener)
-        const isSame = last !== undefined && Bytes.Equivalence(last, latest)
-        last = latest
+        const isSame = held.last !== undefined && Bytes.Equivalence(held.last, latest)
+        hold("next", undefined)
+        hold("last", latest)
+        if (refusal !== undefined) throw refusal
         return isSame ? undefined : latest
       },
-      close: () => {
-        for (const computation of [permission, shared, personal]) {
-          if (computation === undefined) continue
-          computation.waiting.delete(listener)
-          release(computation)
-        }
-      }
+      close
     }
   }
 

@@ -83,6 +83,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
     diskQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
     memoryQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
+    maxLiveQueryBytes: positive(128 * 1024 * 1024),
     /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. */
     maxSessions: positive(4096),
     /** Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first. */

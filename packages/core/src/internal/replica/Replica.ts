@@ -42,6 +42,7 @@ import { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionAnswer } from "../sessions/SessionRecord.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
+import type { KeptAnswers } from "../live/KeptAnswers.ts"
 import * as LiveQueries from "../live/LiveQueries.ts"
 import type { Machine, Interceptor } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
@@ -146,12 +147,12 @@ const applyInterceptor = (backend: StateBackend, interceptor: Interceptor): Stat
   ...interceptor(backend)
 })
 
-export const make = (machine: Machine, files?: Files): Replica => {
+export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers): Replica => {
   const { table } = machine
   const schedule = new ScheduleTable(table && (() => table(backend.applied.state, "schedule")))
   let backend: StateBackend = makeBackend(machine, files, schedule)
   const { replayCheck } = backend
-  let liveQueries = LiveQueries.make(machine, backend.applied)
+  let liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
   const sessions = new SessionTable()
   const keys = new KeyTable(table && (() => table(backend.applied.state, "keys")))
   const planner = new Planner(machine, schedule)
@@ -387,7 +388,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
       if (files !== undefined) return
       // Frees the memory of the state.
       backend = makeBackend(machine)
-      liveQueries = LiveQueries.make(machine, backend.applied)
+      liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
     },
     snapshot: () => {
       const sessionTable = sessions.toSection() ?? new Uint8Array()

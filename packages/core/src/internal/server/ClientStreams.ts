@@ -177,7 +177,7 @@ export class ConnectionStreams {
       stream.subscription = this.openSubscription(request, stream.onReady)
       return undefined
     } catch (cause) {
-      return reasonOf(cause)
+      return invalidQuery(cause).reason
     }
   }
 
@@ -247,7 +247,7 @@ export class ConnectionStreams {
     try {
       item = stream.next()
     } catch (cause) {
-      this.end(stream, reasonOf(cause))
+      this.end(stream, invalidQuery(cause).reason)
     }
     const excess = item === undefined ? undefined : checkSize(item, this.client, false)
     if (excess !== undefined) this.end(stream, excess)
@@ -256,10 +256,6 @@ export class ConnectionStreams {
     return creditOf(item ?? nothing)
   }
 }
-
-/** Why a stream ends when its subscription throws. */
-const reasonOf = (cause: unknown): RaftErrorReason =>
-  cause instanceof Overloaded ? cause : invalidQuery(cause).reason
 
 const nothing = new Uint8Array(0)
 

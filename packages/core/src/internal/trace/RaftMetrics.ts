@@ -138,6 +138,12 @@ export const messagesDropped = Metric.counter("raft_messages_dropped_total", {
   incremental: true
 })
 
+export const liveQueriesRefused = Metric.counter("raft_live_queries_refused_total", {
+  description:
+    "Live queries that were ended because their answers exceeded maxLiveQueryBytes, or a caller's share of it",
+  incremental: true
+})
+
 export const replayDifferences = Metric.counter("raft_replay_differences_total", {
   description: "SQL commands that wrote different rows on this node than on the leader, with the same SQLite",
   incremental: true
