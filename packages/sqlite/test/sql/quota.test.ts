@@ -1,8 +1,13 @@
 /** Over its quota, a database refuses to grow, and does everything else. */
+import * as Caller from "@effect-raft/core/Caller"
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import { JsonCall } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
@@ -93,4 +98,46 @@ it.effect("the alarm is replicated, lets timers pass, and ends after a delete", 
     yield* files.Add()
     assert.strictEqual(yield* files.Count(), 1)
   })
+)
+
+class Blobs extends SqlMachine.Service<Blobs>()("test/Blobs", {
+  migrations: ["CREATE TABLE blobs (value)"],
+  allow: { operate: (_, { id }) => id !== "eve" },
+  commands: {
+    Add: {
+      allow: () => true,
+      payload: { bytes: Schema.Int },
+      apply: (sql, { bytes }) => void sql.execute("INSERT INTO blobs VALUES (zeroblob(?))", [bytes])
+    }
+  }
+}) {}
+
+it.effect(
+  "far over the quota, only an operator's call and sql --write have a reserve, which is renewed below it",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Blobs, { config: { diskQuotaBytes: "1 MiB" }, app: Layer.empty })
+      const leader = yield* cluster.awaitLeader()
+      const node = Context.get(cluster.app(cluster.nodeIds.find((id) => id !== leader)!), RaftNode)
+      const operator: Caller.Caller = { kind: "client", id: "ann", role: "operator" }
+      const send = <A, E>(command: Effect.Effect<A, E>, caller = operator) =>
+        cluster.drive(Effect.isSuccess(Effect.provideService(command, Caller.Current, caller)))
+      const add = (bytes: number) => JsonCall.call(node["~machines"], { name: "Add", payload: { bytes } })
+      const write = (statement: string) =>
+        JsonCall.call(node["~machines"], { name: "~SqlWrite", payload: { statement } })
+
+      for (let round = 0; round < 2; round++) {
+        yield* Effect.andThen(cluster.client(Blobs).Add({ bytes: 6_000_000 }), cluster.advance("1 second"))
+        assert.isFalse(yield* send(cluster.client(Blobs).Add({ bytes: 1 })))
+        for (const caller of [
+          Caller.web("ann"),
+          { ...operator, id: "eve" },
+          { ...operator, role: "writer" } as const
+        ])
+          assert.isFalse(yield* send(add(1), caller))
+        assert.deepEqual([yield* send(add(3_000_000)), yield* send(add(3_000_000))], [true, false])
+        assert.isTrue(yield* send(write("INSERT INTO blobs VALUES (1)"), Caller.anonymous))
+        yield* Effect.andThen(send(write("DELETE FROM blobs")), cluster.advance("1 second"))
+      }
+    })
 )

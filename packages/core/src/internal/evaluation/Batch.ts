@@ -6,6 +6,7 @@ import * as Formatter from "effect/Formatter"
 import * as Predicate from "effect/Predicate"
 import { fromReason, messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { CheckedEntry } from "../calls/Proposals.ts"
+import * as Authorization from "../machine/Authorization.ts"
 import type { Machine } from "../machine/Machine.ts"
 import type { ReplayCheck } from "../machine/ReplayCheck.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
@@ -87,6 +88,22 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
   const overruns = new Limits.Overruns()
   const cpuMillis = () => evaluation.cpuMillis?.() ?? nowMillis()
   let changes = 0
+  /** What this node has granted of the operators' reserve since it last evaluated below the quota. */
+  let reserveUsedBytes = 0
+
+  /** Returns a function that takes the growth of the running command from the reserve, and throws if it does not fit. */
+  const openReserve = (bytes: Uint8Array, { "~caller": sender }: Tagged, planner: Planner) => {
+    const at = replica.view().current
+    const { usedBytes } = machine
+    if (usedBytes === undefined || !CallerHeader.mayUseReserve(bytes)) return undefined
+    if (Authorization.admit(machine, at, sender!) instanceof Error) return undefined
+    const beforeBytes = usedBytes(at.state)
+    return () => {
+      const grownBytes = Math.max(0, usedBytes(at.state) - beforeBytes + planner.addedBytes)
+      if (reserveUsedBytes + grownBytes > Limits.reserveBytes) throw new QuotaExceeded({ resource: "disk" })
+      reserveUsedBytes += grownBytes
+    }
+  }
 
   /** A term has one leader, so the name is new. A restored backup may have any term, so the count continues after its own. */
   const nameNextState = ({ clock, stateName }: Batch): StateName => {
@@ -150,6 +167,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     const { state, version } = replica.view().current
     const meta = toMeta(proposal, batch, replica.isFull())
     const { overQuota, timestampMillis } = meta
+    if (overQuota === undefined) reserveUsedBytes = 0
     let tag = "(undecodable)"
     let effects!: Effects
     planner.begin(clock, overQuota === "Allow")
@@ -163,10 +181,17 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
           throw new Error(
             `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
           )
-        const { result } = machine.runHandler(state, command, meta)
         const mayGrow = overQuota !== "Refuse" || machine.definition.commands[tag]?.freesSpace === true
-        if (!mayGrow && !result.isError && planner.addedBytes > 0)
-          throw new QuotaExceeded({ resource: "disk" })
+        const useReserve = mayGrow ? undefined : openReserve(bytes, command, planner)
+        const { result } = machine.runHandler(
+          state,
+          command,
+          useReserve ? { ...meta, overQuota: "Allow" } : meta
+        )
+        if (!mayGrow && !result.isError) {
+          if (useReserve !== undefined) useReserve()
+          else if (planner.addedBytes > 0) throw new QuotaExceeded({ resource: "disk" })
+        }
         effects = toEffects(proposal, result, result.isError ? [] : planner.steps.slice())
         return !result.isError
       })

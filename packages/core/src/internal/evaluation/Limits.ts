@@ -45,3 +45,9 @@ export class Overruns {
     }
   }
 }
+
+/**
+ * By how much operators may make a database grow that is over its quota, for example to ban the user who has filled it. The leader
+ * counts only their commands, because timers continue too, and would use up a margin above the quota.
+ */
+export const reserveBytes = 4 * 1024 * 1024

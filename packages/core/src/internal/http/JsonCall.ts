@@ -7,6 +7,7 @@ import * as Caller from "../../Caller.ts"
 import { fromReason, InvalidArgument, RaftError, ReleaseMismatch } from "../../RaftError.ts"
 import { payloadOf } from "../machine/Codecs.ts"
 import { type AnySchemas, isBuiltIn, type Machine, withoutBuiltIns } from "../machine/Machine.ts"
+import type { Sender } from "../model/CallerHeader.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import * as Payloads from "./Payloads.ts"
 
@@ -111,6 +112,13 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
 const toJson = (schema: object, value: unknown): Schema.Json =>
   Schema.encodeSync(Schema.toCodecJson(schema as Schema.Codec<unknown>))(value)
 
+/** An application that calls the admin API has the role `writer`, and so cannot use up the operators' reserve. */
+const withReserve = Effect.updateService(Caller.Current, (caller): Sender | undefined =>
+  caller?.kind === "client" && (caller.role ?? "operator") === "operator"
+    ? { ...caller, mayUseReserve: true }
+    : caller
+)
+
 /**
  * Runs on behalf of `Caller.Current`. An unknown name or an invalid payload fails with `InvalidArgument`, or with
  * `ReleaseMismatch` while the members run different releases.
@@ -120,7 +128,7 @@ export const call = (
   request: Request
 ): Effect.Effect<Answer, RaftError> =>
   Effect.flatMap(prepare(machines, request), ({ method, onFailure, onSuccess, payload }) =>
-    Effect.catch(Effect.map(method(payload), onSuccess), onFailure)
+    Effect.catch(Effect.map(withReserve(method(payload)), onSuccess), onFailure)
   )
 
 /** Subscribes to the live query that `request` names. A declared error is its last answer. */

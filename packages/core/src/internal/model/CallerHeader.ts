@@ -4,7 +4,7 @@
  * | bytes | what |
  * | --- | --- |
  * | 4 | a marker, in the place of the hash that names a method |
- * | 2 | the length of the id; 0 for an anonymous caller. The highest bit marks a web user |
+ * | 2 | the length of the id; 0 for an anonymous caller. The highest bit marks a web user, and the next `mayUseReserve` |
  * | … | the id in UTF-8 |
  *
  * A client forwards a web user by sending that user's header, also before a query. The node puts the client's own before it, and
@@ -22,10 +22,13 @@ export const firstByte = markerBytes[0]!
 
 const idStart = 6
 const webFlag = 0x80
+const reserveFlag = 0x40
 
 /** A caller whose access is not checked yet. `via` is the client that has forwarded a web user. */
 export interface Sender extends Caller {
   readonly via?: Caller
+  /** The command is from `effect-raft call` or `sql --write` (see `evaluation/Limits`). */
+  readonly mayUseReserve?: boolean
 }
 
 /** The caller of a call without a header. */
@@ -37,10 +40,11 @@ export const isChecked = (caller: Caller | undefined): caller is Caller =>
   caller !== undefined && (caller.kind === "web" || caller.role !== "node")
 
 /** Throws if the id is too long. */
-export const encode = memoize(({ id, kind }: Caller): Uint8Array => {
+export const encode = memoize(({ id, kind, mayUseReserve }: Sender): Uint8Array => {
   const text = new TextEncoder().encode(id ?? "")
   if (text.byteLength > maxIdBytes) throw new Error(`the id of a caller has at most ${maxIdBytes} bytes`)
-  const highByte = (text.byteLength >> 8) | (kind === "web" ? webFlag : 0)
+  const highByte =
+    (text.byteLength >> 8) | (kind === "web" ? webFlag : mayUseReserve === true ? reserveFlag : 0)
   return Uint8Array.of(...markerBytes, text.byteLength & 0xff, highByte, ...text)
 })
 
@@ -63,7 +67,7 @@ export const lengthAt = (bytes: Uint8Array, offset: number): number | undefined 
   for (let at = 0; at < markerBytes.byteLength; at++)
     if (bytes[offset + at] !== markerBytes[at]) return undefined
   const highByte = bytes[offset + 5] ?? 0
-  const length = idStart + (bytes[offset + 4] ?? 0) + 256 * (highByte % webFlag)
+  const length = idStart + (bytes[offset + 4] ?? 0) + 256 * (highByte % reserveFlag)
   const next = offset + length
   const mayForward = highByte < webFlag && bytes[next] === firstByte && (bytes[next + 5] ?? 0) >= webFlag
   return mayForward ? length + (lengthAt(bytes, next) ?? 0) : length
@@ -75,7 +79,7 @@ export const split = (
 ): { readonly caller: Sender; readonly rest: Uint8Array } | undefined => {
   const end = lengthAt(bytes, 0)
   if (end === undefined) return undefined
-  const idEnd = idStart + bytes[4]! + 256 * (bytes[5]! % webFlag)
+  const idEnd = idStart + bytes[4]! + 256 * (bytes[5]! % reserveFlag)
   if (end > bytes.byteLength) throw new Error("the id of the caller is cut off")
   if (idEnd > idStart + maxIdBytes) throw new Error(`the id of a caller has at most ${maxIdBytes} bytes`)
   const first: Caller = {
@@ -85,3 +89,6 @@ export const split = (
   const caller = idEnd === end ? first : { ...split(bytes.subarray(idEnd))!.caller, via: first }
   return { caller, rest: bytes.subarray(end) }
 }
+
+export const mayUseReserve = (bytes: Uint8Array): boolean =>
+  lengthAt(bytes, 0) !== undefined && (bytes[5]! & (webFlag | reserveFlag)) === reserveFlag
