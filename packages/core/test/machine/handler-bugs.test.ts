@@ -95,7 +95,7 @@ class Guarded extends StateMachine.Service<Guarded>()("test/Guarded", {
   commands: { Touch: { apply: (state) => ({ state }) } }
 }) {}
 
-it.effect("a query, live query or allow that throws for a client is logged, once a second", () => {
+it.effect("a query, live query or allow that throws for a client is logged, five times a minute", () => {
   const entries: Array<string> = []
   return Effect.gen(function* () {
     const cluster = yield* RaftTest.make([Till, Guarded])
@@ -111,10 +111,12 @@ it.effect("a query, live query or allow that throws for a client is logged, once
     ] as const
     yield* cluster.advance("1 second")
     for (const [machineName, call] of calls) {
-      clientService.accept({ machineName, answer: () => {} }).take([1, 2, 3].map((id) => ({ ...call, id })))
-      yield* cluster.advance("2 seconds")
+      clientService
+        .accept({ machineName, answer: () => {} })
+        .take([1, 2, 3, 4, 5, 6].map((id) => ({ ...call, id })))
+      yield* cluster.advance("61 seconds")
       const logged = entries.splice(0).filter((entry) => entry.includes(escaped))
-      expect(logged).toEqual([expect.stringMatching(frame)])
+      expect(logged).toEqual(Array(5).fill(expect.stringMatching(frame)))
     }
   }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void entries.push(String(message)))])))
 })

@@ -4,10 +4,11 @@
  * A limit on the number of subscriptions does not do that: a short payload can ask for megabytes, and each different payload has
  * its own copy. Subscribers that share an answer hold the same array, which counts once.
  */
-import * as Effect from "effect/Effect"
+import type * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import type { Caller } from "../../Caller.ts"
 import { Overloaded } from "../../RaftError.ts"
+import * as BoundedLog from "../model/BoundedLog.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 
 /** Shares of the node's limit. Anonymous callers cannot be told apart, so they have one together. */
@@ -91,18 +92,13 @@ export class KeptAnswers {
 }
 
 /** The limit of a node. It counts each refusal, and warns at most once a minute. */
-export const make = (
-  maxBytes: number,
-  nowMillis: () => number,
-  runFork: (effect: Effect.Effect<void>) => unknown
-): KeptAnswers => {
-  let quietUntilMillis = -Infinity
+export const make = (maxBytes: number, runFork: (effect: Effect.Effect<void>) => unknown): KeptAnswers => {
+  const warn = BoundedLog.make("Warn", 1)
   return new KeptAnswers(maxBytes, ({ bound, limit }) => {
     runFork(Metric.update(RaftMetrics.liveQueriesRefused, 1))
-    if (nowMillis() < quietUntilMillis) return
-    quietUntilMillis = nowMillis() + 60_000
     runFork(
-      Effect.logWarning(
+      warn(
+        "refused",
         `A live query was ended, because the kept answers have reached ${bound} (${limit}). Make the answers smaller, or raise maxLiveQueryBytes`
       )
     )

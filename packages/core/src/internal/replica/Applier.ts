@@ -13,7 +13,7 @@ import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { CommandFailed } from "../../RaftError.ts"
-import * as ErrorText from "../model/ErrorText.ts"
+import * as BoundedLog from "../model/BoundedLog.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Applied, PendingProposal, AppendedProposals } from "../calls/Proposals.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
@@ -241,6 +241,7 @@ export const run = Effect.fnUntraced(function* (
   const change = <A, E>(effect: Effect.Effect<A, E>) => node.disk?.change(effect) ?? effect
   const { replicas } = applier
   const { replayCheck } = replicas
+  const logError = BoundedLog.make("Error")
   let reported = describeMachines(replicas)
   /** Logs switches of version and removals of machines, also when their entries are replayed after a restart. */
   const logChanges = () => {
@@ -272,7 +273,7 @@ export const run = Effect.fnUntraced(function* (
       observers.snapshots.onApplied()
       if (replicas.upgrades !== upgrades) yield* logChanges()
       yield* publishAppliedIndex()
-      if (failures.length > 0) yield* logFailedCommands(failures)
+      if (failures.length > 0) yield* logFailedCommands(failures, logError)
       if (replayCheck !== undefined && replayCheck.suspectIndex > 0) {
         if (replayCheck.findings.length > 0) yield* logDifferences(replayCheck.findings.splice(0))
         observers.consistencyCheck.onSuspicion(replayCheck.suspectIndex)
@@ -324,10 +325,10 @@ const hasAppliedCommand = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean
 }
 
 /** Every node logs failed commands, not only the leader, because their callers may have disconnected. */
-const logFailedCommands = (failures: ReadonlyArray<CommandFailed>) =>
+const logFailedCommands = (failures: ReadonlyArray<CommandFailed>, logError: BoundedLog.BoundedLog) =>
   Effect.andThen(
     Metric.update(RaftMetrics.commandFailures, failures.length),
-    Effect.forEach(failures, (failure) => Effect.logError(ErrorText.format(failure)), { discard: true })
+    Effect.forEach(failures, ({ cause, message }) => logError("command", message, cause), { discard: true })
   )
 
 const logDifferences = (findings: ReadonlyArray<string>) =>

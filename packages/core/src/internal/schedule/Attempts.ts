@@ -15,7 +15,7 @@ import * as Timestamps from "../consensus/Timestamps.ts"
 import * as Codecs from "../machine/Codecs.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
-import * as ErrorText from "../model/ErrorText.ts"
+import * as BoundedLog from "../model/BoundedLog.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
 import type { DueQueue } from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
@@ -55,7 +55,6 @@ export const retryMillis = 100
 /** How often an item that waits for another release is looked at again. */
 const misfitRetryMillis = 1_000
 const crashesBeforeAlone = 2
-const maxWarningsPerMinute = 5
 
 /** A readers-writer lock for the runs of all machines of a node. One that waits to run alone keeps new ones from starting. */
 export const makeIsolation = () => {
@@ -104,21 +103,11 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     return Math.floor(Timestamps.next(role.logTime, readings).logMillis)
   }
 
-  const warnings = new Map<string, { readonly sinceMillis: number; count: number }>()
+  const logWarning = BoundedLog.make("Warn")
 
   /** Logs at a bounded rate for each `topic`. */
-  const warn = (topic: string, text: string, cause?: unknown): Effect.Effect<void> => {
-    let minute = warnings.get(topic)
-    const omitted = (minute?.count ?? 0) - maxWarningsPerMinute
-    if (minute === undefined || node.nowMillis() - minute.sinceMillis >= 60_000) {
-      minute = { sinceMillis: node.nowMillis(), count: 0 }
-      warnings.set(topic, minute)
-    }
-    minute.count += 1
-    if (minute.count > maxWarningsPerMinute) return Effect.void
-    const note = omitted > 0 ? ` (${omitted} similar warnings were omitted)` : ""
-    return Effect.logWarning(ErrorText.format({ message: `${machine.name}: ${text}${note}`, cause }))
-  }
+  const warn: BoundedLog.BoundedLog = (topic, text, cause) =>
+    logWarning(topic, `${machine.name}: ${text}`, cause)
 
   /** Repeats a proposal until it is applied or no longer needed. The rules ignore a duplicate. */
   const persist = <A, E>(isNeeded: () => boolean, propose: () => Effect.Effect<A, E>): Effect.Effect<void> =>

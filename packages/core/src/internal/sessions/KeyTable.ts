@@ -104,6 +104,9 @@ export class KeyTable {
 
 const refuse = (limit: number) => encodeKeyError(new Overloaded({ bound: "idempotencyKeys", limit }))
 
+/** The `detail` of a `CommandFailed` that no exception has caused. It is replicated, so it must not change. */
+export const replyNotKept = "its reply was too large to be kept for a retry"
+
 /** Without the failure's own message, which may differ between nodes. These texts are replicated, so they must not change. */
 const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | CommandFailed): Uint8Array =>
   encodeKeyError(
@@ -111,7 +114,7 @@ const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | Comma
       ? new CommandFailed({
           index,
           isApplied: isSuccess(answer),
-          detail: "its reply was too large to be kept for a retry"
+          detail: replyNotKept
         })
       : new CommandFailed({
           index,
