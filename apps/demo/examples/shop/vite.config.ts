@@ -8,7 +8,8 @@ export default defineConfig({
   plugins: [react()],
   build: {
     outDir: "bundle/public",
-    sourcemap: true,
+    // For your error tracker. The server does not send them.
+    sourcemap: "hidden",
     rolldownOptions: { output: { codeSplitting: { groups } } }
   }
 })

@@ -1,6 +1,7 @@
 /** What each process runs beside its node: the web server, the jobs and the dashboard. */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
+import * as StaticFiles from "@effect-raft/web/StaticFiles"
 import * as WebServer from "@effect-raft/web/WebServer"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
@@ -8,7 +9,6 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import * as HttpStaticServer from "effect/http/HttpStaticServer"
 import { contract } from "./contract.ts"
 import { Jobs, LoggingProviders } from "./Jobs.ts"
 import { caller, Login } from "./Login.ts"
@@ -29,7 +29,7 @@ const Web = Layer.unwrap(
       Login,
       HttpRouter.add("GET", "/servers", HttpServerResponse.json(origins)),
       // The build puts the page beside the server, into `bundle/public`.
-      HttpStaticServer.layer({ root: `${import.meta.dirname}/public`, cacheControl: "no-cache" })
+      StaticFiles.layer({ root: `${import.meta.dirname}/public`, immutable: "assets" })
     )
     const server = WebServer.layer({ host, port, drainDelay })
     return Layer.provide(HttpRouter.serve(routes, { disableLogger: true }), server)

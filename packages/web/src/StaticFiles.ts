@@ -1,0 +1,103 @@
+/**
+ * Serves the built files of a page from memory. Effect's `HttpStaticServer` opens a file for each request. In the process of a
+ * node, strangers could use that to take the file descriptors and the threads that the Raft log needs.
+ *
+ * @since 0.1.0
+ */
+import * as Effect from "effect/Effect"
+import * as FileSystem from "effect/FileSystem"
+import type * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type { PlatformError } from "effect/PlatformError"
+import * as HttpRouter from "effect/http/HttpRouter"
+import type { HttpServerRequest } from "effect/http/HttpServerRequest"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as Mime from "effect/http/Mime"
+import { hash } from "node:crypto"
+import { promisify } from "node:util"
+import { gzip } from "node:zlib"
+
+/**
+ * Where the files are, and which of them never change.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Options {
+  /** The directory of the build. It may be missing, as it is while a development server has the page. */
+  readonly root: string
+  /**
+   * The folder in `root` whose files have a hash in their names, such as Vite's "assets". Browsers keep those for a year, and
+   * revalidate all other files at each use. Default: none.
+   */
+  readonly immutable?: string | undefined
+}
+
+/** During a deploy, another server may have the file, so no cache must remember this answer. */
+const notFound = HttpServerResponse.empty({ status: 404, headers: { "cache-control": "no-store" } })
+
+const acceptsGzip = (header = "") =>
+  header.split(",").some((coding) => /^gzip\b/i.test(coding.trim()) && !/q=0(\.0*)?$/i.test(coding.trim()))
+
+type Respond = (request: HttpServerRequest) => HttpServerResponse.HttpServerResponse
+
+const prepareFile = Effect.fnUntraced(function* (
+  path: string,
+  bytes: Uint8Array,
+  isImmutable: boolean
+): Effect.fn.Return<Respond> {
+  const type = Option.getOrElse(Mime.getType(path), () => "application/octet-stream")
+  const contentType = type.startsWith("text/") ? `${type}; charset=utf-8` : type
+  // From the content, so that all servers agree on it.
+  const tag = `"${hash("sha256", bytes, "base64url")}"`
+  const headers = {
+    "cache-control": isImmutable ? "public, max-age=31536000, immutable" : "no-cache",
+    etag: `W/${tag}`,
+    vary: "accept-encoding"
+  }
+  const unchanged = HttpServerResponse.empty({ status: 304, headers })
+  const plain = HttpServerResponse.uint8Array(bytes, { contentType, headers })
+  const zipped = yield* Effect.promise(() => promisify(gzip)(bytes))
+  const smallest =
+    zipped.length < 0.9 * bytes.length
+      ? HttpServerResponse.uint8Array(zipped, {
+          contentType,
+          headers: { ...headers, "content-encoding": "gzip" }
+        })
+      : plain
+  return (request) => {
+    if (request.headers["if-none-match"]?.includes(tag) === true) return unchanged
+    return acceptsGzip(request.headers["accept-encoding"]) ? smallest : plain
+  }
+})
+
+/**
+ * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. The path of a folder
+ * gets its `index.html`. Source maps (`*.map`) are not served. There are no range requests, so put videos elsewhere.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = ({
+  immutable,
+  root
+}: Options): Layer.Layer<never, PlatformError, HttpRouter.HttpRouter | FileSystem.FileSystem> =>
+  HttpRouter.use(
+    Effect.fnUntraced(function* (router) {
+      const fs = yield* FileSystem.FileSystem
+      const files = new Map<string, Respond>()
+      const names = (yield* fs.exists(root)) ? yield* fs.readDirectory(root, { recursive: true }) : []
+      for (const name of names) {
+        if (name.endsWith(".map") || (yield* fs.stat(`${root}/${name}`)).type !== "File") continue
+        const path = name.replaceAll("\\", "/")
+        const isImmutable = immutable !== undefined && path.startsWith(`${immutable}/`)
+        files.set(path, yield* prepareFile(path, yield* fs.readFile(`${root}/${name}`), isImmutable))
+      }
+      yield* router.add("GET", "/*", (request) =>
+        Effect.map(HttpRouter.params, ({ "*": path = "" }) => {
+          const respond = files.get(path) ?? files.get(path === "" ? "index.html" : `${path}/index.html`)
+          return respond?.(request) ?? notFound
+        })
+      )
+    })
+  )
