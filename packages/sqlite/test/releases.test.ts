@@ -3,6 +3,7 @@ import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as RemoteChannel from "@effect-raft/core/internal/client/RemoteChannel"
 import * as JsonCall from "@effect-raft/core/internal/http/JsonCall"
 import * as Calls from "@effect-raft/web/internal/Calls"
+import * as Failures from "@effect-raft/web/internal/Failures"
 import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, expect, it } from "@effect/vitest"
@@ -254,8 +255,9 @@ it.effect("an old node's web server refuses an unknown field only while releases
     // The test kit would check a caller against the new release, so these calls go without one.
     const channel = cluster.channel("n1")
     const methods = Old.internals.makeMethods({ ...channel, ...channel.withoutCaller })
+    const failures = Failures.make(() => Effect.void)
     const post = (name: string, json: object) => {
-      const { call } = Calls.make(methods, name, Old.internals.machine.definition.commands[name]!)
+      const { call } = Calls.make(methods, name, Old.internals.machine.definition.commands[name]!, failures)
       // The test cluster would check any other caller against the class `New`.
       return cluster.drive(call({ kind: "client", id: null, role: "node" }, json))
     }

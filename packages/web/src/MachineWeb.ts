@@ -144,6 +144,7 @@ export const layerGroup = <
       caller: (options as Options).caller,
       scope: yield* Effect.scope,
       awaitTurn: (yield* startTimeSlices(subscriberSliceMillis)).awaitTurn,
+      awaitBodyTurn: (yield* startTimeSlices(subscriberSliceMillis)).awaitTurn,
       origins: yield* Settings.validateOrigins(options.origins),
       limits: yield* Settings.validateLimits(Admission.defaultLimits, options.limits),
       maxAgeMillis: yield* Settings.validateMillis(

@@ -6,6 +6,7 @@
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { RaftError } from "@effect-raft/core/RaftError"
 import { Drains } from "@effect-raft/core/unstable"
 import { defaultMaxConnections } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
@@ -23,6 +24,7 @@ import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { createServer } from "node:http"
 import { defaultLimits, maxBodyBytes, Server } from "./internal/Admission.ts"
 import * as Connections from "./internal/Connections.ts"
+import * as Failures from "./internal/Failures.ts"
 import * as Refusals from "./internal/Refusals.ts"
 import { validateLimits, validateMillis } from "./internal/Settings.ts"
 import * as SlicedEvents from "./internal/SlicedEvents.ts"
@@ -113,7 +115,9 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     headersTimeout: 20_000,
     // `Connections` closes a body that stalls much earlier.
     requestTimeout: 300_000,
-    connectionsCheckingInterval: 1000
+    connectionsCheckingInterval: 1000,
+    // Node would refuse such requests itself, where the limit on pipelining does not see them.
+    requireHostHeader: false
   }).setTimeout(idleMillis)
   const report = Refusals.make()
   const { awaitTurn, onRequest, onUpgrade, setBusy } = yield* Connections.make(server, limits, report)
@@ -128,6 +132,12 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
       WebSocket: yield* SlicedEvents.install(server, report)
     }
   }).pipe(Effect.mapError(toInvalidAddress))
+
+  const { failPublicly } = Failures.make(report)
+  const toResponse = (error: RaftError) =>
+    Effect.map(Effect.flip(failPublicly("A route", error)), (shown) =>
+      HttpServerResponse.jsonUnsafe(shown, { status: shown.status, headers: { "cache-control": "no-store" } })
+    )
 
   let isDraining = false
   let requests = 0
@@ -165,12 +175,15 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   return HttpServer.make({
     address: listening.address,
     serve: Effect.fnUntraced(function* (app, middleware) {
+      const routes = Effect.catch(app, (error) =>
+        error instanceof RaftError ? toResponse(error) : Effect.fail(error)
+      )
       const handle = Effect.gen(function* () {
         const request = yield* HttpServerRequest
         yield* awaitTurn(request.source)
         yield* countRequest
         if (isDraining) yield* closeAfterResponse
-        return yield* request.url === "/readyz" ? readyz : app
+        return yield* request.url === "/readyz" ? readyz : routes
       })
       server.on("request", onRequest).on("checkContinue", onRequest).on("upgrade", onUpgrade)
       yield* Effect.provideService(listening.serve(handle, middleware!), Server, {
@@ -192,6 +205,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * node stop.
  *
  * Fails with `InvalidOptions` if it cannot listen.
+ *
+ * A route that fails with a `RaftError` is answered with an `ApiError`, such as 503 while there is no leader.
  *
  * A socket is closed at a frame of more than twice `HttpIncomingMessage.MaxBodySize`, by default 2 MiB, or with 16 MiB unsent.
  * It is read at no more than about 1,000 frames a second. The headers of a request must arrive within 20 seconds. Its body may pause for

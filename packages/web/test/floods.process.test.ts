@@ -197,3 +197,45 @@ it.effect("anonymous subscribers leave connections for others", () =>
     expect(responses.map(({ status }) => status)).toEqual([200, 200, 200, 200, 429])
   })
 )
+
+const getMine = "GET /notes/Mine HTTP/1.1\r\nHost: notes\r\nUser: ann\r\n"
+const postAdd = "POST /notes/Add HTTP/1.1\r\nHost: notes\r\nContent-Type: application/json\r\n"
+const h2c = "Connection: upgrade\r\nUpgrade: h2c\r\n"
+
+for (const [what, text] of Object.entries({
+  "does not read its answer": `${getMine}\r\n`,
+  "asks for an upgrade and does not read its answer": `${getMine}${h2c}\r\n`,
+  "asks for an upgrade and stalls its upload": `${postAdd}${h2c}Content-Length: 9\r\n\r\n{`,
+  "pipelines an upgrade": `${getMine.replace("Mine", "Mine/changes")}\r\n${getMine}${h2c}\r\n`
+}))
+  it.effect(`a client that ${what} does not keep the last connection`, () =>
+    Effect.gen(function* () {
+      const { add, cluster, get, url } = yield* start({ connections: 1 })
+      yield* Effect.replicateEffect(add("x".repeat(1_000_000), { ...ann, connection: "close" }), 8)
+      const socket = createConnection(Number(new URL(url).port), "127.0.0.1")
+      yield* Effect.addFinalizer(() => Effect.sync(() => socket.destroy()))
+      socket.on("error", () => socket.destroy())
+      yield* Effect.callback<void>((resume) => void socket.write(text, () => resume(Effect.void)))
+      // The server handles its network events between the steps.
+      for (let step = 0; step < 20; step++)
+        yield* Effect.andThen(
+          waitUntil(() => true),
+          cluster.advance("500 millis")
+        )
+      expect((yield* get("/none")).status).toBe(404)
+    })
+  )
+
+for (const [what, headers] of [
+  ["without a host", ""],
+  ["with an unknown expectation", "Host: notes\r\nExpect: more\r\n"]
+])
+  it.effect(`pipelined requests ${what}, which Node would answer itself, are bounded too`, () =>
+    Effect.gen(function* () {
+      const { refusals, url } = yield* start()
+      const socket = createConnection(Number(new URL(url).port), "127.0.0.1").resume()
+      socket.on("error", () => socket.destroy()).end(`GET / HTTP/1.1\r\n${headers}\r\n`.repeat(100))
+      yield* waitUntil(() => socket.closed)
+      expect(yield* refusals("pipelining")).toMatchObject({ count: 1 })
+    })
+  )

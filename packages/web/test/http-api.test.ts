@@ -246,7 +246,7 @@ it("OpenAPI has the exposed methods with their parameters and statuses", () => {
   const { paths } = OpenApi.fromApi(Api)
   expect(Object.keys(paths)).toHaveLength(9)
   expect(Object.keys(paths["/names/Add"]!.post!.responses).join(" ")).toBe(
-    "200 400 401 403 409 413 415 422 423 429 500 503 504 507"
+    "200 400 401 403 409 410 413 415 422 423 429 500 503 504 507"
   )
   expect(paths["/names/At"]!.get!.parameters).toMatchObject([{ name: "index", in: "query", required: true }])
   expect(paths["/names/All/changes"]!.get!.responses[200]!.content).toHaveProperty(["text/event-stream"])

@@ -1,7 +1,6 @@
 /** Who may use a served contract, how much of it, and for how long. HTTP and the socket share these limits. */
 import * as Caller from "@effect-raft/core/Caller"
 import { RaftError } from "@effect-raft/core/RaftError"
-import { ErrorText } from "@effect-raft/core/unstable"
 import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -14,8 +13,8 @@ import * as Semaphore from "effect/Semaphore"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { ApiError } from "../ApiError.ts"
-import { hideDefect } from "./Calls.ts"
 import * as Errors from "./Errors.ts"
+import * as Failures from "./Failures.ts"
 import * as Refusals from "./Refusals.ts"
 
 /** What a `WebServer` tells the handlers of its requests. */
@@ -63,6 +62,8 @@ interface Settings {
   readonly scope: Scope.Scope
   /** Waits for a time slice. Sockets and live queries open and close by the thousand, and heartbeats must not wait for all. */
   readonly awaitTurn: Effect.Effect<void>
+  /** The same for large bodies, one of which can take 100 ms to parse. They have their own queue, so that no page waits behind them. */
+  readonly awaitBodyTurn: Effect.Effect<void>
 }
 
 /**
@@ -141,8 +142,17 @@ const makeCounter = <Limit extends string>(
 
 export type Admission = ReturnType<typeof make>
 
-export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }: Settings) => {
+export const make = ({
+  awaitBodyTurn,
+  awaitTurn,
+  caller,
+  limits,
+  maxAgeMillis,
+  origins,
+  scope
+}: Settings) => {
   const report = Refusals.make()
+  const failures = Failures.make(report)
   const shared = { limits, report }
   const lookingUp = Semaphore.makeUnsafe(lookups.concurrency)
   const failLookup = (reason: string) =>
@@ -154,9 +164,7 @@ export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }
     // A result that is already there needs no timer.
     if (Exit.isExit(lookup) && Exit.isSuccess(lookup)) return Effect.succeed(lookup.value as Caller.Caller)
     return lookingUp.withPermit(lookup).pipe(
-      Effect.catch((error) =>
-        error instanceof RaftError ? failLookup(ErrorText.escape(error.message)) : Effect.fail(error)
-      ),
+      Effect.catch((error) => (error instanceof RaftError ? failLookup(error.message) : Effect.fail(error))),
       Effect.timeoutOrElse({
         duration: lookups.timeout,
         orElse: () => failLookup(`it took more than ${lookups.timeout}`)
@@ -177,7 +185,7 @@ export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }
               ? Effect.succeed(Caller.web(id))
               : Effect.die(new Error("expected Caller.web(id), with a string or null"))
           ),
-          Effect.catchDefect((defect) => hideDefect("The option caller", defect))
+          Effect.catchDefect((defect) => failures.hideDefect("The option caller", defect))
         )
       : Effect.fail(Errors.make(403, "The page's origin is not among the server's `origins`"))
 
@@ -196,8 +204,10 @@ export const make = ({ awaitTurn, caller, limits, maxAgeMillis, origins, scope }
 
   return {
     authenticate,
+    failures,
     report,
     awaitTurn,
+    awaitBodyTurn,
     maxAgeMillis,
     callsPerSocket: limits.callsPerSocket,
     /** Completes when a socket or stream must end. The jitter spreads the pages that have connected together. */

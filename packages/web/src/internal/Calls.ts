@@ -1,10 +1,9 @@
 /** Calls a machine's methods for a web user. HTTP and the socket share this validation, and these public errors. */
 import * as Caller from "@effect-raft/core/Caller"
 import type { Contract, Method } from "@effect-raft/core/Contract"
-import { messageOf, RaftError } from "@effect-raft/core/RaftError"
+import { RaftError } from "@effect-raft/core/RaftError"
 import {
-  ErrorText,
-  JsonCall,
+  type JsonCall,
   type Machine,
   Payloads,
   releasesDifferKey,
@@ -20,6 +19,7 @@ import * as Stream from "effect/Stream"
 import type { ApiError } from "../ApiError.ts"
 import { payloadOf } from "./Endpoints.ts"
 import * as Errors from "./Errors.ts"
+import type { Failures } from "./Failures.ts"
 
 /** How long a live query waits for its node to be up to date again. Then the caller is better served by another one. */
 const resubscribe = { interval: "250 millis", times: 40 } as const
@@ -49,13 +49,31 @@ export const deployInProgress = Errors.make(
 export const toBadRequest = ({ field, message }: Payloads.Invalid): ApiError =>
   Errors.make(400, message, field)
 
+/** It does not recurse, because the unknown fields of a nested Struct can have any depth. */
+const hasLoneSurrogate = (json: unknown): boolean => {
+  const pending = [json]
+  for (const value of pending) {
+    if (typeof value === "string" && !value.isWellFormed()) return true
+    if (Array.isArray(value)) for (const item of value) pending.push(item)
+    else if (Predicate.isObject(value)) for (const key in value) pending.push(key, value[key])
+  }
+  return false
+}
+
+/** JSON can escape half of a surrogate pair, but UTF-8 cannot store it: SQLite would change it, and a timer's key refuses it. */
+const toMalformedText = (field: string) =>
+  Errors.make(400, `${field}: Expected well-formed Unicode, but got half of a surrogate pair`, field)
+
 /** Unknown fields are dropped, except while a node of another release may know them. */
 const makeValidator = (service: object, schemas: Method) => {
   const payload = payloadOf(schemas)
+  const fields = Object.keys(payload.fields)
   const decode = Payloads.makeDecoder(payload)
   const decodeExactly = Payloads.makeDecoder(payload, { onExcessProperty: "error" })
   return Effect.fnUntraced(function* (json: unknown) {
     const input = yield* Effect.mapError(decode(json), toBadRequest)
+    const malformed = fields.find((field) => hasLoneSurrogate((json as Record<string, unknown>)[field]))
+    if (malformed !== undefined) return yield* Effect.fail(toMalformedText(malformed))
     if (!releasesDiffer(service)) return input
     // A Struct without fields accepts every key.
     if (Record.isEmptyReadonlyRecord(payload.fields) && Object.keys(json as object).length > 0)
@@ -63,27 +81,6 @@ const makeValidator = (service: object, schemas: Method) => {
     return yield* Effect.mapError(decodeExactly(json), () => deployInProgress)
   })
 }
-
-/** The cause of a 5xx can name addresses and data, so the caller, who may be anyone, does not get it. */
-const failPublicly = (method: string, error: RaftError): Effect.Effect<never, ApiError> => {
-  const status = JsonCall.toStatus(error)
-  if (status < 500) return Effect.fail({ ...Errors.make(status, error.message), outcome: error.outcome })
-  if (error.reason._tag === "VersionNotActive")
-    return Effect.fail(
-      Errors.make(status, "The call needs a version that the cluster does not run yet. It had no effect.")
-    )
-  const logged = (status === 500 ? Effect.logError : Effect.logDebug)(
-    `${method} failed: ${ErrorText.format(error)}`
-  )
-  return Effect.andThen(logged, Effect.fail({ ...Errors.make(status), outcome: error.outcome }))
-}
-
-/** The socket would send a defect to the page as it is. */
-export const hideDefect = (name: string, defect: unknown): Effect.Effect<never, ApiError> =>
-  Effect.andThen(
-    Effect.logError(`${name} failed: ${ErrorText.format({ message: messageOf(defect), cause: defect })}`),
-    Effect.fail<ApiError>({ ...Errors.make(500), outcome: "unknown" })
-  )
 
 /** A declared error can have a method `toPublic`, which returns it without what strangers must not see. */
 const toPublic = (error: unknown): unknown =>
@@ -97,7 +94,12 @@ const isOutdated = (error: unknown) =>
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 
 /** Both functions take the JSON of a payload, and fail with an error of the contract or an `ApiError`. */
-export const make = (service: object, name: string, schemas: Method) => {
+export const make = (
+  service: object,
+  name: string,
+  schemas: Method,
+  { failPublicly, hideDefect }: Failures
+) => {
   const method = (service as Record<string, Call & Pick<JsonCall.Method, "changes">>)[name]!
   const validate = makeValidator(service, schemas)
   const isDeclared: (error: unknown) => boolean = Schema.is(

@@ -18,8 +18,8 @@ const checkMillis = 250
  */
 const bodyTime = { maxMillis: 20_000, millisPerByte: 2 }
 
-/** An upload that is so far behind counts as idle. */
-const idleUploadMillis = 1000
+/** A connection counts as idle if its upload is so far behind, or its answer has waited so long for the client to read. */
+const stalledMillis = 1000
 
 interface Connection {
   /** The turns of its pipelined requests. */
@@ -27,6 +27,8 @@ interface Connection {
   readonly touch: () => void
   /** Whether its last request is still being answered, or its WebSocket has a call or a live query. */
   isBusy: () => boolean
+  /** For how long it has had unsent bytes. It stays 0 for a WebSocket, because those have a limit of their own. */
+  unsentMillis: number
 }
 
 interface Upload {
@@ -91,7 +93,7 @@ export const make = Effect.fnUntraced(function* (
   const turns = new WeakMap<object, Effect.Effect<void>>()
 
   const isStalled = (upload: Upload | undefined) =>
-    upload?.request.complete === false && upload.spareMillis < bodyTime.maxMillis - idleUploadMillis
+    upload?.request.complete === false && upload.spareMillis < bodyTime.maxMillis - stalledMillis
 
   const setBusy = ({ socket }: IncomingMessage, isBusy: () => boolean): void => {
     const connection = connections.get(socket)
@@ -104,8 +106,9 @@ export const make = Effect.fnUntraced(function* (
     const slot = slots.take(undefined, () => socket.destroy())
     if (slot === undefined) return void socket.destroy()
     const waiting = new Set<Deferred.Deferred<void>>()
-    const connection: Connection = { waiting, touch: slot.touch, isBusy: constFalse }
-    slot.isIdle = () => !connection.isBusy() || isStalled(uploads.get(socket))
+    const connection: Connection = { waiting, touch: slot.touch, isBusy: constFalse, unsentMillis: 0 }
+    slot.isIdle = () =>
+      !connection.isBusy() || connection.unsentMillis > stalledMillis || isStalled(uploads.get(socket))
     connections.set(socket, connection)
     socket.once("close", () => {
       slots.release(slot)
@@ -114,18 +117,31 @@ export const make = Effect.fnUntraced(function* (
     })
   })
 
-  const onRequest = (request: IncomingMessage, response: ServerResponse) => {
+  const watchUpload = (request: IncomingMessage) =>
     uploads.set(request.socket, {
       request,
       bytesRead: request.socket.bytesRead,
       spareMillis: bodyTime.maxMillis
     })
+
+  /** Any request can ask for an upgrade. Most routes ignore that, and read its body as usual. */
+  const onUpgrade = (request: IncomingMessage) => {
+    // Behind an unfinished response, Node could neither answer the request nor time the connection out.
+    if (connections.get(request.socket)?.isBusy() === true) request.socket.destroy()
+    watchUpload(request)
+    setBusy(request, constTrue)
+  }
+
+  const onRequest = (request: IncomingMessage, response: ServerResponse) => {
+    watchUpload(request)
     setBusy(request, untilClosed(response))
     // A response gets the socket once those before it are sent.
     if (response.socket !== null) return
     const waiting = connections.get(request.socket)?.waiting
     if (waiting === undefined || waiting.size >= maxPipelinedRequests) {
       turns.set(request, Effect.interrupt)
+      if (!request.socket.destroyed)
+        runFork(report("pipelining", "has closed a connection with too many pipelined requests"))
       request.socket.destroy()
       return
     }
@@ -138,6 +154,12 @@ export const make = Effect.fnUntraced(function* (
       Deferred.doneUnsafe(turn, Effect.void)
     })
   }
+
+  // Without a listener, Node sends the same answer, but to any number of pipelined requests.
+  server.on("checkExpectation", (request, response) => {
+    onRequest(request, response)
+    if (!request.socket.destroyed) response.writeHead(417).end()
+  })
 
   /** Counts checks instead of reading a clock, so that a blocked event loop does not count against the clients. */
   const closeStalled = Effect.gen(function* () {
@@ -155,9 +177,13 @@ export const make = Effect.fnUntraced(function* (
     }
   })
 
-  const closeLargest = Effect.gen(function* () {
+  const checkBuffers = Effect.gen(function* () {
     let total = 0
-    for (const socket of connections.keys()) total += countBuffered(socket)
+    for (const [socket, connection] of connections) {
+      total += countBuffered(socket)
+      const isWaiting = socket.writableLength > 0 && !deliveredBytes.has(socket)
+      connection.unsentMillis = isWaiting ? connection.unsentMillis + checkMillis : 0
+    }
     if (total <= maxBufferedBytes) return
     for (const socket of Array.from(connections.keys()).toSorted(
       (a, b) => countBuffered(b) - countBuffered(a)
@@ -172,13 +198,13 @@ export const make = Effect.fnUntraced(function* (
     }
   })
   yield* Effect.forkScoped(
-    Effect.forever(Effect.delay(Effect.andThen(closeStalled, closeLargest), checkMillis))
+    Effect.forever(Effect.delay(Effect.andThen(closeStalled, checkBuffers), checkMillis))
   )
 
   return {
     /** Must listen before the handler does. */
     onRequest,
-    onUpgrade: (request: IncomingMessage) => setBusy(request, constTrue),
+    onUpgrade,
     setBusy: (request: object, isBusy: () => boolean) => setBusy(request as IncomingMessage, isBusy),
     /** Node would run all pipelined requests at once, keep their answers, and not end them when their connection closes. */
     awaitTurn: (request: object): Effect.Effect<void> => turns.get(request) ?? Effect.void

@@ -7,6 +7,7 @@ const descriptions: Readonly<Record<number, string>> = {
   401: "The credentials are missing or wrong. The call had no effect.",
   403: "The caller may not do this. The call had no effect.",
   409: "A constraint of the database is violated. The call had no effect.",
+  410: "The command has run, but its reply is too large to be sent, or to be kept for a retry. Do not repeat it.",
   413: "The input is too large. The call had no effect.",
   415: "The body is not application/json. The call had no effect.",
   422: "The idempotency key was used for another call. This call had no effect.",

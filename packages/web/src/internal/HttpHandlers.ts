@@ -63,7 +63,7 @@ const makeEventStream = (method: Method, { awaitTurn }: Admission) => {
 export const make = ({ commands = {}, queries = {} }: Contract, service: object, admission: Admission) => {
   const handlers: Record<string, Handler> = {}
   for (const [name, method] of Object.entries(commands)) {
-    const { call } = Calls.make(service, name, method)
+    const { call } = Calls.make(service, name, method, admission.failures)
     handlers[name] = Effect.fnUntraced(function* (caller: Caller) {
       const request = yield* HttpServerRequest
       const body = yield* readBody(request, caller, admission)
@@ -77,7 +77,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
     })
   }
   for (const [name, method] of Object.entries(queries)) {
-    const { call, subscribe } = Calls.make(service, name, method)
+    const { call, subscribe } = Calls.make(service, name, method, admission.failures)
     const parameters = readParameters(method)
     const toEventStream = makeEventStream(method, admission)
     handlers[name] = (caller) =>
@@ -133,7 +133,8 @@ const readBody = Effect.fnUntraced(function* (
         Stream.takeUntil((chunk) => (bytes += chunk.length) > maxBytes),
         Stream.tap((chunk) => (bytes > smallBodyBytes ? count(chunk.length) : Effect.void)),
         Stream.decodeText,
-        Stream.mkString
+        Stream.mkString,
+        Effect.tap(() => (bytes > smallBodyBytes ? admission.awaitBodyTurn : Effect.void))
       )
     )
   )

@@ -1,5 +1,5 @@
 /** Tells operators that a limit has refused a call or closed a connection. A stranger can cause that at any rate. */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { BoundedLog } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 
@@ -9,20 +9,16 @@ const refusals = Metric.counter("web_refusals_total", {
   incremental: true
 })
 
-const warningIntervalMillis = 60_000
-
 /** `limit` is one of a few fixed names, such as that of an option. `what` must not quote the caller's input. */
 export type Report = (limit: string, what: string) => Effect.Effect<void>
 
 /** Counts every refusal, and logs at most one warning a minute for each limit. */
 export const make = (): Report => {
-  const warnedMillis = new Map<string, number>()
+  const warn = BoundedLog.make("Warn", 1)
   return Effect.fnUntraced(function* (limit, what) {
     yield* Metric.update(Metric.withAttributes(refusals, { limit }), 1)
-    const nowMillis = yield* Monotonic.currentMillis
-    if (nowMillis - (warnedMillis.get(limit) ?? -Infinity) < warningIntervalMillis) return
-    warnedMillis.set(limit, nowMillis)
-    yield* Effect.logWarning(
+    yield* warn(
+      limit,
       `The web server ${what}. Further cases are counted in web_refusals_total{limit="${limit}"}`
     )
   })

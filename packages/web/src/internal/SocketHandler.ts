@@ -151,14 +151,14 @@ export const make = Effect.fnUntraced(function* (
   const group = Rpcs.make({ commands, queries: { ...textQueries, [refuse]: {} } }, () => Schema.Any)
   const handlers = yield* group.toHandlers({
     ...Record.map(commands, (method, name) => {
-      const { call } = Calls.make(service, name, method)
+      const { call } = Calls.make(service, name, method, admission.failures)
       return ({ input, key }: { readonly input: unknown; readonly key: string }, { headers }: Metadata) =>
         Effect.flatMap(admit, ({ caller }) =>
           admission.runCommand(caller, Number(headers[sizeHeader]), call(caller, input, key))
         )
     }),
     ...Record.map(queries, (method, name) => {
-      const { subscribe } = Calls.make(service, name, method)
+      const { subscribe } = Calls.make(service, name, method, admission.failures)
       return (input: unknown, { headers }: Metadata) =>
         admit.pipe(
           Effect.tap(({ caller }) => admission.countSubscription(caller, Number(headers[sizeHeader]))),

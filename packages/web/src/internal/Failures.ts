@@ -1,0 +1,61 @@
+/** Turns a failure into what a web user may see of it, and tells operators the rest at a bounded rate. */
+import { messageOf, type RaftError, type RaftErrorReason } from "@effect-raft/core/RaftError"
+import { BoundedLog, ErrorText, JsonCall, replyNotKept } from "@effect-raft/core/unstable"
+import * as Effect from "effect/Effect"
+import type { ApiError } from "../ApiError.ts"
+import * as Errors from "./Errors.ts"
+import type * as Refusals from "./Refusals.ts"
+
+/** The name of the node's limit that has refused a call, if one has. */
+const findLimit = (reason: RaftErrorReason): string | undefined => {
+  switch (reason._tag) {
+    case "Overloaded":
+    case "QueryTooExpensive":
+      return reason.bound
+    case "QuotaExceeded":
+      return "quota"
+    case "AnswerTooLarge":
+      return "maxAnswerBytes"
+    default:
+      return undefined
+  }
+}
+
+/** The cause of a 5xx can name addresses and data, so the caller, who may be anyone, does not get it. */
+const toApiError = (error: RaftError): ApiError => {
+  const { message, reason } = error
+  if (reason._tag === "AnswerTooLarge") return Errors.make(reason.isApplied ? 410 : 400, message)
+  if (reason._tag === "CommandFailed" && reason.detail === replyNotKept) return Errors.make(410)
+  const status = JsonCall.toStatus(error)
+  if (reason._tag === "VersionNotActive")
+    return Errors.make(
+      status,
+      "The call needs a version that the cluster does not run yet. It had no effect."
+    )
+  return Errors.make(status, status < 500 ? message : undefined)
+}
+
+export type Failures = ReturnType<typeof make>
+
+/** In both functions, `name` says what has failed, and must not come from the request. */
+export const make = (report: Refusals.Report) => {
+  const logError = BoundedLog.make("Error")
+
+  const failPublicly = Effect.fnUntraced(function* (name: string, error: RaftError) {
+    const shown: ApiError = { ...toApiError(error), outcome: error.outcome }
+    const limit = findLimit(error.reason)
+    if (limit !== undefined) yield* report(limit, `has refused a call (${name}): ${error.message}`)
+    else if (shown.status === 500) yield* logError(name, `${name} failed: ${error.message}`, error.cause)
+    else if (shown.status > 500) yield* Effect.logDebug(`${name} failed: ${ErrorText.format(error)}`)
+    return yield* Effect.fail(shown)
+  })
+
+  /** The socket would send a defect to the page as it is. */
+  const hideDefect = (name: string, defect: unknown): Effect.Effect<never, ApiError> =>
+    Effect.andThen(
+      logError(name, `${name} failed: ${messageOf(defect)}`, defect),
+      Effect.fail<ApiError>({ ...Errors.make(500), outcome: "unknown" })
+    )
+
+  return { failPublicly, hideDefect }
+}
