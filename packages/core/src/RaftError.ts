@@ -139,7 +139,9 @@ export class QuotaExceeded extends Schema.TaggedError<QuotaExceeded>()("QuotaExc
 export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandFailed", {
   index: LogIndex,
   isApplied: Schema.Boolean,
-  detail: Schema.String
+  detail: Schema.String,
+  /** Present if a SQL command has exceeded a limit on its time, its rows or its bytes. */
+  isOverLimit: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
     return this.isApplied

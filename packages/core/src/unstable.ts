@@ -43,6 +43,7 @@ export * as LogIndex from "./internal/model/LogIndex.ts"
 export {
   type CommandResult,
   isShortage,
+  LimitExceeded,
   MissingReply,
   restoreFrom,
   stale,

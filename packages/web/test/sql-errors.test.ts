@@ -16,6 +16,7 @@ class Files extends SqlMachine.Service<Files>()("test/Files", {
       allow: () => true,
       apply: (sql, { name }) => {
         sql.run`INSERT INTO files VALUES (${name}, zeroblob(300000))`
+        if (name === "large") sql.run`UPDATE files SET bytes = ${new Uint8Array(5_000_000)}`
       }
     }
   }
@@ -25,7 +26,7 @@ const contract = { commands: { Add: { payload: { name: Schema.String } } } }
 
 const Api = HttpApi.make("test").add(MachineHttp.group("files", contract))
 
-it.effect("over HTTP, a violated constraint is 409 and a full quota 507", () =>
+it.effect("over HTTP, a violated constraint is 409, a command over a limit 400, and a full quota 507", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Files, { size: 1, config: { diskQuotaBytes: "250 KiB" } })
     const handlers = yield* Layer.build(
@@ -37,6 +38,12 @@ it.effect("over HTTP, a violated constraint is 409 and a full quota 507", () =>
       )
     )
     const { files } = yield* Effect.provide(HttpApiTest.groups(Api, ["files"]), handlers)
+    const headers = { "idempotency-key": crypto.randomUUID() }
+    for (let attempt = 0; attempt < 2; attempt++)
+      assert.include(yield* Effect.flip(files.Add({ headers, payload: { name: "large" } })), {
+        status: 400,
+        outcome: "none"
+      })
     yield* files.Add({ headers: {}, payload: { name: "a" } })
     yield* cluster.advance("1 second")
     for (const [name, status] of [

@@ -16,6 +16,8 @@ const findLimit = (reason: RaftErrorReason): string | undefined => {
       return "quota"
     case "AnswerTooLarge":
       return "maxAnswerBytes"
+    case "CommandFailed":
+      return reason.isOverLimit === true ? "command" : undefined
     default:
       return undefined
   }
@@ -26,6 +28,11 @@ const toApiError = (error: RaftError): ApiError => {
   const { message, reason } = error
   if (reason._tag === "AnswerTooLarge") return Errors.make(reason.isApplied ? 410 : 400, message)
   if (reason._tag === "CommandFailed" && reason.detail === replyNotKept) return Errors.make(410)
+  if (reason._tag === "CommandFailed" && reason.isOverLimit === true)
+    return Errors.make(
+      400,
+      "The command needs more time, rows or bytes than one command may have. It had no effect."
+    )
   const status = JsonCall.toStatus(error)
   if (reason._tag === "VersionNotActive")
     return Errors.make(

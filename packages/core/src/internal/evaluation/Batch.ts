@@ -12,7 +12,7 @@ import type { ReplayCheck } from "../machine/ReplayCheck.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
-import { CommandDefect, type CommandResult, type Tagged } from "../model/Handler.ts"
+import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from "../model/Handler.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { StateName } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
@@ -22,7 +22,14 @@ import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionTable } from "../sessions/SessionTable.ts"
-import { encode, type EvaluatedCommand, findCommand, noBytes, stepBytes } from "./EvaluatedCommand.ts"
+import {
+  encode,
+  type EvaluatedCommand,
+  findCommand,
+  noBytes,
+  overLimitTag,
+  stepBytes
+} from "./EvaluatedCommand.ts"
 import * as Limits from "./Limits.ts"
 import { PlannedSchedule } from "./PlannedSchedule.ts"
 import * as KeyHeader from "../model/KeyHeader.ts"
@@ -144,7 +151,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     const reply = kind === "Schedule" ? noBytes : encodeReply(machine, result)
     const bytes = steps.reduce((sum, step) => sum + stepBytes(step), reply.byteLength)
     if (bytes > maxBytes)
-      throw new Error(
+      throw new LimitExceeded(
         `the reply of ${tag} and what it schedules take ${bytes} bytes; at most ${maxBytes} are allowed. Read large results with a query`
       )
     if (!isError) return { ...noEffects, _tag: tag, reply, steps }
@@ -178,7 +185,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
         const command = takeDecoded(proposal) ?? machine.replicated.command.decode(bytes)
         tag = command._tag
         if (overruns.size > 0 && !mayTryAgain(proposal))
-          throw new Error(
+          throw new LimitExceeded(
             `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
           )
         const mayGrow = overQuota !== "Refuse" || machine.definition.commands[tag]?.freesSpace === true
@@ -203,7 +210,14 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
         return toEffects(proposal, { tag, version, isError: true, value: fromReason(cause) }, [])
       if (!(cause instanceof CommandDefect)) throw cause
       const detail = messageOf(cause).slice(0, maxDetailLength)
-      return { ...noEffects, _tag: tag, outcome: "Defect", detail, cause }
+      return {
+        ...noEffects,
+        _tag: tag,
+        outcome: "Defect",
+        errorTag: cause.isOverLimit ? overLimitTag : "",
+        detail,
+        cause
+      }
     }
   }
 

@@ -32,7 +32,7 @@ export interface EvaluatedCommand extends Tagged {
   readonly after: StateName
   /** The `meta.timestampMillis` of its handler. */
   readonly timestampMillis: number
-  /** The `_tag` of its error, for the dashboard; otherwise empty. */
+  /** The `_tag` of its error, for the dashboard, or {@link overLimitTag}; otherwise empty. */
   readonly errorTag: string
   /** For the nodes' logs: the message of a defect, or an error that no caller gets. */
   readonly detail: string
@@ -53,6 +53,9 @@ export const findCommand = ({ kind, payload }: NewEntry): Uint8Array | undefined
     ? payload.subarray(SessionRecord.commandHeadBytes)
     : undefined
 }
+
+/** The `errorTag` of a defect that is a `LimitExceeded`. */
+export const overLimitTag = "LimitExceeded"
 
 export const noBytes = new Uint8Array()
 

@@ -52,5 +52,9 @@ export const make = (
 }
 
 /** Only the leader has the stack of the handler. The replay's stack would mislead. */
-const toDefect = ({ cause, detail }: EvaluatedCommand.EvaluatedCommand): CommandDefect =>
-  Object.assign(new CommandDefect(cause), { message: detail, stack: "" })
+const toDefect = ({ cause, detail, errorTag }: EvaluatedCommand.EvaluatedCommand): CommandDefect =>
+  Object.assign(new CommandDefect(cause), {
+    message: detail,
+    stack: "",
+    isOverLimit: errorTag === EvaluatedCommand.overLimitTag
+  })

@@ -1,14 +1,20 @@
 /** The values and errors that pass between a node and the handlers of a state machine. */
 import type { Caller } from "../../Caller.ts"
 
+/** A command has exceeded a limit of its evaluation. Its input can cause that without a mistake in the handler. */
+export class LimitExceeded extends Error {}
+
 /**
  * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the message,
  * and the cluster continues. Any other error of `apply` stops every node, because the state may be partially updated.
  */
 export class CommandDefect extends Error {
+  readonly isOverLimit: boolean
+
   constructor(cause: unknown) {
     super(cause instanceof Error ? cause.message : String(cause), { cause })
     this.name = "CommandDefect"
+    this.isOverLimit = cause instanceof LimitExceeded
   }
 }
 

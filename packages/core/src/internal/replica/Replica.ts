@@ -220,7 +220,12 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
       if (cause instanceof StorageError || cause instanceof EngineMismatch) throw cause
       const thrown = command === undefined ? cause : LocalCause.inCommand(machine.name, command._tag, cause)
       if (!(cause instanceof CommandDefect)) throw thrown
-      result = new CommandFailed({ index: meta.index, isApplied, detail: messageOf(cause) })
+      result = new CommandFailed({
+        index: meta.index,
+        isApplied,
+        detail: messageOf(cause),
+        ...(cause.isOverLimit && { isOverLimit: true })
+      })
       LocalCause.attach(result, thrown)
     }
     replica.onCommand?.(command?._tag, result, meta)

@@ -119,6 +119,7 @@ const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | Comma
       : new CommandFailed({
           index,
           isApplied: answer.isApplied,
+          ...(answer.isOverLimit && { isOverLimit: true }),
           detail: "the log of the node has the reason"
         })
   )

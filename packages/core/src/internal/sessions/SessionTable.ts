@@ -29,7 +29,10 @@ const KeptReply = Schema.Struct({
    * The encoded reply, or that there is none: the command failed, or its reply was not kept. Without the message, which
    * may differ between binaries.
    */
-  answer: Schema.Union([Schema.Uint8Array, Schema.Struct({ isApplied: Schema.Boolean })])
+  answer: Schema.Union([
+    Schema.Uint8Array,
+    Schema.Struct({ isApplied: Schema.Boolean, isOverLimit: Schema.optionalKey(Schema.Boolean) })
+  ])
 })
 
 const SavedSession = Schema.Struct({
@@ -123,7 +126,11 @@ export class SessionTable {
   ): SessionAnswer {
     const session = this.sessions.get(id.index)!
     if (reply instanceof CommandFailed) {
-      session.replies.set(sequence, { index, term, answer: { isApplied: reply.isApplied } })
+      session.replies.set(sequence, {
+        index,
+        term,
+        answer: { isApplied: reply.isApplied, ...(reply.isOverLimit && { isOverLimit: true }) }
+      })
       this.bytes += keptReplyOverheadBytes
       return { _tag: "Failed", reason: reply, isRepeated: false }
     }

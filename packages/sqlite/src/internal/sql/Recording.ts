@@ -1,5 +1,6 @@
 /** The writes of the command that the leader is evaluating, and its limits. No handler can hide a failure from it. */
 import type { CaptureContext } from "@effect-raft/core/OnDisk"
+import { LimitExceeded } from "@effect-raft/core/unstable"
 import type { SQLInputValue } from "node:sqlite"
 import type * as Functions from "./Functions.ts"
 import * as Values from "./Values.ts"
@@ -15,7 +16,7 @@ const writesPerSizeCheck = 32
 const statementsPerPhase = 1000
 
 export const toLimitError = (excess: string): Error =>
-  new Error(`the command ${excess}; do less in one command, and schedule another for the rest`)
+  new LimitExceeded(`the command ${excess}; do less in one command, and schedule another for the rest`)
 
 export class Recording {
   readonly entry: Functions.Entry
