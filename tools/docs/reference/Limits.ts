@@ -42,7 +42,11 @@ export const limits = (): string =>
       ]),
       ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`KeyInvalid`"],
       ["value size, by default", formatBytes(defaultMaxValueBytes), "`ValueTooLarge`"],
-      ["highest and default quota", limit("kv/store/KvStore", "maxQuotaBytes"), "`QuotaExceeded`"],
+      [
+        "highest and default quota of the key-value store",
+        limit("kv/store/KvStore", "maxQuotaBytes"),
+        "`QuotaExceeded`"
+      ],
       ["leases", limit("kv/store/Leases", "maxLeases"), "`TooManyLeases`"],
       ["keys per lease", limit("kv/store/Leases", "maxLeaseKeys"), "`LeaseFull`"],
       [
@@ -61,7 +65,11 @@ export const limits = (): string =>
       ["result without pages", limit("kv/machine/RangeRequest", "maxResultBytes"), "`ResultTooLarge`"],
       ["concurrent large listings", limit("kv/watch/Listing", "maxForks"), "`Overloaded`"],
       ["pipelined HTTP requests", limit("node/http/HttpMemory", "maxUnanswered"), "connection closed"],
-      ["milliseconds to send an HTTP request", limit("node/http/HttpServer", "requestMillis"), "HTTP 408"],
+      [
+        "milliseconds to send an HTTP request to the admin port",
+        limit("node/http/HttpServer", "requestMillis"),
+        "HTTP 408"
+      ],
       ["admin request body", limit("node/http/Guard", "maxBodyBytes"), "HTTP 413"],
       ["etcd request size", limit("etcd/server/Handlers", "maxRequestBytes"), "refused"],
       ["etcd watches per node", limit("etcd/services/Watchers", "maxWatches"), "refused"],

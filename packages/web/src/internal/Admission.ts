@@ -99,7 +99,7 @@ const makeCounter = <Limit extends string>(
       if ((counts.get(id) ?? 0) >= max)
         return refuse(
           `${limit}PerCaller`,
-          `${id === null ? "anonymous callers have" : "one caller has"} too many ${what}`,
+          `${id === null ? "anonymous callers have" : "one caller has"} reached the limit of ${max} ${what}`,
           Errors.make(
             429,
             `This caller may have at most ${max} ${what} at a time, or fewer large ones; end one first`
@@ -108,7 +108,7 @@ const makeCounter = <Limit extends string>(
       if (total >= maxTotal)
         return refuse(
           limit,
-          `it has too many ${what}`,
+          `it has reached the limit of ${maxTotal} ${what}`,
           Errors.make(503, `This server has too many ${what}; retry, here or at another server`)
         )
       const weight = Math.max(1, Math.ceil(inputBytes / unitBytes))

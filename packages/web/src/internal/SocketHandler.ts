@@ -136,7 +136,10 @@ export const make = Effect.fnUntraced(function* (
       () => Effect.sync(() => connection.calls--)
     )
     if (calls > admission.callsPerSocket) {
-      yield* admission.report("callsPerSocket", "has refused a request, because its socket has too many")
+      yield* admission.report(
+        "callsPerSocket",
+        `has refused a request, because its socket has ${admission.callsPerSocket} calls and live queries (limits.callsPerSocket)`
+      )
       return yield* Effect.fail(
         Errors.make(
           429,
