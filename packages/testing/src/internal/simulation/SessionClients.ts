@@ -274,7 +274,7 @@ export const make = (
     if (answer === undefined) return
     known.set(entry.index, { answer, expected: JSON.stringify(expected) })
     count(answer)
-    if (answer._tag !== "Applied" || answer.isRepeated) return
+    if (answer._tag !== "Applied" || answer.index !== entry.index) return
     replies.set(entry.index, answer.reply)
     model.answered(entry.index, answer.reply.byteLength)
     const wrong = isSequential ? inOrder(entry) : undefined
@@ -298,7 +298,9 @@ export const make = (
     index: LogIndex,
     answer: SessionRecord.SessionAnswer
   ): string | undefined => {
-    const found = JSON.stringify(toExpected(answer))
+    // A command that is new to its session also counts as repeated if its idempotency key is known. The model has no keys.
+    const isNewToSession = answer._tag === "Applied" && answer.index === index
+    const found = JSON.stringify(toExpected(isNewToSession ? { ...answer, isRepeated: false } : answer))
     const expected = known.get(index)?.expected
     if (found !== expected) return `${nodeId} answers ${found} at index ${index}, expected ${expected}`
     const reply = answer._tag === "Applied" ? replies.get(answer.index) : undefined
