@@ -37,6 +37,7 @@ export * as MemoryStorage from "./internal/memory/MemoryStorage.ts"
 export * as MemoryTransport from "./internal/memory/MemoryTransport.ts"
 export { clusterIdOf, newStore, StoreId } from "./internal/model/ClusterIdentity.ts"
 export * as BoundedLog from "./internal/model/BoundedLog.ts"
+export * as Envelope from "./internal/model/Envelope.ts"
 export * as ErrorText from "./internal/model/ErrorText.ts"
 export * as LogEntry from "./internal/model/LogEntry.ts"
 export * as LogIndex from "./internal/model/LogIndex.ts"
@@ -46,7 +47,6 @@ export {
   LimitExceeded,
   MissingReply,
   restoreFrom,
-  stale,
   type Tagged
 } from "./internal/model/Handler.ts"
 export * as Membership from "./internal/model/Membership.ts"
@@ -80,6 +80,7 @@ export {
 } from "./internal/ports/RaftClientTransport.ts"
 export { applyBatch, damageAdvice, emptyState, isUsed, lastIndexOf } from "./internal/ports/RaftStorage.ts"
 export * as LocalChannel from "./internal/server/LocalChannel.ts"
+export * as EntryResult from "./internal/sessions/EntryResult.ts"
 export { replyNotKept } from "./internal/sessions/KeyTable.ts"
 export * as Session from "./internal/sessions/Session.ts"
 export * as SessionRecord from "./internal/sessions/SessionRecord.ts"

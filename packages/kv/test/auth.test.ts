@@ -1,7 +1,7 @@
 /** Users, roles and key ranges on a cluster in virtual time, with nodes that are behind. */
 import * as Caller from "@effect-raft/core/Caller"
 import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
-import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
+import * as Envelope from "@effect-raft/core/internal/model/Envelope"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -265,11 +265,11 @@ describe("the replicated state", () => {
 
   it("cannot decode a command with a second caller, which a client could have put there", () => {
     const { command } = Fixture.machine
-    const forged = CallerHeader.insert(
-      { kind: "client", id: "root" },
-      command.encode({ _tag: "LeaseExpire" })
-    )
-    assert.throws(() => command.decode(CallerHeader.insert(ann, forged)), /no such command/)
+    const forged = Envelope.encode({
+      caller: { kind: "client", id: "root" },
+      body: command.encode({ _tag: "LeaseExpire" })
+    })
+    assert.throws(() => command.decode(Envelope.encode({ caller: ann, body: forged })), /no such command/)
   })
 })
 

@@ -65,7 +65,7 @@ const sessionRecords = (values: Values, opened: Uint8Array, command: () => Uint8
   const fields = { ...answer, sequence: 1, acknowledgedBelow: 0, maxSessions: 1 }
   return (["Open", "Command", "KeepAlive", "Close"] as const).flatMap((_tag) => {
     const record = () => Buffer.from(SessionRecord.encode({ ...fields, _tag, command: command() }))
-    const headBytes = Math.min(record().length, SessionRecord.commandHeadBytes)
+    const headBytes = SessionRecord.encode({ ...fields, _tag, command: new Uint8Array() }).length
     const offsets = Array.from({ length: (headBytes - 1) / 8 }, (_, at) => 1 + 8 * at)
     return offsets.flatMap((offset) =>
       numbers.map((number) => {

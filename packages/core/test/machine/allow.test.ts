@@ -9,6 +9,7 @@ import * as Stream from "effect/Stream"
 import * as Caller from "../../src/Caller.ts"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
 import type { RaftError } from "../../src/RaftError.ts"
+import * as Envelope from "../../src/internal/model/Envelope.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { clusterTestOf } from "../cluster/ClusterTest.ts"
@@ -125,7 +126,7 @@ clusterTestOf(Notes)("a session serves only the caller that has opened it", { si
     assert.strictEqual(yield* tagFor("eve", close), "Expired")
     for (const record of [write("bob"), close])
       assert.strictEqual(
-        yield* tagFor("eve", SessionRecord.withOwner(record, { kind: "client", id: "bob" })),
+        yield* tagFor("eve", Envelope.addOwner(record, { kind: "client", id: "bob" })),
         "InvalidCommand"
       )
     assert.strictEqual(yield* tagFor("bob", close), "Done")

@@ -55,8 +55,8 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the entry of a due command leaves its item in the schedule",
     claim: exactlyOnce,
     file: "schedule/ScheduleRules.ts",
-    find: "return stale\n  table.remove(item)",
-    replace: "return stale"
+    find: "table.get(id)!\n  table.remove(item)",
+    replace: "table.get(id)!"
   },
   {
     ...common,

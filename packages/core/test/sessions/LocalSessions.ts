@@ -10,6 +10,7 @@ import type { SessionLimits } from "../../src/internal/model/SessionId.ts"
 import { Term } from "../../src/internal/model/Term.ts"
 import { Replicas } from "../../src/internal/replica/Replicas.ts"
 import * as Session from "../../src/internal/sessions/Session.ts"
+import { toSessionAnswer } from "../../src/internal/replica/Replies.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import { decodeCount, encodeText } from "../cluster/Journal.ts"
 import type { Machine } from "../../src/internal/machine/Machine.ts"
@@ -38,7 +39,7 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
         const record = request._tag === "Open" ? { ...request, limits, maxSessions: 4096 } : request
         const before = failBefore?.(record)
         if (before !== undefined) return Effect.fail(before)
-        const answer = replicas.routeEntry({
+        const reply = replicas.routeEntry({
           index: LogIndex.make(records.push(record)),
           term: Term.make(1),
           kind: "Session",
@@ -47,9 +48,7 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
           payload: SessionRecord.encode(record)
         })
         const after = failAfter?.(record)
-        return after === undefined
-          ? Effect.succeed(answer as SessionRecord.SessionAnswer)
-          : Effect.fail(after)
+        return after === undefined ? Effect.succeed(toSessionAnswer({ reply })) : Effect.fail(after)
       }),
     propose: () => unused,
     query: () => unused,

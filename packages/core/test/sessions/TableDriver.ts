@@ -65,14 +65,12 @@ export class TableDriver {
   applyEntry(entry: LogEntry): SessionAnswer {
     const record = SessionRecord.decode(entry.payload)
     const meta = this.passTo(entry)
-    const verdict = this.table.admit(record, meta)
+    if (record._tag !== "Command") return this.table.applyRecord(record, meta)
+    this.table.renew(record, meta)
+    const verdict = this.table.findAnswer(record, meta)
     if (verdict !== undefined) return verdict
     this.applied += 1
-    return this.table.recordReply(
-      record as SessionRecord.Command,
-      meta,
-      new Uint8Array(this.replyBytes).fill(this.applied)
-    )
+    return this.table.recordReply(record, meta, new Uint8Array(this.replyBytes).fill(this.applied))
   }
 
   /** A plain command is applied. */

@@ -3,7 +3,7 @@ import { expect, it } from "@effect/vitest"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Codecs from "../../src/internal/machine/Codecs.ts"
-import * as KeyHeader from "../../src/internal/model/KeyHeader.ts"
+import * as IdempotencyKey from "../../src/internal/model/IdempotencyKey.ts"
 import { KeyTable } from "../../src/internal/sessions/KeyTable.ts"
 import { fromReason, QuotaExceeded, type RaftError } from "../../src/RaftError.ts"
 import { metaAt } from "../cluster/Meta.ts"
@@ -14,7 +14,7 @@ const replies = Codecs.ofExit({}, Codecs.binary)
 /** "new", "repeated", or why the call fails. */
 const send = (table: KeyTable, owner: string, key: number, reply: Uint8Array = new Uint8Array(1024)) => {
   const call = { owner: `[${owner}]`, isAnonymous: false, key: `${key}`, digest: 1 }
-  const verdict = table.findVerdict(call)
+  const verdict = table.findReply(call)
   if (verdict !== undefined)
     return (replies.decode(verdict).value as RaftError | undefined)?.reason ?? "repeated"
   table.recordReply(call, { ...metaAt(1), uptimeMillis: 0 }, reply)
@@ -57,9 +57,9 @@ it("a full quota of the machine leaves the key unused", () => {
 })
 
 it("the digest tells values apart, but not the order of fields or a field that is undefined", () => {
-  const digest = (value: unknown) => KeyHeader.digestCall("Shop", "Buy", { value })
+  const digest = (value: unknown) => IdempotencyKey.digestCall("Shop", "Buy", { value })
   expect(digest({ a: 1, b: 2 })).toBe(digest({ b: 2, c: undefined, a: 1 }))
-  expect(digest(1)).not.toBe(KeyHeader.digestCall("Shop", "Sell", { value: 1 }))
+  expect(digest(1)).not.toBe(IdempotencyKey.digestCall("Shop", "Sell", { value: 1 }))
   const values = [1, 2].flatMap((n) => [
     n,
     `${n}`,
@@ -77,7 +77,7 @@ it("two secrets give one digest, wherever they are in the payload", () => {
   const digest = (text: string) => {
     const secret = Redacted.make(text)
     const nested = [{ secret }, Option.some(secret), new Map([[secret, secret]]), new Set([secret])]
-    return KeyHeader.digestCall("Shop", "SetPassword", { secret, nested })
+    return IdempotencyKey.digestCall("Shop", "SetPassword", { secret, nested })
   }
   expect(digest("summer")).toBe(digest("a much longer password"))
 })
@@ -88,6 +88,6 @@ it.each([
   ["a", Number.NaN],
   ["a", -1]
 ])("a forged header with the key %j and the digest %d is invalid", (key, digest) => {
-  const call = KeyHeader.find(KeyHeader.prepend(key, digest, new Uint8Array(4)), { kind: "web", id: "ann" })
-  expect(KeyHeader.validate(call!)).toContain("expected")
+  const call = IdempotencyKey.toCall({ key, digest }, { kind: "web", id: "ann" })
+  expect(IdempotencyKey.validate(call)).toContain("expected")
 })

@@ -9,7 +9,7 @@ import * as Membership from "../../src/internal/model/Membership.ts"
 import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
 import { Term } from "../../src/internal/model/Term.ts"
 import { Replicas } from "../../src/internal/replica/Replicas.ts"
-import type { SessionAnswer } from "../../src/internal/sessions/SessionRecord.ts"
+import { toSessionAnswer } from "../../src/internal/replica/Replies.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import { append, encodeText, Journal } from "../cluster/Journal.ts"
 import { limits } from "./TableDriver.ts"
@@ -80,8 +80,8 @@ describe("Replica", () => {
       const other = new Replicas([machine])
       restore(other, makeMeta(sessionBytes), cut(bytes, size))
       assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
-      const again = other.routeEntry(ofSession(4, 1, "b")) as object
-      assert.deepInclude(again, { _tag: "Applied", index: 3, isRepeated: true })
+      const again = toSessionAnswer({ reply: other.routeEntry(ofSession(4, 1, "b")) })
+      assert.deepInclude(again as object, { _tag: "Applied", index: 3, isRepeated: true })
       assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
     }
   })
@@ -123,7 +123,9 @@ describe("Replica", () => {
     one.routeEntry(ofSession(3, 2, "b"))
     const other = new Replicas([machine])
     restore(other, makeMeta(sessionBytes), chunks)
-    assert.deepInclude(other.routeEntry(ofSession(3, 2, "b")) as object, { isRepeated: false })
+    assert.deepInclude(toSessionAnswer({ reply: other.routeEntry(ofSession(3, 2, "b")) }), {
+      isRepeated: false
+    })
     assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
   })
 
@@ -152,7 +154,7 @@ describe("Replica", () => {
     one.routeEntry(opening)
     restore(one, makeMeta(0), instance.snapshot())
     assert.deepStrictEqual(one.all[0]!.view().state, ["old"])
-    assert.strictEqual((one.routeEntry(ofSession(3, 1, "x")) as SessionAnswer)._tag, "Expired")
+    assert.strictEqual(toSessionAnswer({ reply: one.routeEntry(ofSession(3, 1, "x")) })._tag, "Expired")
   })
 
   it("refuses a snapshot that is shorter than its sessions", () => {

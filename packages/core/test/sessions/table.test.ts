@@ -290,7 +290,7 @@ describe("codecs", () => {
     for (const record of records) {
       const bytes = SessionRecord.encode(record)
       assert.deepStrictEqual(SessionRecord.decode(bytes), record)
-      if (record._tag !== "Command") assert.isDefined(SessionRecord.validate(bytes.subarray(0, -1)))
+      if (record._tag !== "Command") assert.throws(() => SessionRecord.decode(bytes.subarray(0, -1)))
     }
   })
 
@@ -299,10 +299,10 @@ describe("codecs", () => {
       _tag: "Close",
       session: { index: -1 as LogIndex, term: 1 as Term }
     })
-    assert.match(SessionRecord.validate(new Uint8Array(0))!, /unknown kind/)
-    assert.match(SessionRecord.validate(Uint8Array.of(9, 9))!, /unknown kind of record: 9/)
-    assert.match(SessionRecord.validate(unnatural)!, /expected a natural number, got -1/)
-    assert.throws(() => SessionRecord.decode(Uint8Array.of(3)), SessionRecord.MalformedRecord)
+    assert.throws(() => SessionRecord.decode(new Uint8Array(0)), /unknown kind/)
+    assert.throws(() => SessionRecord.decode(Uint8Array.of(9, 9)), /unknown kind of record: 9/)
+    assert.throws(() => SessionRecord.decode(unnatural), /expected a natural number, got -1/)
+    assert.throws(() => SessionRecord.decode(Uint8Array.of(3)), /expected 17 bytes, got 1/)
   })
 
   it("answers are the same after encoding and decoding", () => {

@@ -3,7 +3,7 @@
  * It goes through the machine's codecs, as a log would.
  */
 import * as Backup from "@effect-raft/core/Backup"
-import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
+import * as Sender from "@effect-raft/core/internal/model/Sender"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
@@ -180,7 +180,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     committed: () => Stream.empty,
     read: (f, options) => read(({ state }) => f(state as KvState), options),
     requireOperator: (caller, options) =>
-      CallerHeader.isChecked(caller) ? readAs(machine, local, caller)(() => undefined, options) : Effect.void,
+      Sender.isChecked(caller) ? readAs(machine, local, caller)(() => undefined, options) : Effect.void,
     authenticateWith: () => undefined,
     catchUp: attempt(() => undefined),
     transferLeadership: () => unsupported,

@@ -1,7 +1,7 @@
 /** A machine whose handler does what a test tells it, and a cluster that runs it. */
 import type { CheckedEntry } from "@effect-raft/core/internal/calls/Proposals"
 import type { EvaluationMeta } from "@effect-raft/core/StateMachine"
-import { SessionRecord } from "@effect-raft/core/unstable"
+import { EntryResult, SessionRecord } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -86,7 +86,11 @@ export const start = Effect.fnUntraced(function* (
           entries,
           (entry) =>
             Effect.match(node.propose(entry), {
-              onSuccess: ({ reply }) => reply,
+              onSuccess: ({ reply }) => {
+                const applied = EntryResult.fromReply(reply)
+                if (applied._tag === "Executed") return applied.result
+                return applied._tag === "SessionAnswer" ? applied.answer : applied
+              },
               onFailure: (reason): unknown => reason
             }),
           { concurrency: "unbounded" }

@@ -199,9 +199,9 @@ it.effect("an entry whose time is before that of its evaluation is stale", () =>
     const { add, cluster, node } = yield* start()
     const { index } = yield* cluster.drive(node.propose(add("a")))
     const { payload } = RaftLog.entryAt(node.state().log, index)
-    const { before, timestampMillis } = EvaluatedCommand.decode(payload)!
+    const { before, timestampMillis } = EvaluatedCommand.decode({ body: payload })!
     const isStaleAt = (millis: number) =>
-      EvaluatedCommand.isStale(payload, before, { ...node.replicas.clock, timestampMillis: millis })
+      EvaluatedCommand.isStale({ body: payload }, before, { ...node.replicas.clock, timestampMillis: millis })
     expect([timestampMillis - 1, timestampMillis].map(isStaleAt)).toEqual([true, false])
   })
 )

@@ -1,7 +1,7 @@
 /** Who a handler sees and whom `allow` admits: in memory and in SQL, in a node and through `layerClient`. */
 import * as Caller from "@effect-raft/core/Caller"
 import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
-import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
+import * as Envelope from "@effect-raft/core/internal/model/Envelope"
 import {
   type ClientAnswer,
   type ClientRequest,
@@ -291,7 +291,7 @@ it.effect("a client cannot name another client, as the caller or as the one that
     for (const caller of [Caller.anonymous, client("eve")])
       for (const headers of [[client("root")], [Caller.web("ann"), client("root")]]) {
         const forge = (bytes: Uint8Array) =>
-          headers.reduce((rest, each) => CallerHeader.insert(each, rest), bytes)
+          headers.reduce((rest, each) => Envelope.encode({ caller: each, body: rest }), bytes)
         const requests: ReadonlyArray<ClientRequest> = [
           { _tag: "Propose", id: 1, command: forge(command.encode({ _tag: "Sign" })) },
           { _tag: "Query", id: 2, consistency: "stale", query: forge(query.encode({ _tag: "Me" })) }

@@ -75,7 +75,7 @@ const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
 const checkCommands = ({ machine, schedule, version }: Replica): void => {
   for (const item of schedule.iterate({ state: "Pending", kind: "Command" })) {
     try {
-      Versions.decodeCommand(machine, version(), item.payload)
+      Versions.decodeCommand(machine, version(), { body: item.payload })
     } catch (cause) {
       if (!(cause instanceof CommandDefect))
         throw new Error(

@@ -23,7 +23,7 @@ import {
   ShuttingDown
 } from "../../RaftError.ts"
 import { PendingCalls } from "../calls/PendingCalls.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
+import * as Envelope from "../model/Envelope.ts"
 import type { Dialer } from "./Dialer.ts"
 import type { Departure } from "./Endpoints.ts"
 
@@ -88,7 +88,7 @@ const sizeOf = (request: ClientRequest): number => {
     case "Propose":
       return request.command.byteLength
     case "Session":
-      return request.record.byteLength - SessionRecord.commandHeadBytes
+      return Envelope.findCommand({ kind: "Session", payload: request.record })?.byteLength ?? 0
     case "Query":
       return request.query.byteLength
     case "Subscribe":

@@ -11,28 +11,29 @@ import type { Machine } from "../machine/Machine.ts"
 import type { ReplayCheck } from "../machine/ReplayCheck.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
-import * as CallerHeader from "../model/CallerHeader.ts"
+import type { Envelope } from "../model/Envelope.ts"
 import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from "../model/Handler.ts"
+import { toCall } from "../model/IdempotencyKey.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import * as Sender from "../model/Sender.ts"
+import type { SessionCommand } from "../model/SessionHeader.ts"
 import type { StateName } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import { Planner } from "../schedule/Planner.ts"
-import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionTable } from "../sessions/SessionTable.ts"
+import { type Candidate, decideWhetherToRun, type Tables } from "../sessions/Verdict.ts"
 import {
   encode,
   type EvaluatedCommand,
-  findCommand,
   noBytes,
   overLimitTag,
+  parseEntry,
   stepBytes
 } from "./EvaluatedCommand.ts"
 import * as Limits from "./Limits.ts"
 import { PlannedSchedule } from "./PlannedSchedule.ts"
-import * as KeyHeader from "../model/KeyHeader.ts"
 import { toId } from "../sessions/KeyStore.ts"
 import type { KeyTable } from "../sessions/KeyTable.ts"
 
@@ -40,8 +41,8 @@ import type { KeyTable } from "../sessions/KeyTable.ts"
 export interface EvaluatedReplica {
   readonly machine: Machine
   readonly schedule: ScheduleTable
-  readonly sessions: Pick<SessionTable, "isSettled">
-  readonly keys: Pick<KeyTable, "findVerdict">
+  readonly sessions: Pick<SessionTable, "findAnswer">
+  readonly keys: Pick<KeyTable, "findReply">
   readonly view: () => AppliedState
   readonly replayCheck: ReplayCheck | undefined
   readonly isFull: () => boolean
@@ -63,12 +64,9 @@ const maxDetailLength = 4_000
 
 interface Batch {
   readonly clock: ApplyMeta
-  readonly schedule: PlannedSchedule
   readonly planner: Planner
   /** Read once for the batch, because it takes a system call. Earlier commands add at most a time slice. */
   readonly beganCpuMillis: number
-  /** The commands of sessions that it has evaluated, by {@link toSessionKey}, and the ids of its idempotency keys. */
-  readonly seen: Set<string>
   /** The name of the state after its commands so far. */
   stateName: StateName
 }
@@ -99,11 +97,11 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
   let reserveUsedBytes = 0
 
   /** Returns a function that takes the growth of the running command from the reserve, and throws if it does not fit. */
-  const openReserve = (bytes: Uint8Array, { "~caller": sender }: Tagged, planner: Planner) => {
+  const openReserve = ({ caller }: Envelope, planner: Planner) => {
     const at = replica.view().current
     const { usedBytes } = machine
-    if (usedBytes === undefined || !CallerHeader.mayUseReserve(bytes)) return undefined
-    if (Authorization.admit(machine, at, sender!) instanceof Error) return undefined
+    if (usedBytes === undefined || caller?.mayUseReserve !== true) return undefined
+    if (Authorization.admit(machine, at, caller) instanceof Error) return undefined
     const beforeBytes = usedBytes(at.state)
     return () => {
       const grownBytes = Math.max(0, usedBytes(at.state) - beforeBytes + planner.addedBytes)
@@ -116,33 +114,6 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
   const nameNextState = ({ clock, stateName }: Batch): StateName => {
     changes = Math.max(changes, stateName[1]) + 1
     return [clock.term, changes]
-  }
-
-  /**
-   * Predicts whether the session or the schedule will let the command run. If one that does not run were evaluated, all after it
-   * in the batch would be stale. The log decides, so a wrong prediction only costs another evaluation.
-   */
-  const admit = ({ kind, payload }: CheckedEntry, { clock, schedule, seen }: Batch): boolean => {
-    if (kind === "Schedule") {
-      const item = schedule.get(ScheduleEntry.readId(payload))
-      if (item?.state !== "Pending" || clock.timestampMillis < item.dueMillis) return false
-      schedule.remove(item)
-    } else if (kind === "Session") {
-      const record = SessionRecord.decode(payload) as SessionRecord.Command
-      const key = toSessionKey(record)
-      if (seen.has(key) || replica.sessions.isSettled(record, clock)) return false
-      seen.add(key)
-    }
-    return true
-  }
-
-  /** Predicts whether the command's idempotency key will let it run. */
-  const admitKey = (command: Uint8Array, { seen }: Batch): boolean => {
-    const call = KeyHeader.find(command)
-    if (call === undefined) return true
-    if (seen.has(toId(call)) || replica.keys.findVerdict(call) !== undefined) return false
-    seen.add(toId(call))
-    return true
   }
 
   /** No caller gets the reply of a scheduled command, so the nodes log its error. */
@@ -165,7 +136,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
 
   const runHandler = (
     proposal: CheckedEntry,
-    bytes: Uint8Array,
+    envelope: Envelope,
     batch: Batch,
     isOverdue: () => boolean,
     onBegin: () => void
@@ -182,14 +153,14 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
       const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue }
       const writes = evaluation.capture(state, context, () => {
         onBegin()
-        const command = takeDecoded(proposal) ?? machine.replicated.command.decode(bytes)
+        const command = takeDecoded(proposal) ?? machine.replicated.command.decodeBody(envelope)
         tag = command._tag
         if (overruns.size > 0 && !mayTryAgain(proposal))
           throw new LimitExceeded(
             `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
           )
         const mayGrow = overQuota !== "Refuse" || machine.definition.commands[tag]?.freesSpace === true
-        const useReserve = mayGrow ? undefined : openReserve(bytes, command, planner)
+        const useReserve = mayGrow ? undefined : openReserve(envelope, planner)
         const { result } = machine.runHandler(
           state,
           command,
@@ -224,7 +195,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
   /** Returns `undefined` for a command that a later batch should evaluate again. */
   const evaluate = (
     proposal: CheckedEntry,
-    bytes: Uint8Array,
+    envelope: Envelope,
     batch: Batch
   ): EvaluatedCommand | undefined => {
     let beganMillis = 0
@@ -233,7 +204,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     const isOverdue = () =>
       nowMillis() - beganMillis > maxMillis &&
       cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * maxMillis
-    const effects = runHandler(proposal, bytes, batch, isOverdue, onBegin)
+    const effects = runHandler(proposal, envelope, batch, isOverdue, onBegin)
     const endMillis = nowMillis()
     checkDuration("a command", beganMillis, endMillis)
     if (effects.outcome === "Defect" && isOverdue()) {
@@ -250,22 +221,20 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     const schedule = new PlannedSchedule(replica.schedule)
     const batch: Batch = {
       clock: { ...clock, machineVersion: version },
-      schedule,
       planner: new Planner(machine, schedule),
       beganCpuMillis: cpuMillis(),
-      seen: new Set(),
       stateName: replica.stateName()!
     }
+    const willRun = makePrediction(replica, schedule, batch.clock)
     const entries: Array<CheckedEntry> = []
     if (overruns.size > 0) overruns.forgetOld(nowMillis())
     evaluation.evaluate(state, () => {
       const isOver = TimeSlice.begin(nowMillis)
       let batchBytes = 0
       for (const proposal of proposals) {
-        const bytes = findCommand(proposal)!
-        const mayRun = admit(proposal, batch) && (!KeyHeader.mayHaveKey[bytes[0]!] || admitKey(bytes, batch))
-        const command = mayRun ? evaluate(proposal, bytes, batch) : undefined
-        const payload = encode(proposal.payload, bytes, command)
+        const candidate = parseEntry(proposal)!
+        const command = willRun(candidate) ? evaluate(proposal, candidate, batch) : undefined
+        const payload = encode(proposal.payload, candidate.body, command)
         entries.push({ kind: proposal.kind, machine: machine.id, payload, decoded: { command } })
         batchBytes += payload.byteLength
         if (batchBytes >= maxBatchBytes || isOver()) return
@@ -275,13 +244,49 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
   }
 }
 
+/**
+ * Predicts the verdicts of a batch's commands, in their order. If one that does not run were evaluated, all after it in the batch
+ * would be stale. The log decides, so a wrong prediction only costs another evaluation.
+ */
+const makePrediction = (
+  { keys, sessions }: EvaluatedReplica,
+  schedule: PlannedSchedule,
+  clock: ApplyMeta
+) => {
+  /** The sequence numbers and idempotency keys of the commands so far, which the replica's tables do not have yet. */
+  const seen = new Set<string>()
+  const tables: Tables = {
+    schedule,
+    keys,
+    sessions: {
+      findAnswer: (session, at) => {
+        const answer = sessions.findAnswer(session, at)
+        // The acknowledgements in this batch may make room.
+        return answer?._tag === "Full" ? undefined : answer
+      }
+    },
+    isStale: (command) => toRetryIds(command).some((id) => seen.has(id))
+  }
+  return (command: Candidate): boolean => {
+    if (decideWhetherToRun(tables, command, clock)._tag !== "Run") return false
+    if (command.timerId !== undefined) schedule.remove(schedule.get(command.timerId)!)
+    for (const id of toRetryIds(command)) seen.add(id)
+    return true
+  }
+}
+
+const toRetryIds = ({ caller, key, session }: Envelope): ReadonlyArray<string> => [
+  ...(session === undefined ? [] : [toSessionKey(session)]),
+  ...(key === undefined ? [] : [toId(toCall(key, caller))])
+]
+
 const toMeta = ({ kind }: CheckedEntry, { clock, planner }: Batch, isFull: boolean): EvaluationMeta => {
   const { termStartMillis, timestampMillis, uptimeMillis } = clock
   const meta = {
     timestampMillis,
     termStartMillis,
     uptimeMillis,
-    caller: kind === "Schedule" ? CallerHeader.timer : CallerHeader.anonymousOperator,
+    caller: kind === "Schedule" ? Sender.timer : Sender.anonymousOperator,
     schedule: planner.schedule,
     cancel: planner.cancel
   }
@@ -306,10 +311,11 @@ const encodeReply = (machine: Machine, result: CommandResult): Uint8Array => {
 const nameError = (error: unknown): string =>
   Predicate.hasProperty(error, "_tag") ? String(error._tag).slice(0, 100) : "Error"
 
-const toSessionKey = ({ sequence, session }: SessionRecord.Command): string => `${session.index}/${sequence}`
+const toSessionKey = ({ sequence, session }: SessionCommand): string => `${session.index}/${sequence}`
 
 /** What all attempts of a call have in common. */
-const identify = ({ kind, payload }: CheckedEntry): string =>
-  kind === "Session"
-    ? toSessionKey(SessionRecord.decode(payload) as SessionRecord.Command)
-    : `${payload.byteLength} bytes ${StateDigest.ofBytes(payload)}`
+const identify = (entry: CheckedEntry): string => {
+  const { session } = parseEntry(entry)!
+  const { payload } = entry
+  return session ? toSessionKey(session) : `${payload.byteLength} bytes ${StateDigest.ofBytes(payload)}`
+}

@@ -1,5 +1,5 @@
 /**
- * What the leader logs in the place of a command whose handler it has run. It follows the command's `CallerHeader` and `KeyHeader`, in
+ * What the leader logs in the place of a command whose handler it has run. It is the body of the command's envelope, in
  * an entry of the kind `Command`, `Session` or `Schedule`, and can be read without the application. Little-endian:
  *
  * | bytes | what |
@@ -13,15 +13,14 @@
  */
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { ByteSlab } from "../model/ByteSlab.ts"
-import * as CallerHeader from "../model/CallerHeader.ts"
+import * as Envelope from "../model/Envelope.ts"
 import { evaluatedMarker, type Tagged } from "../model/Handler.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
 import type { StateName } from "../model/Snapshot.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import { decodeItem, encodeItem, type Item, sizeOf } from "../schedule/Item.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
+import type { Candidate } from "../sessions/Verdict.ts"
 import { Reader, Writer } from "../wire/MessageBytes.ts"
-import * as KeyHeader from "../model/KeyHeader.ts"
 
 const outcomes = ["NotEvaluated", "Success", "Error", "Defect"] as const
 
@@ -45,13 +44,19 @@ export interface EvaluatedCommand extends Tagged {
   readonly cause?: unknown
 }
 
-/** The end of an entry's payload that is its command, evaluated or not; `undefined` if it has none. */
-export const findCommand = ({ kind, payload }: NewEntry): Uint8Array | undefined => {
-  if (kind === "Command") return payload
-  if (kind === "Schedule") return ScheduleEntry.findCommand(payload)
-  return kind === "Session" && SessionRecord.isCommand(payload)
-    ? payload.subarray(SessionRecord.commandHeadBytes)
-    : undefined
+export const hasCommand = (entry: NewEntry): boolean =>
+  (entry.kind === "Schedule" ? ScheduleEntry.findCommand(entry.payload) : Envelope.findCommand(entry)) !==
+  undefined
+
+/** The command of a valid entry, evaluated or not; `undefined` if it has none. */
+export const parseEntry = ({ kind, payload }: NewEntry): Candidate | undefined => {
+  if (kind === "Command") return Envelope.parse(payload)
+  if (kind === "Session") {
+    const { body, caller, key, session } = Envelope.parseRecord(payload)
+    return session._tag === "Command" ? { session, caller, key, body } : undefined
+  }
+  const body = kind === "Schedule" ? ScheduleEntry.findCommand(payload) : undefined
+  return body && { timerId: ScheduleEntry.readId(payload), body }
 }
 
 /** The `errorTag` of a defect that is a `LimitExceeded`. */
@@ -64,24 +69,12 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const toUtf8 = (text: string) => (text === "" ? noBytes : encoder.encode(text))
 
-export const measureHeaders = (command: Uint8Array): number => {
-  const callerBytes = command[0] === CallerHeader.firstByte ? (CallerHeader.lengthAt(command, 0) ?? 0) : 0
-  return (
-    callerBytes +
-    (command[callerBytes] === KeyHeader.firstByte ? KeyHeader.lengthAt(command, callerBytes) : 0)
-  )
-}
-
 /**
- * A copy of `payload`, with `evaluated` in the place of the `command` that ends it. Without `evaluated`, the entry only asks for the
+ * A copy of `payload`, with `evaluated` in the place of the `body` that ends it. Without `evaluated`, the entry only asks for the
  * verdict of its session, of its idempotency key or of the schedule.
  */
-export const encode = (
-  payload: Uint8Array,
-  command: Uint8Array,
-  evaluated?: EvaluatedCommand
-): Uint8Array => {
-  const headBytes = payload.byteLength - command.byteLength + measureHeaders(command)
+export const encode = (payload: Uint8Array, body: Uint8Array, evaluated?: EvaluatedCommand): Uint8Array => {
+  const headBytes = payload.byteLength - body.byteLength
   const numbers = evaluated ? [...evaluated.before, evaluated.timestampMillis, ...evaluated.after] : []
   const parts = evaluated ? toParts(evaluated) : []
   let sizeBytes = headBytes + 5 + 8 * numbers.length
@@ -121,8 +114,8 @@ export const stepBytes = (step: Item | string): number =>
     : sizeOf(step) + 5 * (step.name.length + (step.key?.length ?? 0)))
 
 /** Returns a reader that is at the outcome. */
-const open = (command: Uint8Array): Reader => {
-  const reader = new Reader(command, measureHeaders(command), command.byteLength)
+const open = (body: Uint8Array): Reader => {
+  const reader = new Reader(body, 0, body.byteLength)
   if (reader.uint32() !== evaluatedMarker)
     throw new Error("the entry is of a state machine in memory, but this binary keeps that machine on disk")
   return reader
@@ -132,20 +125,19 @@ const open = (command: Uint8Array): Reader => {
  * Whether a command must be evaluated again, because it was not evaluated on the `current` state. It is also stale if the leader's
  * clock went back before it was appended, so that the time of handlers never decreases.
  */
-export const isStale = (command: Uint8Array, current: StateName, entry: LogClock): boolean => {
-  const reader = open(command)
+export const isStale = ({ body }: Envelope.Envelope, current: StateName, entry: LogClock): boolean => {
+  const reader = open(body)
   if (outcomes[reader.byte()] === "NotEvaluated") return true
   const isSameState = reader.natural() === current[0] && reader.natural() === current[1]
   return !isSameState || reader.natural() > entry.timestampMillis
 }
 
-/** Returns `undefined` for a command that was not evaluated. The writes and the steps are views of `command`. */
-export const decode = (command: Uint8Array): EvaluatedCommand | undefined => {
-  const reader = open(command)
+/** Returns `undefined` for a command that was not evaluated. The writes and the steps are views of the body. */
+export const decode = ({ body, caller }: Envelope.Envelope): EvaluatedCommand | undefined => {
+  const reader = open(body)
   const outcome = outcomes[reader.byte()]
   if (outcome === undefined) throw new Error("an evaluated command has an unknown outcome")
   if (outcome === "NotEvaluated") return undefined
-  const caller = CallerHeader.split(command)?.caller
   const evaluated: EvaluatedCommand = {
     outcome,
     before: [reader.natural(), reader.natural()],

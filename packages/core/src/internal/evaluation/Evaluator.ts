@@ -16,11 +16,11 @@ import * as Reasons from "../calls/Reasons.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import { stale } from "../model/Handler.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import * as Batch from "./Batch.ts"
-import { findCommand } from "./EvaluatedCommand.ts"
+import { hasCommand } from "./EvaluatedCommand.ts"
 
 /** What the evaluator needs of its node. */
 interface EvaluatingNode extends Batch.Options {
@@ -122,7 +122,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
 
   const report = (position: number, outcome: Outcome): void => {
     const { call } = proposed[position]!
-    if (Exit.isSuccess(outcome) && outcome.value.reply === stale) insert(call)
+    if (Exit.isSuccess(outcome) && EntryResult.fromReply(outcome.value.reply)._tag === "Stale") insert(call)
     else Deferred.doneUnsafe(call.proposal.outcome, outcome)
   }
 
@@ -151,8 +151,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     timeouts,
     onStepDown,
     /** Whether the entry has a command that must be evaluated. */
-    accepts: (entry: CheckedEntry): boolean =>
-      entry.machine === node.replica.machine.id && findCommand(entry) !== undefined,
+    accepts: (entry: CheckedEntry): boolean => entry.machine === node.replica.machine.id && hasCommand(entry),
     /** Adds a proposal to the waiting ones, or returns why it is refused. */
     offer: (proposal: PendingProposal): RaftErrorReason | undefined => {
       const state = node.state()

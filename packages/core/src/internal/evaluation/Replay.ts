@@ -22,15 +22,15 @@ export const make = (
   return {
     stateName,
     replayCheck,
-    isStale: (bytes, clock) => {
-      if (!EvaluatedCommand.isStale(bytes, stateName.current, clock)) return false
+    isStale: (envelope, clock) => {
+      if (!EvaluatedCommand.isStale(envelope, stateName.current, clock)) return false
       // This is rare and mostly harmless. But after damage to its own tables, a node may run a command that the others skip as
       // a duplicate. All later commands are then stale on one side, where no replay could notice it.
-      if (EvaluatedCommand.decode(bytes) !== undefined) replayCheck.suspectIndex = clock.index
+      if (EvaluatedCommand.decode(envelope) !== undefined) replayCheck.suspectIndex = clock.index
       return true
     },
     // A command that was not evaluated is stale, and does not get here.
-    decode: (bytes, proposed) => proposed ?? EvaluatedCommand.decode(bytes)!,
+    decode: (envelope, proposed) => proposed ?? EvaluatedCommand.decode(envelope)!,
     execute: (command, meta) => {
       const evaluated = command as EvaluatedCommand.EvaluatedCommand
       const { _tag: tag, after, detail, errorTag, outcome, reply, steps, writes } = evaluated

@@ -7,7 +7,7 @@ import * as Caller from "../../Caller.ts"
 import { fromReason, InvalidArgument, RaftError, ReleaseMismatch } from "../../RaftError.ts"
 import { payloadOf } from "../machine/Codecs.ts"
 import { type AnySchemas, isBuiltIn, type Machine, withoutBuiltIns } from "../machine/Machine.ts"
-import type { Sender } from "../model/CallerHeader.ts"
+import type { Sender } from "../model/Sender.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import * as Payloads from "./Payloads.ts"
 

@@ -10,7 +10,7 @@ import {
   type ProposeOptions,
   tryEager
 } from "../calls/Channel.ts"
-import * as CallerHeader from "../model/CallerHeader.ts"
+import * as Envelope from "../model/Envelope.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { Machine } from "../machine/Machine.ts"
@@ -39,7 +39,7 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
       )
     const send = () =>
       Effect.flatMapEager(
-        tryEager(() => CallerHeader.insert(caller, command), invalidCommand),
+        tryEager(() => Envelope.encode({ caller, body: command }), invalidCommand),
         (bytes) => session.propose(bytes, options)
       )
     // A denial is confirmed by a linearizable read, because this node may be behind.
@@ -63,7 +63,7 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
         withCaller((caller) =>
           Effect.succeed(
             node.subscribe({
-              request: caller === undefined ? request : () => CallerHeader.insert(caller, request())
+              request: caller === undefined ? request : () => Envelope.encode({ caller, body: request() })
             })
           )
         )
@@ -85,7 +85,7 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
 /** Wraps the channel of a remote client, so that it forwards web users. They all share the client's session. */
 export const withForwarding = (channel: Channel): Channel => {
   const addUser = (caller: Caller.Caller | undefined, bytes: Uint8Array) =>
-    caller?.kind === "web" ? CallerHeader.insert(caller, bytes) : bytes
+    caller?.kind === "web" ? Envelope.encode({ caller, body: bytes }) : bytes
   return {
     ...channel,
     withoutCaller: channel,

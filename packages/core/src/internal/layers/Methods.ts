@@ -29,7 +29,8 @@ import { validate } from "./Parameters.ts"
 import { isBuiltIn, type Machine, stateQuery, withoutBuiltIns } from "../machine/Machine.ts"
 import * as RemoteStreams from "../live/RemoteStreams.ts"
 import * as Versions from "../machine/Versions.ts"
-import * as KeyHeader from "../model/KeyHeader.ts"
+import * as Envelope from "../model/Envelope.ts"
+import { digestCall } from "../model/IdempotencyKey.ts"
 
 export const make = (machine: Machine, channel: Channel): Record<string, unknown> => {
   const { commands, queries = {}, streams = {} } = machine.definition
@@ -71,7 +72,7 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
   const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
   const addKey = (key: string, payload: object | undefined, command: Uint8Array) =>
     tryEager(
-      () => KeyHeader.prepend(key, KeyHeader.digestCall(machine.name, tag, payload), command),
+      () => Envelope.encode({ key: { key, digest: digestCall(machine.name, tag, payload) }, body: command }),
       invalidCommand
     )
   return (payload?: object, options?: CommandOptions) =>

@@ -14,7 +14,7 @@ import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Backup from "../../Backup.ts"
 import { invalidCommand, tryEager } from "../calls/Channel.ts"
-import * as CallerHeader from "../model/CallerHeader.ts"
+import * as Sender from "../model/Sender.ts"
 import { fromReason, InvalidArgument, NotLeader, type RaftError } from "../../RaftError.ts"
 import type { MachineNode, RaftNode } from "../../RaftNode.ts"
 import * as LogSummary from "../trace/LogSummary.ts"
@@ -130,7 +130,7 @@ export const toRaftNode = (
     requireOperator: Effect.fnUntraced(function* (given, givenOptions) {
       const { caller, options } = yield* validate("requireOperator", { caller: given, options: givenOptions })
       if (caller.kind !== "client") return yield* fromReason(notAnOperator(caller))
-      if (!CallerHeader.isChecked(caller)) return
+      if (!Sender.isChecked(caller)) return
       // A database that is being added has no tables yet, neither to protect nor for its rule to read.
       const absent = node.migrationGate.isAdding() ? node.migrationGate.pending!.machine : undefined
       for (const { lifecycle, machine } of all)

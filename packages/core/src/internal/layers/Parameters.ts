@@ -15,7 +15,7 @@ import { LogIndex } from "../model/LogIndex.ts"
 import { MembershipChange } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
 import { ScheduledItem } from "../model/RaftStatus.ts"
-import { expectedKey, keyPattern } from "../model/KeyHeader.ts"
+import { expectedKey, keyPattern } from "../model/IdempotencyKey.ts"
 
 const Callback = Schema.declare(Predicate.isFunction, { expected: "a function" })
 

@@ -5,6 +5,7 @@ import type { ScheduleQuery, ScheduleSelector } from "../../RaftNode.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import type { Replica } from "../replica/Replica.ts"
 import * as ReplicaStatus from "../replica/ReplicaStatus.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import { validate } from "./Parameters.ts"
 
@@ -24,7 +25,7 @@ export const make = (
   const propose = ({ machine }: Replica, entry: ScheduleEntry.ScheduleEntry) =>
     Effect.mapBoth(node.propose(ScheduleEntry.toProposal(machine, entry)), {
       onFailure: fromReason,
-      onSuccess: ({ reply }) => reply === true
+      onSuccess: ({ reply }) => EntryResult.fromReply(reply)._tag === "Done"
     })
 
   const select = Effect.fnUntraced(function* (method: string, { machine, name }: ScheduleSelector) {

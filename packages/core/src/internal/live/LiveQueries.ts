@@ -18,7 +18,7 @@ import * as Authorization from "../machine/Authorization.ts"
 import type { Structure } from "../machine/Definition.ts"
 import { isBuiltIn, type Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
-import type { Sender } from "../model/CallerHeader.ts"
+import type { Sender } from "../model/Sender.ts"
 import type { Overloaded, RaftErrorReason } from "../../RaftError.ts"
 import { KeptAnswers } from "./KeptAnswers.ts"
 

@@ -1,5 +1,6 @@
 /** Serves the encoded queries and subscriptions of callers from the applied state, after checking their access. */
-import * as CallerHeader from "../model/CallerHeader.ts"
+import * as Envelope from "../model/Envelope.ts"
+import * as Sender from "../model/Sender.ts"
 import type { Exit, Subscribe, Subscription, Tagged } from "../model/Handler.ts"
 import * as Authorization from "../machine/Authorization.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
@@ -60,7 +61,7 @@ export const withLiveQueryChecks =
     open: Subscribe
   ): Subscribe =>
   (bytes, onReady) => {
-    const request = RemoteStreams.request.decode(CallerHeader.split(bytes)?.rest ?? bytes)
+    const request = RemoteStreams.request.decode(Envelope.parse(bytes).body)
     if (request._tag !== "Answers") return open(bytes, onReady)
     const mismatch = machine.release && checkExact(machine, "query", request.query)
     if (mismatch !== undefined) throw mismatch
@@ -80,15 +81,14 @@ export const subscribe = (
   bytes: Uint8Array,
   onReady: () => void
 ): Subscription => {
-  const parts = CallerHeader.split(bytes)
-  const request = RemoteStreams.request.decode(parts?.rest ?? bytes)
-  if (request._tag === "Answers") return liveQueries.follow(request.query, parts?.caller, onReady)
-  const open = (caller: Caller) =>
+  const { body, caller } = Envelope.parse(bytes)
+  const request = RemoteStreams.request.decode(body)
+  if (request._tag === "Answers") return liveQueries.follow(request.query, caller, onReady)
+  const open = (admitted: Caller) =>
     request._tag === "Stream"
-      ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller })
+      ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller: admitted })
       : RemoteState.openState(applied, machine, request.index, onReady)
-  if (parts === undefined) return open(CallerHeader.anonymousOperator)
-  const { caller } = parts
+  if (caller === undefined) return open(Sender.anonymousOperator)
   const method = request._tag === "Stream" ? machine.stream.decode(request.payload) : undefined
   const check = () => Authorization.admitOrThrow(machine, applied.current, caller, method)
   const subscription = open(check())

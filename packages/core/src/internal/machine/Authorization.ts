@@ -2,7 +2,7 @@
 import type { Caller } from "../../Caller.ts"
 import * as CertificateRole from "../../CertificateRole.ts"
 import { AccessDenied, Forbidden, StorageFailure, type VersionNotActive } from "../../RaftError.ts"
-import { anonymousOperator, type Sender } from "../model/CallerHeader.ts"
+import { anonymousOperator, type Sender } from "../model/Sender.ts"
 import { sessionCall, type Tagged } from "../model/Handler.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import { StorageError } from "../ports/RaftStorage.ts"

@@ -17,6 +17,7 @@ import type {
   Structure
 } from "./Definition.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
+import type { Envelope } from "../model/Envelope.ts"
 import type { Migrations, OnDisk } from "../../OnDisk.ts"
 import type { MachineId } from "../model/MachineId.ts"
 import type { Signature } from "../model/Signature.ts"
@@ -29,7 +30,7 @@ export type MethodKind = "command" | "job" | "query" | "stream"
  * It has a codec for each kind of method, which also decodes what the clients of earlier versions send. `encode` does not check
  * that the bytes can be decoded. The node does, before they reach the log.
  */
-export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>>> {
+export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   /** The name in errors, metrics, snapshots and handshakes. It must never change. */
   readonly name: string
   /** Stands for the name in log entries. */
@@ -39,7 +40,7 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   readonly hasGuard: boolean
   /** Whether a version has `allow.operate`. */
   readonly restrictsOperators: boolean
-  /** With `allow.operate` or built-in methods, even an anonymous client's commands and requests for streams begin with a `CallerHeader`. */
+  /** With `allow.operate` or built-in methods, even an anonymous client's commands and requests for streams name their caller. */
   readonly needsCaller: boolean
   readonly crons: ReadonlyArray<CompiledCron>
 
@@ -67,7 +68,7 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   /** Only a machine on disk has one. */
   readonly release: Release | undefined
   /** The codecs for the log and the schedule. They know only this version, because another node may lack the earlier ones. */
-  readonly replicated: Readonly<Record<"command" | "job", BinaryCodec<Tagged>>>
+  readonly replicated: Readonly<Record<"command" | "job", CallCodec>>
   /** Returns a function that adds the constructor defaults to a method's payload, and throws if that is invalid. */
   readonly payloadMaker: (tag: string) => (payload: object | undefined) => object
   /** Throws if the result does not match its Schema. */
@@ -212,3 +213,9 @@ interface AnyStream extends Omit<AnySchemas, "error"> {
 }
 
 export const isSchema = (state: AnyDefinition["state"]): state is PlainSchema => Schema.isSchema(state)
+
+/** The codec of all methods of one kind. */
+export interface CallCodec extends BinaryCodec<Tagged> {
+  /** Like `decode`, for an envelope that is already parsed. */
+  readonly decodeBody: (envelope: Pick<Envelope, "body" | "caller">) => Tagged
+}

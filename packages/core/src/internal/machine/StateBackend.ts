@@ -6,6 +6,7 @@ import type { MutableRef } from "effect/MutableRef"
 import type { MigrationFailure } from "../../OnDisk.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
+import type { Envelope } from "../model/Envelope.ts"
 import type { CommandResult, Restoration, SnapshotOrigin, Tagged } from "../model/Handler.ts"
 import type { MigrationBatch } from "../model/RaftMessage.ts"
 import type { StateName } from "../model/Snapshot.ts"
@@ -23,9 +24,9 @@ export interface StateBackend {
   /** Present if commands are evaluated. */
   readonly replayCheck?: ReplayCheck
   /** Whether the command of an entry was not evaluated on this state, and so must not be executed. */
-  readonly isStale?: (bytes: Uint8Array, clock: LogClock) => boolean
+  readonly isStale?: (command: Envelope, clock: LogClock) => boolean
   /** Decodes the command of an entry. `proposed` is what this node has decoded when it checked the proposal. */
-  readonly decode: (bytes: Uint8Array, proposed?: Tagged) => Tagged
+  readonly decode: (command: Envelope, proposed?: Tagged) => Tagged
   /** Changes the state by one command: runs its handler, or replays what that has done on the leader. */
   readonly execute: (command: Tagged, meta: ApplyMeta) => CommandResult
   /** Converts a state in memory to a later version. Throws `BinaryTooOld` if this binary lacks the version. */

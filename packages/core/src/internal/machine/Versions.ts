@@ -13,6 +13,7 @@ import * as Result from "effect/Result"
 import { BinaryTooOld, IncompatibleSchema, VersionNotActive } from "../../RaftError.ts"
 import type { StateAt } from "../model/AppliedState.ts"
 import type { QueryMeta } from "../model/ApplyMeta.ts"
+import type { Envelope } from "../model/Envelope.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import { CommandDefect, isShortage, type Subscription, type Tagged } from "../model/Handler.ts"
 import * as StateCodec from "../state/StateCodec.ts"
@@ -167,10 +168,10 @@ export const checkCommand = (
  * Decodes a command of the log as the binary of the active version does. Even an unchanged command may have another filter or
  * transformation there, because signatures do not show those.
  */
-export const decodeCommand = (machine: Machine, active: number, bytes: Uint8Array): Tagged => {
+export const decodeCommand = (machine: Machine, active: number, envelope: Envelope): Tagged => {
   const { replicated } = active === machine.version ? machine : at(machine, active)
   try {
-    return replicated.command.decode(bytes)
+    return replicated.command.decodeBody(envelope)
   } catch (cause) {
     // An earlier version may have accepted the bytes just before the switch. Then only this command fails.
     throw active === 0 || isShortage(cause) ? cause : new CommandDefect(cause)

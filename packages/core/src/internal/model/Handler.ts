@@ -47,12 +47,7 @@ export interface CommandResult extends Exit {
   readonly version: number
   /** The reply of an evaluated command, as the leader has encoded it. Then `value` only describes an error. */
   readonly encoded?: Uint8Array
-  /** The table of idempotency keys has replied, and no handler has run. Then only `encoded` has a meaning. */
-  readonly isSkipped?: true
 }
-
-/** The result of an entry that was evaluated on another state. It has had no effect, and no caller sees it. */
-export const stale = { _tag: "Stale" } as const
 
 /** The first four bytes of an evaluated command, "~ev~". No method has this hash. */
 export const evaluatedMarker = 0x7e76657e

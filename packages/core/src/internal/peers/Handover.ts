@@ -17,7 +17,7 @@ import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ForwardProposal } from "../model/RaftMessage.ts"
 import type { Term } from "../model/Term.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
+import * as Envelope from "../model/Envelope.ts"
 import type { Releases } from "./Releases.ts"
 
 /** Returns the checked proposal, or why it is refused. `from` is the node that has forwarded it. */
@@ -63,7 +63,7 @@ export const make = Effect.fnUntraced(function* (options: {
     const checked = options.check(proposal)
     if (proposal.machine !== machine.id || ("_tag" in checked && checked._tag !== "InvalidCommand"))
       return checked
-    const bytes = commandIn(proposal)
+    const bytes = Envelope.findCommand(proposal)
     return (bytes && releases.checkExact(machine, "command", bytes, from)) ?? checked
   }
 
@@ -139,10 +139,3 @@ export const make = Effect.fnUntraced(function* (options: {
 
   return { check, answerProbe, run }
 })
-
-const commandIn = ({ kind, payload }: Proposal): Uint8Array | undefined => {
-  if (kind === "Command") return payload
-  return kind === "Session" && SessionRecord.isCommand(payload)
-    ? payload.subarray(SessionRecord.commandHeadBytes)
-    : undefined
-}

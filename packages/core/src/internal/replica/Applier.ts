@@ -8,7 +8,6 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -20,10 +19,9 @@ import * as RaftLog from "../consensus/RaftLog.ts"
 import { until } from "../model/Condition.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import { type CommandResult, stale } from "../model/Handler.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import type { PendingReads } from "../calls/Reads.ts"
@@ -194,9 +192,9 @@ export class Applier {
           // Even a no-op is looked up: another leader's entry may have replaced that of a proposal.
           const proposal = proposals.take(entry, beganMillis)
           if (proposal !== undefined) answers.push([proposal, { index, term: entry.term, reply }])
-          const failure = findFailure(entry, reply)
+          const failure = EntryResult.findFailure(entry, reply)
           if (failure !== undefined) failures.push(failure)
-          if (!hasAppliedCommand(entry, reply)) this.notApplied.add(index)
+          if (!EntryResult.tookEffect(reply)) this.notApplied.add(index)
           this.applied = index
           tracer.onApplied?.(entry, reply)
           consistencyCheck.onApplied(entry, this.replicas.digest)
@@ -299,30 +297,6 @@ const describeMachines = (replicas: Replicas) =>
         : ""
     return `The state machine ${name} was removed. Take it out of the list of each node${files}`
   })
-
-const findFailure = ({ index, kind }: LogEntry.LogEntry, reply: unknown): CommandFailed | undefined => {
-  if (reply instanceof CommandFailed) return reply
-  // No caller gets the error of a scheduled command.
-  if (kind === "Schedule" && (reply as CommandResult | undefined)?.isError === true) {
-    const { tag, value } = reply as CommandResult
-    return new CommandFailed({
-      index,
-      isApplied: false,
-      detail: `the scheduled ${tag} returned the error ${Formatter.format(value).slice(0, 500)}`
-    })
-  }
-  if (kind !== "Session") return undefined
-  const answer = reply as SessionRecord.SessionAnswer
-  return answer._tag === "Failed" && !answer.isRepeated ? answer.reason : undefined
-}
-
-const hasAppliedCommand = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean => {
-  if (reply === stale) return false
-  if (kind === "Session") return SessionRecord.hasAppliedCommand(reply as SessionRecord.SessionAnswer)
-  if (reply instanceof CommandFailed) return reply.isApplied
-  if (kind === "Command") return (reply as CommandResult | undefined)?.isSkipped !== true
-  return kind !== "Schedule" || reply !== undefined
-}
 
 /** Every node logs failed commands, not only the leader, because their callers may have disconnected. */
 const logFailedCommands = (failures: ReadonlyArray<CommandFailed>, logError: BoundedLog.BoundedLog) =>

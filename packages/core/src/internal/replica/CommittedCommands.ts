@@ -16,9 +16,8 @@ import * as EvaluatedCommand from "../evaluation/EvaluatedCommand.ts"
 import type { Machine } from "../machine/Machine.ts"
 import type { Tagged } from "../model/Handler.ts"
 import type { SessionId } from "../model/SessionId.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
+import * as Envelope from "../model/Envelope.ts"
 import type { Applier } from "./Applier.ts"
-import * as KeyHeader from "../model/KeyHeader.ts"
 
 export interface Committed<Command> extends EntryId {
   readonly command: Command
@@ -64,7 +63,7 @@ export const from = (
             entry.index <= restored &&
             (entry.kind !== "Command" ||
               machine.kind === "Disk" ||
-              KeyHeader.find(entry.payload) !== undefined)
+              Envelope.parse(entry.payload).key !== undefined)
           ) {
             if (commands.length > 0) return [commands, entry.index] as const
             return yield* fromReason(
@@ -92,17 +91,18 @@ export const at = (
 
 /** The command of an entry, copied out of the log's memory; `undefined` if the entry has none. */
 const toCommitted = (entry: LogEntry.LogEntry, machine: Machine): Committed<Tagged> | undefined => {
-  const { index, kind, payload, term, timestampMillis } = entry
-  const bytes = EvaluatedCommand.findCommand(entry)
-  const command = bytes && decodeCommand(machine, bytes)
+  const { index, term, timestampMillis } = entry
+  const envelope = EvaluatedCommand.parseEntry(entry)
+  const command = envelope && decodeCommand(machine, envelope)
   if (command === undefined) return undefined
-  if (kind !== "Session") return { index, term, timestampMillis, command }
-  const { sequence, session } = SessionRecord.decode(payload) as SessionRecord.Command
+  if (envelope?.session === undefined) return { index, term, timestampMillis, command }
+  const { sequence, session } = envelope.session
   return { index, term, timestampMillis, command, session: { ...session, sequence } }
 }
 
-const decodeCommand = (machine: Machine, bytes: Uint8Array): Tagged | undefined => {
-  if (machine.kind === "Memory") return machine.command.decode(new Uint8Array(bytes))
-  const evaluated = EvaluatedCommand.decode(bytes)
+const decodeCommand = (machine: Machine, envelope: Envelope.Envelope): Tagged | undefined => {
+  if (machine.kind === "Memory")
+    return machine.command.decodeBody({ ...envelope, body: new Uint8Array(envelope.body) })
+  const evaluated = EvaluatedCommand.decode(envelope)
   return evaluated && EvaluatedCommand.toNameAndCaller(evaluated)
 }

@@ -3,7 +3,7 @@ import type { Caller } from "../../Caller.ts"
 import * as EvaluatedCommand from "../evaluation/EvaluatedCommand.ts"
 import { isBuiltIn, type Machine } from "../machine/Machine.ts"
 import { describeBatch } from "../machine/MigrationList.ts"
-import * as CallerHeader from "../model/CallerHeader.ts"
+import * as Sender from "../model/Sender.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
@@ -21,21 +21,18 @@ export interface EntrySummary {
 
 /** Returns `undefined` for the node's own housekeeping. A command has no name without its `machine`. */
 export const summarize = (entry: LogEntry, machine: Machine | undefined): EntrySummary | undefined => {
-  const bytes = EvaluatedCommand.findCommand(entry)
-  if (bytes === undefined) {
+  const envelope = EvaluatedCommand.parseEntry(entry)
+  if (envelope === undefined) {
     const text = describeOther(entry)
     return text === undefined ? undefined : { command: `(${text})` }
   }
   const { id, kind } =
-    entry.kind === "Schedule"
-      ? CallerHeader.timer
-      : (CallerHeader.split(bytes)?.caller ?? CallerHeader.anonymousOperator)
+    entry.kind === "Schedule" ? Sender.timer : (envelope.caller ?? Sender.anonymousOperator)
   const caller = { kind, id }
   if (machine?.evaluation === undefined) {
-    const method = bytes.subarray(EvaluatedCommand.measureHeaders(bytes))
-    return { command: machine?.nameItem(false, method) ?? "(command)", caller }
+    return { command: machine?.nameItem(false, envelope.body) ?? "(command)", caller }
   }
-  const evaluated = EvaluatedCommand.decode(bytes)
+  const evaluated = EvaluatedCommand.decode(envelope)
   if (evaluated === undefined) return undefined
   const { _tag, errorTag, outcome, writes } = evaluated
   return {

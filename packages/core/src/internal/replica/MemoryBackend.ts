@@ -44,10 +44,10 @@ export const make = (machine: Machine): StateBackend => {
 
   return {
     applied,
-    decode: (bytes, proposed) =>
+    decode: (envelope, proposed) =>
       proposed !== undefined && active === machine
         ? proposed
-        : Versions.decodeCommand(machine, active.version, bytes),
+        : Versions.decodeCommand(machine, active.version, envelope),
     execute,
     upgrade: (to, { index }) => {
       Versions.checkSupported(machine, to, index)

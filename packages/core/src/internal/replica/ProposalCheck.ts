@@ -13,13 +13,13 @@ import {
 } from "../../RaftError.ts"
 import type { DecodedCommand, Proposal } from "../calls/Proposals.ts"
 import type { Tagged } from "../model/Handler.ts"
+import * as Envelope from "../model/Envelope.ts"
+import * as IdempotencyKey from "../model/IdempotencyKey.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
 import * as Versions from "../machine/Versions.ts"
-import * as KeyHeader from "../model/KeyHeader.ts"
 
 type Rejection = CommandTooLarge | InvalidArgument | InvalidCommand | MachineNotActive | VersionNotActive
 
@@ -49,16 +49,17 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
     return decoded
   }
 
-  const checkCommand = (
-    { machine, version }: Replica,
-    { kind, payload }: Proposal,
-    bytes: Uint8Array
-  ): Proposal | Rejection => {
-    if (bytes.byteLength > maxBytes) return new CommandTooLarge({ bytes: bytes.byteLength, maxBytes })
+  const checkCall = ({ machine, version }: Replica, proposal: Proposal): Proposal | Rejection => {
+    const { kind, payload } = proposal
+    const bytes = Envelope.findCommand(proposal)
+    if (bytes !== undefined && bytes.byteLength > maxBytes)
+      return new CommandTooLarge({ bytes: bytes.byteLength, maxBytes })
     try {
-      const command = machine.command.decode(bytes)
-      const keyed = KeyHeader.mayHaveKey[bytes[0]!] ? KeyHeader.find(bytes) : undefined
-      const detail = keyed && KeyHeader.validate(keyed)
+      const envelope = kind === "Session" ? Envelope.parseRecord(payload) : Envelope.parse(payload)
+      if (bytes === undefined) return proposal
+      const command = machine.command.decodeBody(envelope)
+      const { caller, key } = envelope
+      const detail = key && IdempotencyKey.validate(IdempotencyKey.toCall(key, caller))
       if (detail !== undefined) return new InvalidArgument({ method: command._tag, detail })
       if (!Versions.checkCommand(machine, version(), command, bytes))
         return { kind, machine: machine.id, payload }
@@ -78,15 +79,9 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
         isRemoved: false,
         lacking: [self]
       })
-    if (kind === "Command") return checkCommand(replica, proposal, payload)
-    if (kind === "Schedule")
-      return ScheduleEntry.isReport(payload)
-        ? proposal
-        : new InvalidCommand({ detail: "expected the end of a scheduled item's attempt" })
-    const detail = SessionRecord.validate(payload)
-    if (detail !== undefined) return new InvalidCommand({ detail })
-    return SessionRecord.isCommand(payload)
-      ? checkCommand(replica, proposal, payload.subarray(SessionRecord.commandHeadBytes))
-      : proposal
+    if (kind !== "Schedule") return checkCall(replica, proposal)
+    return ScheduleEntry.isReport(payload)
+      ? proposal
+      : new InvalidCommand({ detail: "expected the end of a scheduled item's attempt" })
   }
 }

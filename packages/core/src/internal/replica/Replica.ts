@@ -8,23 +8,15 @@
 import type * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as MutableRef from "effect/MutableRef"
-import { CommandFailed, EngineMismatch, messageOf, MachineNotActive } from "../../RaftError.ts"
-import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
-import * as CallerHeader from "../model/CallerHeader.ts"
+import { CommandFailed, messageOf, MachineNotActive } from "../../RaftError.ts"
+import type { CommandMeta, LogClock } from "../model/ApplyMeta.ts"
+import * as Envelope from "../model/Envelope.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
-import * as LocalCause from "../model/LocalCause.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
-import {
-  CommandDefect,
-  type CommandResult,
-  MissingReply,
-  type Restoration,
-  stale,
-  type Subscribe,
-  type Tagged
-} from "../model/Handler.ts"
+import type { Restoration, Subscribe, Tagged } from "../model/Handler.ts"
+import * as Sender from "../model/Sender.ts"
 import * as Signature from "../model/Signature.ts"
 import {
   type MigrationHistory as History,
@@ -34,13 +26,12 @@ import {
 } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
-import { StorageError } from "../ports/RaftStorage.ts"
 import { Planner } from "../schedule/Planner.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import * as ScheduleRules from "../schedule/ScheduleRules.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
-import * as SessionRecord from "../sessions/SessionRecord.ts"
-import type { SessionAnswer } from "../sessions/SessionRecord.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
 import type { KeptAnswers } from "../live/KeptAnswers.ts"
 import * as LiveQueries from "../live/LiveQueries.ts"
@@ -49,11 +40,10 @@ import * as Versions from "../machine/Versions.ts"
 import type { StateBackend } from "../machine/StateBackend.ts"
 import type { ReplayCheck } from "../machine/ReplayCheck.ts"
 import * as Requests from "../live/Requests.ts"
+import * as Commands from "./Commands.ts"
 import * as DiskBackend from "./DiskBackend.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
-import { encodeReply } from "./Replies.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
-import * as KeyHeader from "../model/KeyHeader.ts"
 import { KeyTable } from "../sessions/KeyTable.ts"
 
 /** The group has not switched to `version`, and the state is unchanged. */
@@ -70,11 +60,7 @@ export const describeFailure = ({ machine, version }: Replica, failure: UpgradeF
  * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
  * process has used up its stack or memory, or runs an older binary.
  */
-export interface Replica {
-  readonly machine: Machine
-  readonly schedule: ScheduleTable
-  readonly sessions: Pick<SessionTable, "isSettled">
-  readonly keys: Pick<KeyTable, "findVerdict" | "has">
+export interface Replica extends Commands.CommandTarget {
   /** Only a state on disk has one. */
   readonly stateName: () => StateName | undefined
   /** Only a state on disk has one. */
@@ -93,22 +79,12 @@ export interface Replica {
   readonly migrationIndex: () => LogIndex | undefined
   /** The last upgrade that has failed on this node since it started. It is no part of the replicated state. */
   upgradeFailure: UpgradeFailure | undefined
-  /** Set by the dashboard. Called after each command, whose `tag` is unknown if it could not be decoded. Must not throw. */
-  onCommand:
-    | ((tag: string | undefined, result: CommandResult | CommandFailed, meta: ApplyMeta) => void)
-    | undefined
-  /** Whether the alarm of its quota is raised. */
-  readonly isFull: () => boolean
-  /** Waits until that alarm is raised for the first time. */
+  /** Waits until the alarm of its quota is raised for the first time. */
   readonly firstAlarm: Effect.Effect<void>
   /** Called for every entry of the log, with the clock of the one before it. */
   readonly advance: (from: LogClock, to: LogClock) => void
-  /**
-   * Applies an entry of this machine. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for
-   * a session's entry, `true` if it has only changed the schedule, `stale`, and otherwise `undefined`.
-   * `decoded` is the entry's command, if the newest version has decoded it.
-   */
-  readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => unknown
+  /** Applies an entry of this machine. `decoded` is the entry's command, if the newest version has decoded it. */
+  readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => EntryResult.EntryResult
   /** The current state for reads, which must neither modify nor keep it. */
   readonly view: () => AppliedState
   readonly subscribe: Subscribe
@@ -175,7 +151,7 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
 
   const toMeta = (
     { index, term, termStartMillis, timestampMillis, uptimeMillis }: LogClock,
-    caller = CallerHeader.anonymousOperator
+    caller = Sender.anonymousOperator
   ): CommandMeta => ({
     index,
     term,
@@ -198,90 +174,6 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
     backend.upgrade(to, clock)
     version = to
     upgradeIndex = clock.index
-  }
-
-  /** Executes a command, and changes the schedule as its handler has asked if it succeeds. */
-  const applyCommand = (
-    bytes: Uint8Array,
-    meta: ApplyMeta,
-    decoded: Tagged | undefined,
-    overQuota: ApplyMeta["overQuota"] = "Refuse"
-  ): CommandResult | CommandFailed => {
-    planner.begin(meta, isFull && overQuota === "Allow")
-    let command: Tagged | undefined
-    let result: CommandResult | CommandFailed
-    try {
-      command = backend.decode(bytes, decoded)
-      result = backend.execute(command, isFull ? { ...meta, overQuota } : meta)
-      planner.end(!result.isError)
-    } catch (cause) {
-      const isApplied = cause instanceof MissingReply
-      planner.end(isApplied)
-      if (cause instanceof StorageError || cause instanceof EngineMismatch) throw cause
-      const thrown = command === undefined ? cause : LocalCause.inCommand(machine.name, command._tag, cause)
-      if (!(cause instanceof CommandDefect)) throw thrown
-      result = new CommandFailed({
-        index: meta.index,
-        isApplied,
-        detail: messageOf(cause),
-        ...(cause.isOverLimit && { isOverLimit: true })
-      })
-      LocalCause.attach(result, thrown)
-    }
-    replica.onCommand?.(command?._tag, result, meta)
-    return result
-  }
-
-  /** Applies a command unless its idempotency key is known or has no room. `undefined` if it has no key. */
-  const applyKeyed = (
-    bytes: Uint8Array,
-    clock: LogClock,
-    decoded: Tagged | undefined
-  ): CommandResult | CommandFailed | typeof stale | undefined => {
-    const call = KeyHeader.find(bytes)
-    if (call === undefined) return undefined
-    const encoded = keys.findVerdict(call)
-    if (encoded !== undefined)
-      return { tag: "", version, isError: false, value: undefined, encoded, isSkipped: true }
-    if (backend.isStale?.(bytes, clock)) return stale
-    const result = applyCommand(bytes, toMeta(clock), decoded)
-    keys.recordReply(call, clock, toReply(clock, result))
-    return result
-  }
-
-  const toReply = ({ index }: LogClock, result: CommandResult | CommandFailed) =>
-    result instanceof CommandFailed ? result : encodeReply(machine, index, result)
-
-  /** Applies the entry of a session. Its command runs only if the session table has not seen it before. */
-  const applyOnce = (
-    payload: Uint8Array,
-    meta: ApplyMeta,
-    decoded: Tagged | undefined
-  ): SessionAnswer | typeof stale => {
-    const record = SessionRecord.decode(payload)
-    const verdict = sessions.admit(record, meta)
-    if (verdict !== undefined) return verdict
-    const admitted = record as SessionRecord.Command
-    const keyed = KeyHeader.mayHaveKey[admitted.command[0]!] && applyKeyed(admitted.command, meta, decoded)
-    if (keyed === stale) return stale
-    if (keyed) {
-      const answer = sessions.recordReply(
-        admitted,
-        meta,
-        toReply(meta, keyed as CommandResult | CommandFailed)
-      )
-      return "isSkipped" in keyed && answer._tag === "Applied" ? { ...answer, isRepeated: true } : answer
-    }
-    if (backend.isStale?.(admitted.command, meta)) return stale
-    const result = applyCommand(admitted.command, meta, decoded)
-    const reply = result instanceof CommandFailed ? result : encodeReply(machine, meta.index, result)
-    return sessions.recordReply(admitted, meta, reply)
-  }
-
-  const timers: ScheduleRules.Commands = {
-    isEvaluated: machine.kind === "Disk",
-    isStale: (command, meta) => backend.isStale?.(command, meta) === true,
-    apply: (command, meta, decoded) => applyCommand(command, meta, decoded, "Allow")
   }
 
   const removedMessage = `the state machine ${machine.name} was removed`
@@ -317,23 +209,30 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
       if (lifecycle === "Removed")
         return kind === "Command" || kind === "Session"
           ? new CommandFailed({ index, isApplied: false, detail: removedMessage })
-          : undefined
+          : EntryResult.ignored
       // Only at version 0 does a machine begin without an upgrade.
       if (lifecycle === "Absent")
         Versions.checkNotDeleted(machine, kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0)
       lifecycle = "Present"
       switch (kind) {
-        case "Command": {
-          const keyed = KeyHeader.mayHaveKey[payload[0]!] && applyKeyed(payload, clock, decoded)
-          if (keyed) return keyed
-          return backend.isStale?.(payload, clock) ? stale : applyCommand(payload, toMeta(clock), decoded)
+        case "Command":
+          return applyOnce(Envelope.parse(payload), toMeta(clock), decoded)
+        case "Session": {
+          const { body, caller, key, session } = Envelope.parseRecord(payload)
+          return session._tag === "Command"
+            ? applyOnce({ session, caller, key, body }, toMeta(clock), decoded)
+            : { _tag: "SessionAnswer", answer: sessions.applyRecord(session, toMeta(clock)) }
         }
-        case "Session":
-          return applyOnce(payload, toMeta(clock), decoded)
-        case "Schedule":
-          return ScheduleRules.apply(schedule, timers, payload, toMeta(clock, CallerHeader.timer), decoded)
+        case "Schedule": {
+          const entry = ScheduleEntry.decode(payload)
+          const meta = toMeta(clock, Sender.timer)
+          if (entry._tag === "Fire")
+            return applyOnce({ timerId: entry.id, body: entry.command }, meta, decoded)
+          return ScheduleRules.apply(schedule, entry, meta) ? EntryResult.done : EntryResult.ignored
+        }
         case "Upgrade":
-          return upgrade(clock, UpgradeEntry.fromPayload(payload))
+          upgrade(clock, UpgradeEntry.fromPayload(payload))
+          return EntryResult.done
         case "Migration": {
           const { change, engine } = MigrationHistory.decodeEntry(payload)
           const { length } = migrations.hashes
@@ -343,16 +242,16 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
             backend.migrate!(next, clock)
           )
           if (migrations.hashes.length > length) migrationIndex = index
-          return undefined
+          return EntryResult.done
         }
         case "Alarm":
           renameState(nameStateAt(index))
           setFull(payload[0] === 1)
-          return undefined
+          return EntryResult.done
         case "Check":
         case "Configuration":
         case "NoOp":
-          return undefined
+          return EntryResult.done
       }
     },
     view: () => backend.applied,
@@ -393,6 +292,7 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
       if (files !== undefined) return
       // Frees the memory of the state.
       backend = makeBackend(machine)
+      applyOnce = Commands.make(replica, backend, planner)
       liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
     },
     snapshot: () => {
@@ -479,6 +379,7 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
       }
     }
   }
+  let applyOnce = Commands.make(replica, backend, planner)
   return replica
 }
 

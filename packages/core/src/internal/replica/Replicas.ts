@@ -20,6 +20,7 @@ import {
 import type * as StateDigest from "../model/StateDigest.ts"
 import * as Term from "../model/Term.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import type { Position } from "../snapshots/Position.ts"
 import * as Sections from "../snapshots/Sections.ts"
 import type { SnapshotRestoration } from "../snapshots/SnapshotRestorer.ts"
@@ -79,8 +80,8 @@ export class Replicas {
     return this.byId.get(id)
   }
 
-  /** Advances the log's clock, passes the entry to the replica of its machine, and returns that replica's reply. */
-  routeEntry(entry: LogEntry, decoded?: Tagged): unknown {
+  /** Advances the log's clock, passes the entry to the replica of its machine, and returns its result. */
+  routeEntry(entry: LogEntry, decoded?: Tagged): EntryResult.EntryResult {
     const { index, term, timestampMillis } = entry
     const before = this.clock
     const isSameTerm = term === before.term
@@ -93,20 +94,22 @@ export class Replicas {
     })
     const skipped = index <= this.recoveredIndex ? this.onDisk : undefined
     for (const replica of this.all) if (replica !== skipped) replica.advance(before, clock)
-    if (entry.machine === 0) return undefined
+    if (entry.machine === 0) return EntryResult.done
 
     const replica = this.byId.get(entry.machine)
     if (replica === undefined) {
-      if (this.removed.some(({ name }) => MachineId.fromName(name) === entry.machine)) return undefined
+      if (this.removed.some(({ name }) => MachineId.fromName(name) === entry.machine))
+        return EntryResult.ignored
       throw new Error(describeMissing("a state machine"))
     }
     if (entry.kind === "Upgrade") this.upgrades += 1
     if (entry.kind === "Upgrade" && UpgradeEntry.fromPayload(entry.payload) === UpgradeEntry.removed) {
       const { name } = replica.machine
       if (!this.removed.some((each) => each.name === name)) this.removed = [...this.removed, { name, index }]
-      return replica.remove()
+      replica.remove()
+      return EntryResult.done
     }
-    return replica === skipped ? undefined : replica.applyEntry(entry, clock, decoded)
+    return replica === skipped ? EntryResult.ignored : replica.applyEntry(entry, clock, decoded)
   }
 
   /**

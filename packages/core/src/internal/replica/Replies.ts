@@ -4,8 +4,8 @@ import type { Applied } from "../calls/Proposals.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 import type { CommandResult } from "../model/Handler.ts"
-import type { ProposalKind } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import { answerCodec, type SessionAnswer } from "../sessions/SessionRecord.ts"
 
 /** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
@@ -27,14 +27,30 @@ export const encodeReply = (
   }
 }
 
-/** Encodes the reply to a proposal for another process. */
-export const encodeApplied = (
-  machine: Machine,
-  kind: ProposalKind,
-  { index, reply }: Applied
-): Uint8Array | CommandFailed => {
-  if (kind === "Schedule") return new Uint8Array()
-  return kind === "Session"
-    ? answerCodec.encode(reply as SessionAnswer)
-    : encodeReply(machine, index, reply as CommandResult)
+/** Encodes the reply to a proposal, unless it was forwarded and the leader has done so. */
+export const encodeApplied = (machine: Machine, { index, reply }: Applied): Uint8Array | CommandFailed => {
+  if (reply instanceof Uint8Array) return reply
+  const applied = EntryResult.fromReply(reply)
+  switch (applied._tag) {
+    case "Executed":
+      return encodeReply(machine, index, applied.result)
+    case "CommandFailed":
+      return applied
+    case "KeyReply":
+      return applied.reply
+    case "SessionAnswer":
+      return answerCodec.encode(applied.answer)
+    case "Done":
+    case "Ignored":
+    case "Stale":
+      return new Uint8Array()
+  }
+}
+
+/** The answer to the proposal of a session's record, forwarded or not. */
+export const toSessionAnswer = ({ reply }: Pick<Applied, "reply">): SessionAnswer => {
+  if (reply instanceof Uint8Array) return answerCodec.decode(reply)
+  const applied = EntryResult.fromReply(reply)
+  if (applied._tag !== "SessionAnswer") throw new Error(`A session's record has the result ${applied._tag}`)
+  return applied.answer
 }

@@ -11,6 +11,7 @@ import type { Machine } from "../machine/Machine.ts"
 import { toSleepMillis } from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
 import { cronKeyPrefix } from "./Planner.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 
@@ -43,7 +44,7 @@ export const run = Effect.fnUntraced(function* ({ activeVersion, logMillis, mach
     const change = describeChange(table, entry)
     const log = change === undefined ? Effect.void : Effect.logInfo(`${machine.name}: ${change}`)
     return Effect.matchEffect(node.propose(ScheduleEntry.toProposal(machine, entry)), {
-      onSuccess: ({ reply }) => (reply === true ? log : Effect.sleep(1)),
+      onSuccess: ({ reply }) => (EntryResult.fromReply(reply)._tag === "Done" ? log : Effect.sleep(1)),
       onFailure: () => Effect.sleep(pollMillis)
     })
   }

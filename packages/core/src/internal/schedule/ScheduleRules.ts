@@ -5,7 +5,7 @@
 import * as Predicate from "effect/Predicate"
 import { CommandFailed } from "../../RaftError.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
-import { type CommandResult, stale, type Tagged } from "../model/Handler.ts"
+import type { CommandResult } from "../model/Handler.ts"
 import type { Item } from "./Item.ts"
 import * as CronRules from "./CronRules.ts"
 import { toItemId } from "./Planner.ts"
@@ -31,40 +31,35 @@ const notAttempted = {
   lastError: undefined
 } as const
 
-/** How the replica runs the command of a timer. */
-export interface Commands {
-  /** Whether the entry has the outcome of the handler, which then is the same text on every node. */
-  readonly isEvaluated: boolean
-  readonly isStale: (command: Uint8Array, meta: ApplyMeta) => boolean
-  readonly apply: (command: Uint8Array, meta: ApplyMeta, decoded?: Tagged) => CommandResult | CommandFailed
-}
-
 type Entry<Tag> = Extract<ScheduleEntry.ScheduleEntry, { readonly _tag: Tag }>
 
-/** Returns the result of a timer's command or `stale`, `true` for any other change, and `undefined` for no effect. */
+/** Applies an entry without a command, and returns whether it has had an effect. */
 export const apply = (
   table: ScheduleTable,
-  commands: Commands,
-  payload: Uint8Array,
-  meta: ApplyMeta,
-  decoded: Tagged | undefined
-): CommandResult | CommandFailed | typeof stale | true | undefined => {
-  const entry = ScheduleEntry.decode(payload)
+  entry: Exclude<ScheduleEntry.ScheduleEntry, Entry<"Fire">>,
+  meta: ApplyMeta
+): boolean => {
   if (entry._tag === "ExpireFailed") return expireFailed(table, entry.untilMillis)
-  if (entry._tag === "SetCron") return CronRules.set(table, entry, meta) || undefined
+  if (entry._tag === "SetCron") return CronRules.set(table, entry, meta)
   if (entry._tag === "SetPaused") {
     table.pauses.change(entry.name, entry.isPaused)
     return true
   }
   const item = table.get(entry.id)
-  if (item === undefined) return undefined
-  if (entry._tag !== "Fire") return change(table, item, entry, meta) || undefined
-  // The leader only estimates the timestamp of its entry. If that is too early, it proposes another one.
-  if (item.state !== "Pending" || meta.timestampMillis < item.dueMillis) return undefined
-  if (commands.isStale(entry.command, meta)) return stale
+  return item !== undefined && change(table, item, entry, meta)
+}
+
+/** Runs the command of a timer that is due. If it `isEvaluated`, what its handler has thrown is the same text on every node. */
+export const fire = (
+  table: ScheduleTable,
+  id: string,
+  meta: ApplyMeta,
+  command: { readonly isEvaluated: boolean; readonly run: () => CommandResult | CommandFailed }
+): CommandResult | CommandFailed => {
+  const item = table.get(id)!
   table.remove(item)
-  const result = commands.apply(entry.command, meta, decoded)
-  const error = findThrown(result, commands.isEvaluated)
+  const result = command.run()
+  const error = findThrown(result, command.isEvaluated)
   if (error !== undefined)
     onTimerThrown(table, { ...item, attempts: item.attempts + 1, lastError: error }, meta)
   return result

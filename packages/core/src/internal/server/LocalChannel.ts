@@ -14,7 +14,7 @@ import type { LogIndex } from "../model/LogIndex.ts"
 import type { Subscribe } from "../model/Handler.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { Replica } from "../replica/Replica.ts"
-import { encodeApplied } from "../replica/Replies.ts"
+import { encodeApplied, toSessionAnswer } from "../replica/Replies.ts"
 import { creditOf } from "../ports/RaftClientTransport.ts"
 import { fromReason, type RaftError, type RaftErrorReason } from "../../RaftError.ts"
 import type { NodeChannel } from "../sessions/Session.ts"
@@ -24,7 +24,7 @@ import * as LocalSubscribers from "./LocalSubscribers.ts"
 import type { Machine } from "../machine/Machine.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as Requests from "../live/Requests.ts"
-import * as KeyHeader from "../model/KeyHeader.ts"
+import * as Envelope from "../model/Envelope.ts"
 
 export interface LocalChannel extends NodeChannel {
   /** With a `caller`, the state machine's rules decide whether it may ask. */
@@ -51,7 +51,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
       ),
     follow: LocalSubscribers.make(node, replica),
     view: replica.view,
-    isRetry: (command, caller) => replica.keys.has(KeyHeader.find(command, caller)),
+    isRetry: (command, caller) => replica.keys.has(Envelope.parse(command).key, caller),
     releasesDiffer: node.releases.differ
   }
   const channel: LocalChannel = {
@@ -64,13 +64,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
           "Session",
           SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
         ),
-        {
-          onFailure: fromReason,
-          onSuccess: ({ reply }) =>
-            reply instanceof Uint8Array
-              ? SessionRecord.answerCodec.decode(reply)
-              : (reply as SessionRecord.SessionAnswer)
-        }
+        { onFailure: fromReason, onSuccess: toSessionAnswer }
       ),
     query: makeQuery(machine, local, config),
     subscribe: ({ request }) =>
@@ -125,8 +119,7 @@ export const proposeCommand = (
   Effect.matchEffect(propose(node, machine, "Command", command), {
     onFailure: (reason) => Effect.fail(fromReason(reason)),
     onSuccess: (applied) => {
-      const reply =
-        applied.reply instanceof Uint8Array ? applied.reply : encodeApplied(machine, "Command", applied)
+      const reply = encodeApplied(machine, applied)
       return reply instanceof Uint8Array
         ? Effect.succeed({ index: applied.index, reply })
         : Effect.fail(fromReason(reply))

@@ -5,11 +5,12 @@
  * Like the sessions, the table depends only on the log, and needs no code of the application. So its limits are the same in
  * every configuration. At a limit the new call is refused: if keys were evicted, a stranger could get a retry applied twice.
  */
+import type { Caller } from "../../Caller.ts"
 import type { Table } from "../../OnDisk.ts"
 import { CommandFailed, IdempotencyKeyReused, Overloaded } from "../../RaftError.ts"
 import { encodeKeyError, isRefusal, isSuccess } from "../machine/Codecs.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import type { KeyedCall } from "../model/KeyHeader.ts"
+import { type IdempotencyKey, type KeyedCall, toCall } from "../model/IdempotencyKey.ts"
 import type { Section } from "../model/Snapshot.ts"
 import { type KeyStore, MemoryKeys, RowKeys, sizeOf, toId } from "./KeyStore.ts"
 
@@ -39,12 +40,12 @@ export class KeyTable {
     this.store = rows === undefined ? new MemoryKeys() : new RowKeys(rows)
   }
 
-  has(call: KeyedCall | undefined): boolean {
-    return call !== undefined && this.bytes > 0 && this.store.get(toId(call)) !== undefined
+  has(key: IdempotencyKey | undefined, caller: Caller): boolean {
+    return key !== undefined && this.bytes > 0 && this.store.get(toId(toCall(key, caller))) !== undefined
   }
 
   /** The encoded reply to a call that must not be applied; `undefined` for a new one that has room. Changes nothing. */
-  findVerdict(call: KeyedCall): Uint8Array | undefined {
+  findReply(call: KeyedCall): Uint8Array | undefined {
     if (this.bytes === 0) return undefined
     const kept = this.store.get(toId(call))
     if (kept !== undefined)
@@ -55,7 +56,7 @@ export class KeyTable {
     return this.bytes >= limit ? refuse(limit) : undefined
   }
 
-  /** Keeps the reply to a call that had no verdict. After a denial or a full quota, the key stays unused. */
+  /** Keeps the reply to a call that has run. After a denial or a full quota, the key stays unused. */
   recordReply(call: KeyedCall, { index, uptimeMillis }: LogClock, answer: Uint8Array | CommandFailed): void {
     if (answer instanceof Uint8Array && isRefusal(answer)) return
     const reply =

@@ -16,10 +16,10 @@ import type { EntryId } from "../model/LogEntry.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import { CommandFailed } from "../../RaftError.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
+import type { Close, KeepAlive, Open, SessionCommand } from "../model/SessionHeader.ts"
 import { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Term } from "../model/Term.ts"
 import type { SessionAnswer } from "./SessionRecord.ts"
-import type * as SessionRecord from "./SessionRecord.ts"
 
 /** A reply that the client has not acknowledged. */
 const KeptReply = Schema.Struct({
@@ -89,38 +89,37 @@ export class SessionTable {
     if (isNewTerm || intervalOf(to) !== intervalOf(from)) this.sweep(from)
   }
 
-  /**
-   * Applies a record to the table, and returns its answer. For a new command it returns `undefined`: then apply that command,
-   * and pass its reply to {@link recordReply}.
-   */
-  admit(record: SessionRecord.SessionRecord, at: ApplyMeta): SessionAnswer | undefined {
+  /** Applies a record without a command. */
+  applyRecord(record: Open | KeepAlive | Close, at: ApplyMeta): SessionAnswer {
     if (record._tag === "Open") return this.open(record, at)
-    const session = this.live(record.session, at)
-    // Its id is easy to guess, and its replies are only for its owner.
-    if (session === undefined || session.owner !== record.owner) return { _tag: "Expired" }
+    const session = this.live(record, at)
+    if (session === undefined) return { _tag: "Expired" }
+    if (record._tag === "Close") this.remove(session)
+    else this.renew(record, at)
+    return { _tag: "Done" }
+  }
+
+  /** Renews the lease of an open session, and drops the replies that its client has acknowledged. */
+  renew(record: SessionCommand | KeepAlive, at: ApplyMeta): void {
+    const session = this.live(record, at)
+    if (session === undefined) return
     session.lastActiveMillis = at.uptimeMillis
-    if (record._tag === "Close") {
-      this.remove(session)
-      return { _tag: "Done" }
-    }
     const othersBytes = this.bytes - bytesOf(session)
     acknowledge(session, record.acknowledgedBelow)
     this.bytes = othersBytes + bytesOf(session)
-    return record._tag === "Command" ? findVerdict(session, record, at, this.bytes) : { _tag: "Done" }
   }
 
-  /** Whether a command can never run, whatever else is applied before it: a duplicate, or one whose session or term is over. */
-  isSettled(record: SessionRecord.SessionRecord & SessionRecord.Command, at: ApplyMeta): boolean {
-    const { index, term } = record.session
-    const session = this.sessions.get(index)
-    if (session?.id.term !== term || record.owner !== session.owner || hasExpired(session, at)) return true
-    const verdict = findVerdict(session, record, at, this.bytes)
-    return verdict !== undefined && verdict._tag !== "Full"
+  /** The answer to a command that must not run, such as a duplicate (thesis, section 6.3); `undefined` for a new one. Changes nothing. */
+  findAnswer(record: SessionCommand, at: ApplyMeta): SessionAnswer | undefined {
+    const session = this.find(record)
+    return session === undefined || hasExpired(session, at)
+      ? { _tag: "Expired" }
+      : findAnswerIn(session, record, at, this.bytes)
   }
 
-  /** Keeps the encoded reply of the command that was just admitted, for a retry. */
+  /** Keeps the encoded reply of a command that had no answer, for a retry. */
   recordReply(
-    { sequence, session: id }: SessionRecord.Command,
+    { sequence, session: id }: SessionCommand,
     { index, term }: EntryId,
     reply: Uint8Array | CommandFailed
   ): SessionAnswer {
@@ -147,10 +146,7 @@ export class SessionTable {
     this.bytes -= bytesOf(session)
   }
 
-  private open(
-    { limits, maxSessions, owner }: SessionRecord.SessionRecord & SessionRecord.Open,
-    at: ApplyMeta
-  ): SessionAnswer {
+  private open({ limits, maxSessions, owner }: Open, at: ApplyMeta): SessionAnswer {
     if (this.sessions.size >= maxSessions) this.sweep(at)
     if (this.sessions.size >= maxSessions) return { _tag: "Full", bound: "maxSessions", limit: maxSessions }
     const id = { index: at.index, term: at.term }
@@ -166,10 +162,16 @@ export class SessionTable {
     return { _tag: "Opened", session: id, limits }
   }
 
-  /** The session, unless it has expired. */
-  private live(id: SessionId, at: LeaseTime): OpenSession | undefined {
+  private find({ owner, session: id }: SessionCommand | KeepAlive | Close): OpenSession | undefined {
     const session = this.sessions.get(id.index)
-    if (session === undefined || session.id.term !== id.term) return undefined
+    // Its id is easy to guess, and its replies are only for its owner.
+    return session?.id.term === id.term && session.owner === owner ? session : undefined
+  }
+
+  /** The record's session. One that has expired is removed instead. */
+  private live(record: SessionCommand | KeepAlive | Close, at: LeaseTime): OpenSession | undefined {
+    const session = this.find(record)
+    if (session === undefined) return undefined
     if (!hasExpired(session, at)) return session
     this.remove(session)
     return undefined
@@ -201,13 +203,9 @@ export class SessionTable {
 const hasExpired = ({ lastActiveMillis, limits }: OpenSession, at: LeaseTime): boolean =>
   hasLeaseEnded({ renewedMillis: lastActiveMillis, ttlMillis: limits.timeoutMillis }, at)
 
-/**
- * The answer to a command that must not be applied, such as a duplicate (thesis, section 6.3); `undefined` for a new one.
- * Changes nothing.
- */
-const findVerdict = (
+const findAnswerIn = (
   session: OpenSession,
-  record: SessionRecord.Command,
+  record: SessionCommand,
   at: Pick<EntryId, "term">,
   tableBytes: number
 ): SessionAnswer | undefined => {

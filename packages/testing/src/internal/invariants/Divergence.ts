@@ -4,15 +4,7 @@
  * detected at the first index where the replies or state digests of two nodes differ.
  */
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
-import { CommandFailed } from "@effect-raft/core/RaftError"
-import {
-  type CommandResult,
-  encodeReply,
-  type RaftTrace,
-  ScheduleEntry,
-  SessionRecord,
-  stale
-} from "@effect-raft/core/unstable"
+import { encodeReply, EntryResult, EvaluatedCommand, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Difference from "./Difference.ts"
 import type { Internals } from "./MachineChecks.ts"
@@ -56,30 +48,23 @@ export const makeTracer = (
   /** The machine's reply as bytes; `undefined` if the entry did not reach the machine. */
   const bytesOf = (
     { machine }: Internals,
-    { index, kind }: LogEntry,
-    reply: unknown
+    { index }: LogEntry,
+    applied: EntryResult.EntryResult
   ): Uint8Array | undefined => {
-    // A state on disk has skipped the entry in a replay, or the entry is stale or has only changed the schedule.
-    if (reply === undefined || reply === true || reply === stale) return undefined
-    if (reply instanceof CommandFailed) return failed
-    if (kind === "Command" || kind === "Schedule") {
-      const bytes = encodeReply(machine, index, reply as CommandResult)
+    if (applied._tag === "CommandFailed") return failed
+    if (applied._tag === "KeyReply") return applied.reply
+    if (applied._tag === "Executed") {
+      const bytes = encodeReply(machine, index, applied.result)
       return bytes instanceof Uint8Array ? bytes : failed
     }
-    if (kind !== "Session") return undefined
-    const answer = reply as SessionRecord.SessionAnswer
+    if (applied._tag !== "SessionAnswer") return undefined
+    const { answer } = applied
     return answer._tag === "Applied" && !answer.isRepeated ? answer.reply : undefined
   }
 
-  const showReply = ({ machine }: Internals, { kind, payload }: LogEntry, reply: Uint8Array): unknown => {
+  const showReply = ({ machine }: Internals, entry: LogEntry, reply: Uint8Array): unknown => {
     if (reply.byteLength === 0) return "an exception"
-    const { _tag } = machine.command.decode(
-      kind === "Session"
-        ? payload.subarray(SessionRecord.commandHeadBytes)
-        : kind === "Schedule"
-          ? ScheduleEntry.findCommand(payload)!
-          : payload
-    )
+    const { _tag } = machine.command.decodeBody(EvaluatedCommand.parseEntry(entry)!)
     return machine.decodeReply(_tag, reply).value
   }
 
@@ -107,7 +92,7 @@ export const makeTracer = (
     onApplied: (entry, reply) => {
       const { index } = entry
       const owner = byId.get(entry.machine)
-      const bytes = owner && bytesOf(owner, entry, reply)
+      const bytes = owner && bytesOf(owner, entry, EntryResult.fromReply(reply))
       if (owner === undefined || bytes === undefined) return
       if (!replies.has(index)) {
         replies.put(index, bytes)

@@ -58,7 +58,7 @@ export const withNames =
   (index) => {
     const entry = applied(index)
     return entry?.kind === "Command"
-      ? { ...entry, payload: encodeName(EvaluatedCommand.decode(entry.payload)!) }
+      ? { ...entry, payload: encodeName(EvaluatedCommand.decode(EvaluatedCommand.parseEntry(entry)!)!) }
       : entry
   }
 

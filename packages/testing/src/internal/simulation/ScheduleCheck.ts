@@ -6,14 +6,13 @@
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import { CommandFailed } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, CommandMeta, ScheduleOptions } from "@effect-raft/core/StateMachine"
 import {
   type Machine,
   type EvaluatedCommand,
   moveItemId,
   nextItemNumber,
-  stale,
+  EntryResult,
   MissingReply,
   type RaftTrace,
   ScheduleEntry,
@@ -77,13 +76,15 @@ export class ScheduleCheck {
 
   readonly makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => ({
     onApplied: (entry, reply) => {
+      const applied = EntryResult.fromReply(reply)
       // A stale entry leaves its item in the schedule.
-      if (reply === stale) return
-      if (entry.index > this.last.index) this.apply(entry, reply)
-      if (!this.expected.has(entry.index) || this.expected.get(entry.index) === (reply !== undefined)) return
+      if (applied._tag === "Stale") return
+      if (entry.index > this.last.index) this.apply(entry, applied)
+      if (!this.expected.has(entry.index) || this.expected.get(entry.index) === (applied._tag !== "Ignored"))
+        return
       const what = `the scheduled item ${ScheduleEntry.readId(entry.payload)} at index ${entry.index}`
       this.onWrong(
-        reply === undefined
+        applied._tag === "Ignored"
           ? `${nodeId} does not run ${what}, which is due`
           : `${nodeId} runs ${what}, which has run before, was cancelled, or is not due`
       )
@@ -98,9 +99,9 @@ export class ScheduleCheck {
     return () => due.find(({ id }) => this.pending.has(id))?.name
   }
 
-  private apply(entry: LogEntry, reply: unknown): void {
+  private apply(entry: LogEntry, applied: EntryResult.EntryResult): void {
     this.last = entry
-    if (entry.kind === "Schedule") this.applySchedule(entry, reply)
+    if (entry.kind === "Schedule") this.applySchedule(entry, applied)
     if (this.steps.length === 0) return
     for (const step of this.steps.splice(0)) {
       const key = typeof step === "string" ? step : step.key
@@ -112,7 +113,7 @@ export class ScheduleCheck {
   }
 
   /** Only a `Fire` is predicted. Whether another entry has had an effect is taken from the first node that applies it. */
-  private applySchedule(logEntry: LogEntry, reply: unknown): void {
+  private applySchedule(logEntry: LogEntry, applied: EntryResult.EntryResult): void {
     const entry = ScheduleEntry.decode(logEntry.payload)
     if (entry._tag === "SetCron")
       this.crons.set(toItemId(logEntry, 0), {
@@ -123,8 +124,8 @@ export class ScheduleCheck {
     if (!("id" in entry)) return
     const item = this.pending.get(entry.id)
     const dueMillis = logEntry.timestampMillis
-    if (entry._tag === "Fire") this.expected.set(logEntry.index, this.fire(item, dueMillis, reply))
-    else if (reply === undefined) this.counters.firingsSuppressed += 1
+    if (entry._tag === "Fire") this.expected.set(logEntry.index, this.fire(item, dueMillis, applied))
+    else if (applied._tag === "Ignored") this.counters.firingsSuppressed += 1
     else if (entry._tag === "FireCron") this.fireCron(entry, logEntry)
     else if (entry._tag === "Done" || entry._tag === "Cancel") {
       this.remove(item)
@@ -150,14 +151,14 @@ export class ScheduleCheck {
     this.addDueItem(entry, cron.name, cron.isJob)
   }
 
-  private fire(item: Item | undefined, timestampMillis: number, reply: unknown): boolean {
+  private fire(item: Item | undefined, timestampMillis: number, applied: EntryResult.EntryResult): boolean {
     if (item === undefined || timestampMillis < item.dueMillis) {
       this.counters.firingsSuppressed += 1
       return false
     }
     this.remove(item)
     this.counters.timersFired += 1
-    if (reply instanceof CommandFailed && !reply.isApplied) {
+    if (applied._tag === "CommandFailed" && !applied.isApplied) {
       if (item.isCancellable) this.failed.set(item.id, item)
       else this.steps.push({ ...item, dueMillis: timestampMillis + 1000 })
     }

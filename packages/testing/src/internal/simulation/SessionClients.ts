@@ -8,12 +8,12 @@ import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import {
+  EntryResult,
   type RaftTrace,
   Session,
   type SessionId,
   type SessionLimits,
-  SessionRecord,
-  stale
+  SessionRecord
 } from "@effect-raft/core/unstable"
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -89,7 +89,10 @@ export class SessionModel {
     return record._tag === "KeepAlive" ? { _tag: "Done" } : this.command(session, record, entry)
   }
 
-  private open({ limits, maxSessions }: SessionRecord.Open, entry: LogEntry): Expected {
+  private open(
+    { limits, maxSessions }: Extract<SessionRecord.SessionRecord, { _tag: "Open" }>,
+    entry: LogEntry
+  ): Expected {
     if (this.sessions.length >= maxSessions) return { _tag: "Full", bound: "maxSessions", limit: maxSessions }
     const id = { index: entry.index, term: entry.term }
     const opened = {
@@ -312,16 +315,15 @@ export const make = (
   return {
     makeTracer: (nodeId) => ({
       onApplied: (entry, reply) => {
-        if (reply === stale && entry.machine === machineId) {
+        const applied = EntryResult.fromReply(reply)
+        if (applied._tag === "Stale" && entry.machine === machineId) {
           if (entry.index === modelIndex + 1) firstStale(entry)
           if (!staleIndexes.has(entry.index))
             onWrong(`the entry at index ${entry.index} is stale only on ${nodeId}`)
           return
         }
         const answer =
-          entry.kind === "Session" && entry.machine === machineId
-            ? (reply as SessionRecord.SessionAnswer)
-            : undefined
+          applied._tag === "SessionAnswer" && entry.machine === machineId ? applied.answer : undefined
         if (entry.index === modelIndex + 1) first(entry, answer)
         const wrong = answer === undefined ? undefined : compare(nodeId, entry.index, answer)
         if (wrong !== undefined) onWrong(wrong)
