@@ -3,6 +3,7 @@
  * another node, while their access is revoked and granted. They use only the typed methods, so they know no format of the log.
  */
 import * as Caller from "@effect-raft/core/Caller"
+import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { Linearizability } from "@effect-raft/testing"
 import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -24,7 +25,7 @@ const machines = { "in memory": InMemory, "in SQL": InSql }
 type Kind = keyof typeof machines
 
 type Methods = InMemory["Service"]
-type Nodes = Cluster<unknown, unknown, Methods>
+type Nodes = Cluster<unknown, unknown, Methods> & { readonly machine: typeof InMemory }
 
 /** One web user has the id of a client, and another that of the operator. */
 const owners: ReadonlyArray<Caller.Caller> = [
@@ -62,11 +63,13 @@ const drawRequest = (rng: Rng, { commands, owner }: Journal): Request => {
 }
 
 const callMethod = (
-  methods: Methods,
+  cluster: Nodes,
+  nodeId: NodeId,
   rng: Rng,
   owner: string,
   { key, method, text }: Request
 ): Effect.Effect<string, RaftError | "Declined"> => {
+  const methods = cluster.methods(nodeId)
   const options = { idempotencyKey: key, exactlyOnce: rng.happens(0.5) }
   switch (method) {
     case "Write":
@@ -75,11 +78,12 @@ const callMethod = (
       return methods.WriteFor({ owner, text }, options)
     case "ReadFor":
       return methods.ReadFor({ owner })
-    case "Read":
-      // The first answer of a live query is linearizable too.
-      return rng.happens(0.5)
-        ? methods.Read()
-        : Effect.map(Stream.runHead(methods.Read.changes()), Option.getOrThrow)
+    case "Read": {
+      if (rng.happens(0.3)) return methods.Read()
+      // The first answer of a live query is linearizable too. A remote client takes a different path to it.
+      const { Read } = rng.happens(0.5) ? methods : cluster.remote(cluster.machine, nodeId)
+      return Effect.map(Stream.runHead(Read.changes()), Option.getOrThrow)
+    }
   }
 }
 
@@ -91,9 +95,16 @@ const toOutput = (error: RaftError | "Declined"): Effect.Effect<string, RaftErro
   return _tag.startsWith("Invalid") ? Effect.die(error) : Effect.fail(error)
 }
 
-const send = (methods: Methods, rng: Rng, client: number, { owner, recorder }: Journal, input: Request) => {
+const send = (
+  cluster: Nodes,
+  nodeId: NodeId,
+  rng: Rng,
+  client: number,
+  { owner, recorder }: Journal,
+  input: Request
+) => {
   const callers = { owner, operator: { kind: "client", id: operatorId }, process: undefined } as const
-  const call = callMethod(methods, rng, toOwner(owner), input).pipe(
+  const call = callMethod(cluster, nodeId, rng, toOwner(owner), input).pipe(
     Effect.provideService(Caller.Current, callers[input.by]),
     Effect.catch(toOutput)
   )
@@ -119,7 +130,7 @@ const runClient = Effect.fnUntraced(function* (
     const request = unanswered?.request ?? drawRequest(rng, journal)
     // After the short timeout, a retry races with its first attempt.
     const timeoutMillis = rng.happens(0.15) ? rng.within([1, 20]) : Math.min(plan.requestTimeoutMillis, 1_500)
-    const sent = send(cluster.methods(rng.oneOf(cluster.nodeIds)), rng, client, journal, request)
+    const sent = send(cluster, rng.oneOf(cluster.nodeIds), rng, client, journal, request)
     const isAnswered = yield* Effect.isSuccess(Effect.timeout(sent, timeoutMillis))
     unanswered =
       !isAnswered && request.key !== undefined && rng.happens(0.9) ? { journal, request } : undefined
@@ -161,7 +172,7 @@ export const run = (kind: Kind, plan: Plan, trace = false) => {
     for (const journal of journals) {
       const last = yield* cluster.awaitLeader().pipe(
         Effect.flatMap((leader) =>
-          send(cluster.methods(leader), rng, 0, journal, { method: "ReadFor", by: "process", text: "" })
+          send(cluster, leader, rng, 0, journal, { method: "ReadFor", by: "process", text: "" })
         ),
         // A fault may still cause a change of leader.
         Effect.retry({ times: 10, schedule: Schedule.spaced("1 second") })
@@ -192,16 +203,15 @@ export const run = (kind: Kind, plan: Plan, trace = false) => {
     { machines: [machines[kind]], workloads: [] },
     plan,
     { checksHandlers: true, trace },
-    (cluster) => start(cluster as Nodes)
+    (cluster) => start({ ...cluster, machine: machines[kind] } as Nodes)
   )
-  const { backupsRestored, snapshotsInstalled, truncations } = report.counters
+  const { snapshotsInstalled, truncations } = report.counters
   const reached = {
     // A run that loses most of its disks cannot recover, so only the simulator's own checks apply to it.
     recoveredRuns: Number(histories.length > 0),
     ...countSituations(histories),
     truncations,
-    snapshotsInstalled,
-    backupsRestored
+    snapshotsInstalled
   }
   return { ...report, reached }
 }

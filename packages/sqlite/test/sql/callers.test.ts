@@ -260,6 +260,15 @@ describe.each([
   )
 })
 
+it.effect("a web user and a client with the same id do not share the answer of a live query", () =>
+  Effect.gen(function* () {
+    const { club, follow, run } = yield* start(Restricted)
+    expect(yield* follow("ann", club.Me.changes())).toEqual(["web ann"])
+    const first = Stream.runCollect(Stream.take(club.Me.changes(), 1))
+    expect(yield* Effect.provideService(run(first), Caller.Current, client("ann"))).toEqual([["client ann"]])
+  })
+)
+
 it.effect("a client that is no operator calls as itself, and cannot forward a web user", () =>
   Effect.gen(function* () {
     const { club, run } = yield* start(Restricted, client("eve", "operator"))
