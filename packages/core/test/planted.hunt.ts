@@ -10,7 +10,7 @@ import { bugs } from "./planted/bugs.ts"
 import * as Hunters from "./planted/Hunters.ts"
 import * as TypeCheck from "./planted/TypeCheck.ts"
 
-it.each(["core", "sqlite", "storage-file"] as const)(
+it.each(["archive", "core", "sqlite", "storage-file"] as const)(
   "%s has no type error with a planted bug",
   async (name) => {
     const ofPackage = bugs.filter((bug) => (bug.package ?? "core") === name)
@@ -36,12 +36,21 @@ describe.concurrent("planted bugs", () => {
 
 const pathTo = (file: string) => fileURLToPath(new URL(file, import.meta.url))
 
-it.each(bugs.filter(({ unseen }) => unseen !== undefined))("$name: fails $test", async ({ name, test }) => {
-  const args = ["run", "--config", pathTo("planted/vitest.config.ts"), test!]
-  const env = { ...process.env, NO_COLOR: "1", PLANTED_BUG: name }
-  const run = promisify(execFile)(pathTo("../../../node_modules/.bin/vitest"), args, {
-    env,
-    maxBuffer: 2 ** 26
-  })
-  await expect(run).rejects.toMatchObject({ stdout: expect.stringMatching(/Tests +1 failed/) as string })
-})
+it.each(bugs.filter(({ unseen }) => unseen !== undefined))(
+  "$name: fails $test",
+  async ({ name, test, title }) => {
+    const args = [
+      "run",
+      "--config",
+      pathTo("planted/vitest.config.ts"),
+      test!,
+      ...(title ? ["-t", title] : [])
+    ]
+    const env = { ...process.env, NO_COLOR: "1", PLANTED_BUG: name }
+    const run = promisify(execFile)(pathTo("../../../node_modules/.bin/vitest"), args, {
+      env,
+      maxBuffer: 2 ** 26
+    })
+    await expect(run).rejects.toMatchObject({ stdout: expect.stringMatching(/Tests +1 failed/) as string })
+  }
+)

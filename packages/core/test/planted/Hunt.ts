@@ -43,6 +43,15 @@ const run = async (bug: Bug | undefined, seed: number): Promise<Simulation.Faile
     const ChainRuns = await import("../../../sqlite/test/simulation/ChainRuns.ts")
     return ChainRuns.run(drawPlan(bug, seed)).failure
   }
+  if (bug?.machine === "Agenda") {
+    const AgendaRuns = await import("../../../sqlite/test/simulation/AgendaRuns.ts")
+    return AgendaRuns.run(seed).failure
+  }
+  if (bug?.machine === "Journals" || bug?.machine === "SqlJournals") {
+    const JournalRuns = await import("../../../sqlite/test/simulation/JournalRuns.ts")
+    return JournalRuns.run(bug.machine === "Journals" ? "in memory" : "in SQL", JournalRuns.drawPlan(seed))
+      .failure
+  }
   if (bug?.machine === "Leases")
     return Simulation.run(Leases, LeaseWorkload.workload, LeasePlan.draw(String(seed))).failure
   if (bug?.machine === "Alarms")

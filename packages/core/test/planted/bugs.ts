@@ -1,12 +1,18 @@
 /** All planted bugs. */
 import { applicationBugs } from "./ApplicationBugs.ts"
+import { archiveBugs } from "./ArchiveBugs.ts"
 import type { Bug } from "./Bug.ts"
+import { callerBugs } from "./CallerBugs.ts"
 import { evaluationBugs } from "./EvaluationBugs.ts"
+import { jobBugs } from "./JobBugs.ts"
 import { leaseBugs } from "./LeaseBugs.ts"
+import { liveQueryBugs } from "./LiveQueryBugs.ts"
 import { membershipBugs } from "./MembershipBugs.ts"
 import { messageBugs } from "./MessageBugs.ts"
+import { migrationBugs } from "./MigrationBugs.ts"
 import { nodeBugs } from "./NodeBugs.ts"
 import { onDiskBugs } from "./OnDiskBugs.ts"
+import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
 import { sessionBugs } from "./SessionBugs.ts"
 import { snapshotBugs } from "./SnapshotBugs.ts"
@@ -23,7 +29,13 @@ export const bugs: ReadonlyArray<Bug> = [
   ...sessionBugs,
   ...leaseBugs,
   ...membershipBugs,
-  ...storageBugs
+  ...storageBugs,
+  ...callerBugs,
+  ...migrationBugs,
+  ...jobBugs,
+  ...liveQueryBugs,
+  ...replayBugs,
+  ...archiveBugs
 ]
 
 /** `undefined` for no name; throws where there is no bug of this name. */

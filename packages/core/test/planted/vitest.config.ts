@@ -5,18 +5,11 @@ import { addressOf, plant } from "./Bug.ts"
 import { bugNamed } from "./bugs.ts"
 
 const bug = bugNamed(process.env["PLANTED_BUG"])
-const path = bug === undefined ? undefined : fileURLToPath(addressOf(bug))
 
 export default defineConfig({
   root: fileURLToPath(new URL("../../..", import.meta.url)),
-  plugins: [
-    {
-      name: "planted-bug",
-      load: (id) => (bug !== undefined && id === path ? plant(bug) : undefined)
-    }
-  ],
   test: {
-    include: ["{core,storage-file}/test/**/*.test.ts"],
+    include: ["{archive,core,sqlite,storage-file}/test/**/*.test.ts"],
     exclude: ["**/*.process.test.ts"],
     bail: 1,
     // With some bugs a test never ends.
@@ -25,7 +18,9 @@ export default defineConfig({
     pool: "threads",
     isolate: false,
     maxWorkers: 1,
-    // What was kept of one run would be the code of the next, whose bug is another.
-    fsModuleCache: false
+    // Node loads the sources, as in all other tests.
+    experimental: { viteModuleRunner: false, nodeLoader: false },
+    env: bug === undefined ? {} : { PLANTED_ADDRESS: addressOf(bug), PLANTED_SOURCE: plant(bug) },
+    setupFiles: [fileURLToPath(new URL("setup.ts", import.meta.url))]
   }
 })

@@ -1,0 +1,74 @@
+/** Bugs of idempotency keys and of `allow`. */
+import type { Bug } from "./Bug.ts"
+
+const firstReply =
+  "a retry with the same key gets the first reply, and has no effect (docs/guides/http-api.md)"
+
+export const callerBugs: ReadonlyArray<Bug> = [
+  {
+    name: "all callers share their idempotency keys",
+    claim: "each caller has its own keys (docs/guides/http-api.md)",
+    file: "sessions/KeyStore.ts",
+    find: "string => owner + key",
+    replace: "string => owner.slice(0, 0) + key",
+    machine: "SqlJournals"
+  },
+  {
+    name: "idempotency keys are not restored from a snapshot",
+    claim: firstReply,
+    file: "sessions/KeyTable.ts",
+    find: "this.bytes = totals?.usedBytes ?? 0",
+    replace: "this.bytes = 0 * (totals?.usedBytes ?? 0)",
+    machine: "Journals"
+  },
+  {
+    name: "a denial uses up its idempotency key",
+    seed: 3,
+    claim: "a denied call has no effect (docs/guides/http-api.md)",
+    file: "sessions/KeyTable.ts",
+    find: "if (answer instanceof Uint8Array && isRefusal(answer)) return",
+    replace: "",
+    machine: "Journals"
+  },
+  {
+    name: "an idempotency key with a different payload gets the first reply",
+    claim: "a key stands for one call (the error IdempotencyKeyReused)",
+    file: "sessions/KeyTable.ts",
+    find: "kept.digest === call.digest",
+    replace: "kept.key === call.key",
+    machine: "Journals"
+  },
+  {
+    name: "allow is checked only before a command is proposed",
+    claim: "a node that is behind cannot admit a write that the cluster forbids (the module Caller)",
+    file: "machine/Compiler.ts",
+    find: "const caller = sender && Authorization.admit(machine, { state, version }, sender, () => command)",
+    replace:
+      "const verdict = sender && Authorization.admit(machine, { state, version }, sender, () => command)\nconst caller = (verdict instanceof Error ? sender : verdict) as typeof verdict",
+    machine: "SqlJournals"
+  },
+  {
+    name: "a node that is behind denies a command without a linearizable read",
+    claim: "a call sees the access that was granted before it (paper, 8)",
+    file: "layers/AuthorizedChannel.ts",
+    find: "send() : confirm()",
+    replace: "send() : Effect.fail(fromReason(denial))",
+    machine: "Journals"
+  },
+  {
+    name: "the retry of a command that has revoked its own access is denied",
+    claim: firstReply,
+    file: "machine/Authorization.ts",
+    find: "isRetry?.() === true ?",
+    replace: 'isRetry?.() === true && caller.kind !== "web" ?',
+    machine: "Journals"
+  },
+  {
+    name: "a web user with the id of an operator operates",
+    claim: "a web user never operates (the module Caller)",
+    file: "machine/Authorization.ts",
+    find: 'const operates = kind !== "web" && (',
+    replace: "const operates = (",
+    machine: "Journals"
+  }
+]

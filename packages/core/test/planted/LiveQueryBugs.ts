@@ -1,0 +1,47 @@
+/** Bugs of live queries. */
+import type { Bug } from "./Bug.ts"
+
+const unseen = "simulated callers take only the first answer of a live query"
+
+export const liveQueryBugs: ReadonlyArray<Bug> = [
+  {
+    name: "the first answer of a live query does not wait for a linearizable read",
+    seed: 2,
+    claim: "a read sees every acknowledged write (paper, 8)",
+    file: "live/Requests.ts",
+    find: "return afterCatchUp(open(bytes, onReady), onReady)",
+    replace: "void afterCatchUp\nreturn open(bytes, onReady)",
+    machine: "Journals"
+  },
+  {
+    name: "a web user and a client with the same id share a live query",
+    claim: "a query that reads its caller runs for each caller (docs/ARCHITECTURE.md)",
+    file: "live/LiveQueries.ts",
+    find: "[key, caller?.kind, caller?.id,",
+    replace: "[key, caller?.id,",
+    unseen,
+    test: "sqlite/test/sql/callers",
+    title: "a client with the same id"
+  },
+  {
+    name: "a live query checks allow only for its first answer",
+    claim: "each answer is checked against the state that it is read from (the module Caller)",
+    file: "live/LiveQueries.ts",
+    find: "if (permission !== undefined) take(permission)",
+    replace: "if (permission !== undefined && held.last === undefined) take(permission)",
+    unseen,
+    test: "sqlite/test/sql/live-queries",
+    title: "a banned caller leaves"
+  },
+  {
+    name: "an update does not outdate the live queries of the row's new key",
+    claim: "a live query runs again after a write to what it has read (docs/ARCHITECTURE.md)",
+    package: "sqlite",
+    file: "live/Keys.ts",
+    find: '["UPDATE", "old", "new"]',
+    replace: '["UPDATE", "old", "old"]',
+    unseen,
+    test: "sqlite/test/live/keys",
+    title: "no answer is stale"
+  }
+]
