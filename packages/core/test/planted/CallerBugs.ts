@@ -39,6 +39,22 @@ export const callerBugs: ReadonlyArray<Bug> = [
     machine: "Journals"
   },
   {
+    name: "the idempotency key of a command in a session is not looked up",
+    claim: firstReply,
+    file: "sessions/Verdict.ts",
+    find: "if (reply !== undefined) return",
+    replace: "if (reply !== undefined && session === undefined) return",
+    machine: "Journals"
+  },
+  {
+    name: "the key of a caller is looked up among those of the node's process",
+    claim: firstReply,
+    file: "sessions/Verdict.ts",
+    find: "toCall(key, caller)",
+    replace: "toCall(key, undefined)",
+    machine: "SqlJournals"
+  },
+  {
     name: "allow is checked only before a command is proposed",
     claim: "a node that is behind cannot admit a write that the cluster forbids (the module Caller)",
     file: "machine/Compiler.ts",
