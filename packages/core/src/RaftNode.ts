@@ -48,15 +48,12 @@ export { Heap } from "./internal/ports/Heap.ts"
 export type { LogSummary } from "./internal/trace/LogSummary.ts"
 export {
   ArchiveStatus,
-  describeClock,
-  describeHealth,
-  Health,
   MachineStatus,
   RaftStatus,
-  Role,
   ScheduledItem,
   ScheduledItemDetails
 } from "./internal/model/RaftStatus.ts"
+export { describeClock, describeHealth, Health, Role } from "./internal/model/NodeStatus.ts"
 export type { Committed } from "./internal/replica/CommittedCommands.ts"
 
 /**

@@ -35,6 +35,6 @@ it.effect("a node that is named like a property of every object has no address u
   Effect.gen(function* () {
     const checked = yield* RaftOptions.check({ nodeId: "constructor", join: true, members: {} })
     assert.strictEqual(checked.address, null)
-    assert.isUndefined(checked.addresses.get("toString"))
+    assert.isUndefined(checked.addresses?.get("toString"))
   })
 )

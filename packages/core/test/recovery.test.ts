@@ -6,8 +6,6 @@ import * as MemoryStorage from "../src/internal/memory/MemoryStorage.ts"
 import { ClusterId, newStore } from "../src/internal/model/ClusterIdentity.ts"
 import { ClusterName, GroupId } from "../src/internal/model/NodeId.ts"
 import * as Recovery from "../src/internal/node/Recovery.ts"
-import { RaftStorage } from "../src/internal/ports/RaftStorage.ts"
-import { Leases } from "./leases/Leases.ts"
 import * as Build from "./rules/Build.ts"
 import { index, term } from "./rules/Harness.ts"
 
@@ -29,13 +27,13 @@ it.effect(
         Effect.flatMap(storage.open(owner), ({ saveIdentity }) => saveIdentity({ ...store, cluster }))
       )
       const { actions, state } = yield* Recovery.recover({
-        machines: [Leases.internals.machine],
+        store: yield* storage.open(owner),
         owner,
         config: Build.config(),
         membership,
         newRequestId: () => 1,
         takeReadings: () => ({ nowMillis: 0, wallMillis: 0, jitter: 0 })
-      }).pipe(Effect.provideService(RaftStorage, storage))
+      })
       assert.strictEqual(state.joinedIndex, 7)
       assert.strictEqual(state.currentTerm, 4)
       assert.deepStrictEqual(

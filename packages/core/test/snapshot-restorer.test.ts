@@ -50,7 +50,7 @@ const setUp = () => {
       }
     })
   }
-  const restorer = SnapshotRestorer.make(replicas, snapshots)
+  const restorer = SnapshotRestorer.make(replicas.restore, snapshots)
   const arrive = (snapshot: SnapshotMeta, bytes: Uint8Array, from: number, to: number) => {
     for (let offset = from; offset < to; offset += 7)
       restorer.addChunk({ snapshot, offset, data: bytes.subarray(offset, Math.min(offset + 7, to)) })
@@ -71,7 +71,7 @@ it.effect("a snapshot whose chunks have all arrived is not read from the disk", 
     disk.snapshot = { meta, bytes }
     const seen: Array<unknown> = []
     yield* restorer.restore(index(4), (restored) => void seen.push(restored, replica.view().state))
-    assert.deepStrictEqual(seen, [{ meta, sizeBytes: byteLength }, commands])
+    assert.deepStrictEqual(seen, [{ index: 4, sizeBytes: byteLength }, commands])
     assert.strictEqual(disk.readBytes, 0)
   })
 )

@@ -58,7 +58,6 @@ const run = (options: {
       consider({
         log,
         index: index(applied),
-        machineChangeIndex: 0,
         snapshot: () => ({
           meta: Build.snapshot({ index: applied, term: 1 }),
           chunks: [new Uint8Array(bytes)]
@@ -127,7 +126,6 @@ it.effect("after each failure it waits twice as long, up to five minutes", () =>
       snapshotter.consider({
         log,
         index: index(400),
-        machineChangeIndex: 0,
         snapshot: () => ({ meta: Build.snapshot({ index: 400, term: 1 }), chunks: [] })
       })
       yield* TestClock.adjust("1 second")

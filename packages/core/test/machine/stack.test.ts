@@ -19,15 +19,16 @@ const node = Probe.layer({
   config: { electionTimeout: "100 millis", heartbeatInterval: "10 millis" }
 }).pipe(Layer.provide([MemoryStorage.layer, MemoryTransport.layer]))
 
-it.live("a command of a session reaches its handler in the eight frames that ARCHITECTURE.md lists", () =>
+it.live("a command of a session reaches its handler in the nine frames that ARCHITECTURE.md lists", () =>
   Effect.gen(function* () {
     const stack = yield* (yield* Probe).Trace()
     const names = stack
       .split("\n")
-      .slice(1, 9)
-      .map((frame) => /(\w+) \(/.exec(frame)?.[1])
+      .slice(1, 10)
+      .map((frame) => /(\w+) [[(]/.exec(frame)?.[1])
     assert.deepStrictEqual(names.toReversed(), [
       "applyBatch",
+      "applyCommitted",
       "routeEntry",
       "applyEntry",
       "applyOnce",

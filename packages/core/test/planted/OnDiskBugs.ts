@@ -28,10 +28,9 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     name: "a start does not install a snapshot that was received before a crash",
     seed: 126,
     claim: "a log begins after its snapshot or before it (paper, 7)",
-    file: "snapshots/SnapshotRestorer.ts",
-    find: "disk !== undefined && offset !== undefined && replicas.replacesFiles(meta)",
-    replace:
-      "disk !== undefined && offset !== undefined && replicas.replacesFiles(meta) && (arrived !== undefined || disk.index === 0)",
+    file: "replica/Restoration.ts",
+    find: "!replicas.replacesFiles(meta)",
+    replace: "!replicas.replacesFiles(meta) || (replicas.clock.index === 0 && disk.index > 0)",
     aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
   },
   {
@@ -39,8 +38,8 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     name: "commands do not wait for a commit or its backpressure",
     seed: 8,
     claim: "no entry is applied until afterCommit has completed (the module OnDisk)",
-    file: "replica/Applier.ts",
-    find: "node.disk?.change(effect) ?? effect",
+    file: "host/MachineApplier.ts",
+    find: "disk?.change(effect) ?? effect",
     replace: "effect",
     aim: Aims.all(Aims.slowDisks, Aims.busy)
   }

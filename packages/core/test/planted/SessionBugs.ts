@@ -15,10 +15,9 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     name: "a session expires by local time",
     seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
-    file: "replica/Applier.ts",
-    find: "this.replicas.routeEntry(entry,",
-    replace:
-      "this.replicas.routeEntry({ ...entry, timestampMillis: (this.node as ApplyingNode & { takeReadings(): { wallMillis: number } }).takeReadings().wallMillis },"
+    file: "host/MachineApplier.ts",
+    find: "replicas.routeEntry(entry,",
+    replace: "replicas.routeEntry({ ...entry, timestampMillis: node.wallMillis() },"
   },
   {
     name: "a snapshot leaves the sessions out",

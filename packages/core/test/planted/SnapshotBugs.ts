@@ -105,7 +105,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "the machine is reset from the snapshot (paper, figure 13, step 8)",
     file: "snapshots/SnapshotRestorer.ts",
-    find: "prepared.restoration.finish()",
+    find: "restoration.finish()",
     replace: "undefined"
   },
   {
@@ -113,8 +113,8 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "lastIncludedIndex is the last entry that the snapshot replaces (paper, figure 13)",
     file: "snapshots/Snapshotter.ts",
-    find: "lastIndex: clock.index,",
-    replace: "lastIndex: LogIndex.plus(clock.index, 1),"
+    find: "lastIndex: last.index,",
+    replace: "lastIndex: LogIndex.plus(last.index, 1),"
   },
   {
     name: "time in the log begins anew behind a snapshot",
@@ -130,7 +130,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "the snapshot includes the latest configuration in the log as of last included index (paper, 7)",
     file: "snapshots/Snapshotter.ts",
-    find: "membership: Configurations.at(configurations, clock.index)",
+    find: "membership: Configurations.at(configurations, last.index)",
     replace: "membership: Configurations.latest(configurations).membership"
   },
   {

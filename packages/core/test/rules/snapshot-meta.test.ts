@@ -14,9 +14,9 @@ const configurations = Configurations.append(
 
 const metaAt = (place: number) =>
   Snapshotter.makeMeta(Build.id("n1"), 7, configurations, {
-    clock: { index: index(place), term: term(1), timestampMillis: 0, termStartMillis: 0, uptimeMillis: 0 },
-    machines: [],
-    removed: []
+    index: index(place),
+    term: term(1),
+    timestampMillis: 0
   })
 
 describe("the metadata of a snapshot", () => {

@@ -21,7 +21,7 @@ import { leaderOf, type NodeState } from "../consensus/NodeState.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import type { Membership, MembershipChange, MembershipRejection } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { RaftStatus } from "../model/RaftStatus.ts"
+import type { Refusals } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
 export interface AdminCalls {
@@ -43,7 +43,7 @@ export interface Options {
   readonly enqueue: (event: MembershipRequested | TransferRequested) => RaftErrorReason | undefined
   readonly endpoint: Endpoint
   /** The peers whose handshakes fail. */
-  readonly refusals: () => RaftStatus["refusals"]
+  readonly refusals: () => Refusals
 }
 
 export const make = (options: Options): AdminCalls => {

@@ -12,7 +12,7 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import { NoLeader, type NotLeader, type RaftErrorReason } from "../../RaftError.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { AnnouncedStatus } from "../model/RaftStatus.ts"
+import type { AnnouncedStatus } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
 /** What these calls need to know about their node. */

@@ -6,17 +6,23 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { CommandFailed, NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../RaftError.ts"
+import type * as Tracer from "effect/Tracer"
+import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../RaftError.ts"
+import type { EntryId } from "../model/LogEntry.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply, RaftMessage } from "../model/RaftMessage.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import type { ForwardDedup } from "./ForwardDedup.ts"
 import { PendingCalls } from "./PendingCalls.ts"
-import type { Applied, ForwardingNode, Proposal, ProposingNode } from "./Proposals.ts"
+import type { ForwardingNode, Proposal } from "./Proposals.ts"
 
-/** Encodes a reply, or returns why it cannot be encoded. */
-type EncodeReply = (proposal: Proposal, applied: Applied) => Uint8Array | CommandFailed
+/** Proposes a command that `from` has forwarded, and waits for its encoded reply. `caller` is the span of that call. */
+export type ProposeForwarded = (
+  proposal: Proposal,
+  from: NodeId,
+  caller: Tracer.AnySpan | undefined
+) => Effect.Effect<EntryId & { readonly reply: Uint8Array }, RaftErrorReason>
 
 export interface Forwarder {
   /**
@@ -24,7 +30,7 @@ export interface Forwarder {
    * candidate would refuse the command, but could accept a copy of the message after it has won.
    */
   readonly forward: ForwardingNode["forward"]
-  readonly onMessage: (from: NodeId, message: ForwardingMessage) => void
+  readonly onMessage: (from: NodeId, message: ForwardingMessage, propose: ProposeForwarded) => void
   /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
   readonly expire: (sinceMillis: number) => void
   /** When the oldest pending command was sent. */
@@ -59,12 +65,6 @@ export const make = (options: {
   readonly isLeader: () => boolean
   /** Whether a node is a member. Commands are only accepted from members. */
   readonly isMember: (id: NodeId) => boolean
-  /** Returns the checked proposal, or why the leader cannot accept it. */
-  readonly check: (proposal: Proposal, from: NodeId) => Proposal | RaftErrorReason
-  /** Answers a leader that only asks whether this node understands a command (see `Handover`). */
-  readonly answerProbe?: ((from: NodeId, message: ForwardProposal) => RaftErrorReason | undefined) | undefined
-  readonly encodeReply: EncodeReply
-  readonly propose: ProposingNode["propose"]
   /** Starts a fiber in the Scope of the node. */
   readonly runFork: (effect: Effect.Effect<void>) => void
   readonly send: (to: NodeId, message: RaftMessage) => boolean
@@ -98,26 +98,22 @@ export const make = (options: {
     if (command?.leader === from) Deferred.doneUnsafe(command.outcome, Effect.succeed(outcome))
   }
 
-  const onRequest = (from: NodeId, message: ForwardProposal): void => {
+  const onRequest = (from: NodeId, message: ForwardProposal, propose: ProposeForwarded): void => {
     const { kind, machine, payload, requestId, term } = message
     const reply = (outcome: ForwardOutcome): boolean =>
       options.send(from, { _tag: "ForwardReply", term: options.currentTerm(), requestId, outcome })
     const resolve = (outcome: ForwardOutcome): void => {
       if (!reply(outcome) && outcome._tag === "Applied") reply(withoutReply(outcome))
     }
-    const probed = options.answerProbe?.(from, message)
-    if (probed !== undefined) return resolve({ _tag: "Failed", reason: probed })
     const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
     const decision = options.dedup.check({ from, requestId, term, currentTerm, isLeader })
     if (decision === "Ignore") return
     // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
     // the membership is checked after the command was recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
-    const checked = options.check({ kind, machine, payload }, from)
-    if ("_tag" in checked) return resolve({ _tag: "Failed", reason: checked })
     return options.runFork(
-      Effect.match(options.propose(checked, Spans.fromTraceParent(message.traceParent)), {
-        onSuccess: (applied) => resolve(toOutcome(checked, applied, options.encodeReply)),
+      Effect.match(propose({ kind, machine, payload }, from, Spans.fromTraceParent(message.traceParent)), {
+        onSuccess: (applied) => resolve({ _tag: "Applied", ...applied }),
         onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
       })
     )
@@ -132,9 +128,9 @@ export const make = (options: {
     expire: (sinceMillis) =>
       waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failUnknown),
     oldestMillis: () => waiting.oldest()?.sentMillis,
-    onMessage: (from, message) => {
+    onMessage: (from, message, propose) => {
       if (message._tag === "ForwardReply") onReply(from, message)
-      else onRequest(from, message)
+      else onRequest(from, message, propose)
     },
     onPeerLost: (peer) => waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown),
     onFailover: (next) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
@@ -144,13 +140,6 @@ export const make = (options: {
     },
     size: () => waiting.size
   }
-}
-
-const toOutcome = (proposal: Proposal, applied: Applied, encode: EncodeReply): ForwardOutcome => {
-  const bytes = encode(proposal, applied)
-  return bytes instanceof CommandFailed
-    ? { _tag: "Failed", reason: bytes }
-    : { _tag: "Applied", index: applied.index, term: applied.term, reply: bytes }
 }
 
 /**

@@ -10,7 +10,7 @@ import type {
   SteppedDown
 } from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
-import { formatSkew } from "../model/RaftStatus.ts"
+import { formatSkew } from "../model/NodeStatus.ts"
 
 /** Why the rules refused proposals. */
 export const refusal = (reason: ProposalRefusal, state: NodeState.NodeState): RaftErrorReason => {

@@ -7,13 +7,11 @@
  */
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
-import { constVoid } from "effect/Function"
 import { HistoryChanged } from "../../RaftError.ts"
 import * as Configurations from "../consensus/Configurations.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
-import type { ReplicasSnapshot } from "../model/Snapshot.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
 import type { LogStore } from "../ports/RaftStorage.ts"
@@ -22,7 +20,8 @@ import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
-import { Replicas } from "../replica/Replicas.ts"
+import * as Restoration from "../replica/Restoration.ts"
+import { completeMeta, Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../machine/Machine.ts"
 
 /**
@@ -48,8 +47,7 @@ export const complete = Effect.fnUntraced(function* (
   const tryAtIndex = <A>(index: LogEntry.LogEntry["index"], use: () => A) =>
     Effect.try({ try: use, catch: (cause) => SnapshotRestorer.failure(index, cause) })
   const replicas = yield* tryAtIndex(last.index, () => new Replicas(machines, disk))
-  if (snapshot !== undefined)
-    yield* SnapshotRestorer.make(replicas, snapshots, disk).restore(snapshot.lastIndex, constVoid)
+  if (snapshot !== undefined) yield* Restoration.fromStore(replicas, disk, snapshots, snapshot.lastIndex)
   const savedIndex = (machine: string) => Math.max(snapshotIndex, machine === disk?.machine ? disk.index : 0)
   const checkReplay = Effect.fnUntraced(function* ({ digests, index, v8 }: RecordedDigests) {
     const names = digests.map(({ machine }) => machine).filter((name) => savedIndex(name) < index)
@@ -67,11 +65,13 @@ export const complete = Effect.fnUntraced(function* (
     })
   })
   const membership = Membership.fromPayload(last.payload)
-  const describeAt = (index: LogIndex.LogIndex) => (taken: Omit<ReplicasSnapshot, "chunks">) =>
-    Snapshotter.makeMeta(recovery.by, 0, Configurations.beginning({ index, membership }), {
-      ...taken,
-      clock: { ...taken.clock, index }
-    })
+  const describeAt = (index: LogIndex.LogIndex) => (taken: Omit<ReplicasSnapshot, "chunks">) => {
+    const configurations = Configurations.beginning({ index, membership })
+    return completeMeta(
+      Snapshotter.makeMeta(recovery.by, 0, configurations, { ...taken.clock, index }),
+      taken
+    )
+  }
   for (const each of blocks)
     for (const entry of LogEntry.entries(each)) {
       if (entry.index <= snapshotIndex) continue

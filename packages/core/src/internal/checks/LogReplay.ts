@@ -18,7 +18,7 @@ import { NodeId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { MachineDigests } from "../model/StateDigest.ts"
 import type * as Replica from "../replica/Replica.ts"
-import { Replicas } from "../replica/Replicas.ts"
+import { completeMeta, Replicas } from "../replica/Replicas.ts"
 import { bytesOf } from "../snapshots/DiskState.ts"
 import * as Sections from "../snapshots/Sections.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
@@ -126,7 +126,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const copy = replicas.onDisk?.lifecycle() === "Present" ? yield* files!.export(Effect.void) : undefined
   const configurations = Configurations.beginning({ index, membership })
   return {
-    meta: Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken),
+    meta: completeMeta(Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock), taken),
     chunks: Stream.concat(
       Stream.fromIterable(taken.chunks, { chunkSize: 1 }),
       copy === undefined ? Stream.empty : bytesOf(copy, 0, copy.sizeBytes)

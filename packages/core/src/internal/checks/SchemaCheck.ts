@@ -4,7 +4,6 @@
  * of the next snapshot. The store's identity has the signatures with which the node last ran.
  */
 import * as Effect from "effect/Effect"
-import { constVoid } from "effect/Function"
 import { InvalidOptions } from "../../RaftConfig.ts"
 import { IncompatibleSchema, type MigrationChanged } from "../../RaftError.ts"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
@@ -18,6 +17,7 @@ import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import { toDeletedVersionError } from "../machine/Versions.ts"
 import * as MigrationHistory from "../replica/MigrationHistory.ts"
+import * as Restoration from "../replica/Restoration.ts"
 import { Replicas } from "../replica/Replicas.ts"
 import type { Machine } from "../machine/Machine.ts"
 
@@ -83,10 +83,7 @@ export const checkFiles = Effect.fnUntraced(function* (
     section.migrations?.imported !== undefined &&
     section.migrations.hashes.length < section.migrations.imported
   if (disk.position === undefined && snapshot !== undefined && isInDoubt(snapshot.machines?.at(-1)))
-    yield* SnapshotRestorer.make(new Replicas(machines, disk), snapshots, disk).restore(
-      snapshot.lastIndex,
-      constVoid
-    )
+    yield* Restoration.fromStore(new Replicas(machines, disk), disk, snapshots, snapshot.lastIndex)
   const meta = disk.position?.meta
   const section = meta?.machines?.[0]
   if (!isInDoubt(section)) return

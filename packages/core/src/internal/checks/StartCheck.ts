@@ -42,6 +42,8 @@ import type { PendingReads } from "../calls/Reads.ts"
 export interface StartCheck {
   /** Call it for every entry that is applied or replayed. */
   readonly onApplied: (entry: EntryId) => void
+  /** Lets the check continue with what `onApplied` has captured. Within a batch, its fiber would see a half-updated node. */
+  readonly onBatchEnd: () => void
   /** Succeeds when the replay has reached the recorded digests (step 1). */
   readonly replayed: Effect.Effect<void>
   readonly run: (peers: Peers) => Effect.Effect<void, HistoryChanged | StateDiverged>
@@ -191,7 +193,9 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
       if (index !== recorded?.index || expected.length === 0) return
       const names = expected.map(({ machine }) => machine)
       captured.push(...replicas.digest(names))
-      Deferred.doneUnsafe(reached, Effect.void)
+    },
+    onBatchEnd: () => {
+      if (captured.length > 0) Deferred.doneUnsafe(reached, Effect.void)
     },
     replayed: Deferred.await(replayed),
     run: Effect.fnUntraced(function* (peers) {

@@ -297,7 +297,7 @@ const toMeta = ({ kind }: CheckedEntry, { clock, planner }: Batch, isFull: boole
 const takeDecoded = ({ decoded }: CheckedEntry): Tagged | undefined => {
   const command = decoded?.command
   if (decoded !== undefined) decoded.command = undefined
-  return command
+  return command as Tagged | undefined
 }
 
 const encodeReply = (machine: Machine, result: CommandResult): Uint8Array => {

@@ -11,7 +11,7 @@ import { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { type Membership, none, ofVoters } from "../model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import { toNumbers } from "../model/Settings.ts"
-import type * as Node from "../node/Node.ts"
+import type * as Host from "../host/Host.ts"
 import type { Machine } from "../machine/Machine.ts"
 
 /** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
@@ -38,7 +38,7 @@ export const schemas = {
 } satisfies Record<keyof RaftNode.Options, Schema.Top>
 
 /** The validated options, as `Wiring` needs them. */
-export type Checked = Omit<Node.Options, "machines">
+export type Checked = Omit<Host.Options, "machines">
 
 /** A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole copy. */
 const defaultsOnDisk = {

@@ -1,5 +1,9 @@
 /** The values and errors that pass between a node and the handlers of a state machine. */
 import type { Caller } from "../../Caller.ts"
+import * as ErrorText from "./ErrorText.ts"
+import { attach } from "./LocalCause.ts"
+import type { Restoration } from "./Snapshot.ts"
+import { messageOf } from "../../RaftError.ts"
 
 /** A command has exceeded a limit of its evaluation. Its input can cause that without a mistake in the handler. */
 export class LimitExceeded extends Error {}
@@ -20,6 +24,17 @@ export class CommandDefect extends Error {
 
 /** The error that `apply` throws when a handler has changed a mutable state, but has returned no valid result. */
 export class MissingReply extends CommandDefect {}
+
+/** A copy of what a handler has thrown, whose stack trace begins with the command, because V8 calls every handler `apply`. */
+export const inCommand = (machine: string, command: string, thrown: unknown): Error => {
+  if (thrown instanceof CommandDefect && thrown.cause instanceof Error)
+    return inCommand(machine, command, thrown.cause)
+  const error = new Error(messageOf(thrown))
+  if (thrown instanceof Error) attach(error, thrown.cause).name = thrown.name
+  const frames = [`    at the command ${command} of ${machine}`, ...ErrorText.listFrames(thrown)]
+  error.stack = [String(error), ...frames].join("\n")
+  return error
+}
 
 /** Whether the stack or the memory of this process is exhausted. Another node may have more, so this is no {@link CommandDefect}. */
 export const isShortage = (cause: unknown): cause is RangeError =>
@@ -75,21 +90,6 @@ export interface Subscription<Item = Uint8Array> {
 export interface SnapshotOrigin {
   readonly index: number
   readonly version: number
-}
-
-/** A state that is being restored from a snapshot. Only the last one that was begun is used. */
-export interface Restoration {
-  /**
-   * Adds the next chunk, which may have any size. Its bytes are never modified, so they may be kept. Should take at
-   * most a few milliseconds.
-   */
-  readonly add: (chunk: Uint8Array) => void
-
-  /** For an `add` that only queues its chunk: decodes for a few milliseconds, and returns whether more is queued. */
-  readonly step?: (() => boolean) | undefined
-
-  /** Replaces the state. Throws, and leaves the state unchanged, if the snapshot is invalid. */
-  readonly finish: () => void
 }
 
 /** Restores a state from a complete snapshot. */

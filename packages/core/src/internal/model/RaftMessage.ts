@@ -306,3 +306,11 @@ export const isReply = (tag: RaftMessage["_tag"]): boolean =>
   tag === "AppendEntriesRejected" ||
   tag === "StaleTerm" ||
   tag.endsWith("Reply")
+
+/** Whether a message is for the rules. The others forward commands, or belong to the application. */
+export const concernsRules = ({ _tag }: RaftMessage): boolean =>
+  _tag !== "ForwardProposal" &&
+  _tag !== "ForwardReply" &&
+  _tag !== "StateDigest" &&
+  _tag !== "RequestCheck" &&
+  _tag !== "RequestMigration"

@@ -1,104 +1,14 @@
 /**
  * The status of a node and its group, as the node knows it.
  */
-import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 import { ClusterId } from "./ClusterIdentity.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
 import { ClusterName, GroupId, NodeId } from "./NodeId.ts"
+import { Health, Refusals, Role } from "./NodeStatus.ts"
 import { Engine, Paused } from "./Snapshot.ts"
 import { Term } from "./Term.ts"
-
-/**
- * The role of a node (paper, figure 4; thesis, section 9.6 for `PreCandidate`). `Shutdown`: the node is stopping or has
- * stopped.
- */
-export const Role = Schema.Literals(["Follower", "PreCandidate", "Candidate", "Leader", "Shutdown"])
-export type Role = typeof Role.Type
-
-/**
- * Whether a node can be relied on. The limit for `lagMillis` and `unflushedMillis` is four election timeouts. After a
- * node has exceeded it, its lag must fall to half of it.
- */
-export const Health = Schema.Struct({
-  /**
-   * `NoLeader`: the lag is above the limit, because there is no contact with a leader. `Lagging`: it is above the limit
-   * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit. `Checking`: the node has
-   * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
-   * voter, and no majority has confirmed it. `Migrating`: it waits for the migrations of its release.
-   */
-  state: Schema.Literals([
-    "Healthy",
-    "NoLeader",
-    "Lagging",
-    "DiskStalled",
-    "Checking",
-    "Diverged",
-    "Migrating"
-  ]),
-  /**
-   * The age of the applied state: this node has applied everything that a leader had reported as committed so long ago.
-   * `null` if it has not been up to date since it started.
-   */
-  lagMillis: Schema.NullOr(Schema.Natural),
-  /** The age of the oldest write to the log that is not durable; 0 if there is none. */
-  unflushedMillis: Schema.Natural,
-  /** The duration of the last completed write to the log, with its fsync. */
-  fsyncMillis: Schema.Finite,
-  /**
-   * How far this node's wall clock is ahead of the median of the voters' clocks, as a leader last measured it; negative if it
-   * is behind. It does not affect `state`.
-   */
-  clockSkewSeconds: Schema.Int,
-  /** How far the log's time is ahead of that median, because a node with a wrong clock has led. */
-  logAheadSeconds: Schema.Natural
-})
-export type Health = typeof Health.Type
-
-/** The health of a node as a phrase for operators, such as "a write has waited for fsync for 5000 ms". */
-export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): string => {
-  switch (state) {
-    case "Healthy":
-      return "it is up to date"
-    case "NoLeader":
-      return "it has no contact with a leader"
-    case "Lagging":
-      return lagMillis === null
-        ? "it has not caught up with the leader since it started"
-        : `it lags ${lagMillis} ms behind the leader`
-    case "DiskStalled":
-      return `a write has waited for fsync for ${unflushedMillis} ms`
-    case "Diverged":
-      return (
-        "no majority shares its state. Stop no node, and start those that are down. " +
-        "If all are running, restore a backup of the node with the right state as a new cluster"
-      )
-    case "Migrating":
-      return "it waits for the migrations of its release"
-    case "Checking":
-      return "it has not yet compared its state with that of its peers"
-  }
-}
-
-/** Smaller differences may be delays of messages. The alerts have the same limit. */
-const toleratedSkewSeconds = 10
-
-/** The size of a difference between clocks, such as "365d 2h". */
-export const formatSkew = (seconds: number): string =>
-  Duration.format(Duration.seconds(Math.round(Math.abs(seconds))))
-
-/** What is wrong with a node's clock or else with the log's time, as a phrase for operators; `undefined` if nothing is. */
-export const describeClock = ({ clockSkewSeconds, logAheadSeconds }: Health): string | undefined => {
-  if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds)
-    return `its clock is ${formatSkew(clockSkewSeconds)} ${clockSkewSeconds > 0 ? "ahead of" : "behind"} its peers' clocks. Check the time service of the machines`
-  if (logAheadSeconds > toleratedSkewSeconds)
-    return (
-      `the log's time is ${formatSkew(logAheadSeconds)} ahead of the clock. Check the clock. If it is right, a node with a ` +
-      "wrong one has led, and timers and leases take twice as long until the clock has caught up"
-    )
-  return undefined
-}
 
 /** A command or job in the schedule of a state machine. */
 export const ScheduledItem = Schema.Struct({
@@ -227,7 +137,7 @@ export const RaftStatus = Schema.Struct({
   /** The bootstrap members that have not answered yet, while the cluster is being created. */
   missingBootstrapMembers: Schema.Array(NodeId),
   /** Peers that are not connected because one of the two nodes refuses the other. */
-  refusals: Schema.Array(Schema.Struct({ nodeId: NodeId, reason: Schema.String })),
+  refusals: Refusals,
   groupId: GroupId,
   nodeId: NodeId,
   role: Role,
@@ -260,6 +170,3 @@ export const RaftStatus = Schema.Struct({
   transferTo: Schema.NullOr(NodeId)
 })
 export type RaftStatus = typeof RaftStatus.Type
-
-/** The part of the status whose changes a node announces. */
-export type AnnouncedStatus = Pick<RaftStatus, "role" | "term" | "leader" | "membership" | "transferTo">

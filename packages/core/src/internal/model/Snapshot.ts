@@ -3,7 +3,6 @@
  * there.
  */
 import * as Schema from "effect/Schema"
-import type { LogClock } from "./ApplyMeta.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
 import { Term } from "./Term.ts"
@@ -143,20 +142,26 @@ export const SnapshotMeta = Schema.Struct({
 })
 export type SnapshotMeta = typeof SnapshotMeta.Type
 
-/** What the state machines contribute to a snapshot. Later entries do not change it. */
-export interface ReplicasSnapshot {
-  /** Of the last entry. */
-  readonly clock: LogClock
-  readonly machines: ReadonlyArray<Section>
-  readonly removed: ReadonlyArray<RemovedMachine>
-  readonly chunks: Iterable<Uint8Array>
-}
-
 /** A snapshot of the state machines. Later commands do not change it, even if it is consumed later. */
 export interface MachineSnapshot {
   readonly meta: SnapshotMeta
   /** The bytes of the state, which are encoded while they are consumed. */
   readonly chunks: Iterable<Uint8Array>
+}
+
+/** A state that is being restored from a snapshot. Only the last one that was begun is used. */
+export interface Restoration {
+  /**
+   * Adds the next chunk, which may have any size. Its bytes are never modified, so they may be kept. Should take at
+   * most a few milliseconds.
+   */
+  readonly add: (chunk: Uint8Array) => void
+
+  /** For an `add` that only queues its chunk: decodes for a few milliseconds, and returns whether more is queued. */
+  readonly step?: (() => boolean) | undefined
+
+  /** Replaces the state. Throws, and leaves the state unchanged, if the snapshot is invalid. */
+  readonly finish: () => void
 }
 
 const codec = Schema.fromJsonString(Schema.toCodecJson(SnapshotMeta))

@@ -3,6 +3,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
+import type { Application } from "../calls/Application.ts"
 import type { Action } from "../consensus/Action.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import type { Calls } from "./Calls.ts"
@@ -18,10 +19,11 @@ export const run = Effect.fnUntraced(function* (
   node: Node,
   peers: Peers,
   calls: Calls,
-  snapshots: Snapshots
+  snapshots: Snapshots,
+  application: Application
 ) {
   const outbox = new Outbox(peers.send)
-  const roles = yield* RoleFibers.make(node, peers.send, snapshots.onDisk?.copyForPeer)
+  const roles = yield* RoleFibers.make(node, peers.send, application.copyForPeer)
   let { snapshotIndex } = node.recovered
   while (true) {
     const batch = yield* Queue.takeAll(node.mailbox.queue)
@@ -36,6 +38,7 @@ export const run = Effect.fnUntraced(function* (
     if (after.commitIndex > before.commitIndex)
       yield* Queue.offer(node.applyCh, { log: after.log, commitIndex: after.commitIndex, snapshotIndex })
     if (hasStatusChanged(before, after)) yield* announce(node)
+    application.onTurn?.(turn)
     snapshots.onTurn(turn)
     yield* peers.onTurn(turn)
     yield* roles.reconcile(after)

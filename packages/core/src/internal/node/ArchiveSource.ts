@@ -9,10 +9,8 @@ import type * as Scope from "effect/Scope"
 import type { RaftLog } from "../consensus/RaftLog.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
-import type { Applier } from "../replica/Applier.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
-import type { Calls } from "./Calls.ts"
-import type { ArchiveObserver, Node } from "./Node.ts"
+import type { ArchiveObserver, Host } from "../host/Host.ts"
 
 export interface ArchiveSource {
   /** Calls the observer until the Scope closes, first with what is already applied. A node has at most one. */
@@ -34,12 +32,7 @@ export interface ArchiveSource {
 }
 
 /** `context` has the registry and the attributes of the node's metrics. */
-export const make = (
-  node: Node,
-  { appliedBeyond, appliedIndex, replicas }: Applier,
-  calls: Calls,
-  context: Context.Context<never>
-): ArchiveSource => ({
+export const make = (node: Host, context: Context.Context<never>): ArchiveSource => ({
   attach: Effect.fnUntraced(function* (observer) {
     const register = (metric: Metric.Gauge<number>, read: () => number) =>
       Metric.registerUnsafe(metric, context, {
@@ -52,7 +45,7 @@ export const make = (
       register(RaftMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1))
     ]
     node.archive.current = observer
-    observer.onApplied(node.state().log, appliedIndex())
+    observer.onApplied(node.state().log, node.raft.applier.appliedIndex())
     yield* Effect.addFinalizer(() =>
       Effect.sync(() => {
         node.archive.current = undefined
@@ -64,10 +57,13 @@ export const make = (
   log: () => node.state().log,
   snapshot: () => node.state().snapshot,
   lastChangeIndex: () =>
-    Math.max(replicas.lastChangeIndex(), ...replicas.all.map(({ migrationIndex }) => migrationIndex() ?? 0)),
+    Math.max(
+      node.replicas.lastChangeIndex(),
+      ...node.replicas.all.map(({ migrationIndex }) => migrationIndex() ?? 0)
+    ),
   isNewCluster: node.recovered.history === "None",
-  refuseProposals: calls.refuseProposals,
-  awaitApplied: Effect.suspend(() => appliedBeyond(node.state().log.lastIndex - 1)),
+  refuseProposals: node.raft.calls.refuseProposals,
+  awaitApplied: Effect.suspend(() => node.raft.applier.appliedBeyond(node.state().log.lastIndex - 1)),
   logMillis: () =>
     Timestamps.current(node.state(), { nowMillis: node.nowMillis(), wallMillis: node.wallMillis() })
 })

@@ -15,9 +15,8 @@ import type { MigrationBatch, RequestMigration } from "../model/RaftMessage.ts"
 import * as EngineCheck from "../peers/EngineCheck.ts"
 import * as MigrationHistory from "../replica/MigrationHistory.ts"
 import type { Replica } from "../replica/Replica.ts"
-import type { Node } from "./Node.ts"
-import type { Peers } from "./Peers.ts"
-import type { RunningNode } from "./RunningNode.ts"
+import type { Host } from "../host/Host.ts"
+import type { ProposingNode } from "../calls/Proposals.ts"
 
 /** The requests that this node has got as the leader. One that is dropped is sent again. */
 export type Requests = Queue.Queue<RequestMigration>
@@ -26,7 +25,7 @@ export const makeRequests: Effect.Effect<Requests> = Queue.sliding<RequestMigrat
 
 /** Proposes one request at a time, so that the requests of several nodes make one entry. */
 export const serve = Effect.fnUntraced(function* (
-  running: RunningNode,
+  calls: ProposingNode,
   replica: Replica,
   requests: Requests
 ) {
@@ -37,7 +36,7 @@ export const serve = Effect.fnUntraced(function* (
     if (id !== machine.id || MigrationHistory.isSettled(migrations(), batch)) continue
     const earlier = migrations().failures
     // If the proposal fails, its sender asks again.
-    yield* Effect.result(running.propose(MigrationHistory.toEntry(machine, batch)))
+    yield* Effect.result(calls.propose(MigrationHistory.toEntry(machine, batch)))
     // The failure of one of this binary's own migrations stops the node, which logs it.
     const unreported = migrations().failures.filter(
       (failure) => !earlier.includes(failure) && !own.has(failure.hash)
@@ -53,17 +52,17 @@ export const serve = Effect.fnUntraced(function* (
 
 /** Names this node's engine in the log whenever it becomes the leader after one with a different engine. Its evaluator waits for that. */
 export const announceEngine = Effect.fnUntraced(function* (
-  node: Node,
-  running: RunningNode,
+  node: Host,
+  calls: ProposingNode,
   replica: Replica
 ) {
   let checkedTerm = 0
   while (true) {
     yield* until(node.status, ({ role, term }) => role === "Leader" && term > checkedTerm)
     const { currentTerm } = node.state()
-    yield* until(node.applied, (applied) => applied > 0 && running.replicas.clock.term >= currentTerm)
+    yield* until(node.applied, (applied) => applied > 0 && node.replicas.clock.term >= currentTerm)
     if (replica.lifecycle() === "Removed" || !replica.replayCheck!.differsFrom()) checkedTerm = currentTerm
-    else if (!(yield* Effect.isSuccess(running.propose(MigrationHistory.toEntry(replica.machine, "None")))))
+    else if (!(yield* Effect.isSuccess(calls.propose(MigrationHistory.toEntry(replica.machine, "None")))))
       yield* Effect.sleep(node.config.heartbeatIntervalMillis)
   }
 })
@@ -92,12 +91,8 @@ const findRefusal = (replica: Replica, batch: MigrationBatch): MigrationFailed |
 }
 
 /** Opens the gate when the state has all migrations of this binary. Fails, which stops the node, if it never will. */
-export const run = Effect.fnUntraced(function* (
-  node: Node,
-  running: RunningNode,
-  replica: Replica,
-  { requests, send }: Pick<Peers, "send"> & { readonly requests: Requests }
-) {
+export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, requests: Requests) {
+  const { calls, peers, statusWatch } = node.raft
   const { lifecycle, machine, migrations } = replica
   const { list } = machine.migrations!
   const hashes = MigrationHistory.hashList(list)
@@ -113,7 +108,12 @@ export const run = Effect.fnUntraced(function* (
     const leader = NodeState.leaderOf(state)
     if (leader === null) return
     // Those voters would stop at the entry, and might take the quorum with them.
-    const mismatch = EngineCheck.checkVoters(machine, state, running.attributesOf, describeBatch(batch))
+    const mismatch = EngineCheck.checkVoters(
+      machine,
+      state,
+      peers.endpoint.attributesOf,
+      describeBatch(batch)
+    )
     if (mismatch !== undefined && !isNew(replica)) return yield* mismatch
     // A new cluster gets its whole list, which is no news.
     if (batch.position !== loggedPosition && node.recovered.history !== "None")
@@ -126,7 +126,7 @@ export const run = Effect.fnUntraced(function* (
       batch
     } as const
     if (leader === state.self) yield* Queue.offer(requests, message)
-    else send(leader, message)
+    else peers.send(leader, message)
   })
 
   const requestOrFail = Effect.fnUntraced(function* (batch: MigrationBatch) {
@@ -134,7 +134,7 @@ export const run = Effect.fnUntraced(function* (
     const refusal = findRefusal(replica, batch)
     if (refusal === undefined) return yield* request(batch)
     // Entries that this node has not applied yet may have some of the migrations, or an operator's request for a retry.
-    const isCurrent = yield* Effect.isSuccess(running.confirmRead({ mayUseLease: false }))
+    const isCurrent = yield* Effect.isSuccess(calls.confirmRead({ mayUseLease: false }))
     if (isCurrent && migrations() === history) return yield* refusal
   })
 
@@ -142,11 +142,11 @@ export const run = Effect.fnUntraced(function* (
     // The only voter passes its check before it has replayed its log.
     yield* until(node.applied, (applied) => applied >= startIndex)
     // A machine that is being added waits for all members. If this node were not ready, the rollout would not reach them.
-    if (running.migrationGate.isAdding()) node.health.isMigrating = false
-    yield* until(node.applied, () => !running.admission.isWaiting(replica))
+    if (node.migrationGate.isAdding()) node.health.isMigrating = false
+    yield* until(node.applied, () => !node.admission.isWaiting(replica))
     while (!isDecided()) {
       const history = migrations()
-      const retry = running.nextStatus(node.nowMillis() + node.config.electionTimeoutMillis)
+      const retry = statusWatch.next(node.nowMillis() + node.config.electionTimeoutMillis)
       yield* requestOrFail(MigrationHistory.toBatch(list, countApplied()))
       yield* Effect.raceFirst(
         until(node.applied, () => migrations() !== history),
@@ -161,5 +161,5 @@ export const run = Effect.fnUntraced(function* (
   const changed = findChanged()
   if (changed !== undefined) return yield* changed
   node.health.isMigrating = false
-  running.migrationGate.open()
+  node.migrationGate.open()
 })

@@ -20,36 +20,29 @@ import type { Action, Persist } from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as Transition from "../consensus/Transition.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { Membership, PeerAddress } from "../model/Membership.ts"
+import type { Membership } from "../model/Membership.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
-import type { AnnouncedStatus, ArchiveStatus } from "../model/RaftStatus.ts"
-import type { RecordedDigests } from "../model/StateDigest.ts"
-import * as V8Version from "../model/V8Version.ts"
+import type { AnnouncedStatus } from "../model/NodeStatus.ts"
+import type { LogStore } from "../ports/RaftStorage.ts"
 import { RaftTrace } from "../trace/RaftTrace.ts"
 import { HealthMonitor } from "../trace/Health.ts"
-import type { ApplyMessage, LogObserver } from "../replica/Applier.ts"
+import type { ApplyMessage } from "../replica/Applier.ts"
 import * as Mailbox from "./Mailbox.ts"
 import * as Recovery from "./Recovery.ts"
 import type { Supervisor } from "./Supervisor.ts"
-import type { Machine } from "../machine/Machine.ts"
 
 /** The options of a node. The caller has checked all ids. */
 export interface Options {
-  readonly machines: ReadonlyArray<Machine>
   readonly clusterName: ClusterName
   readonly groupId: GroupId
   readonly nodeId: NodeId
   readonly preferredLeader?: NodeId | undefined
   /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
   readonly membership: Membership
-  /** The current addresses of members, by node id. */
-  readonly addresses: ReadonlyMap<string, PeerAddress>
-  /** The address of this node, if it was configured. */
-  readonly address: PeerAddress | null
   readonly config: ResolvedConfig
-  readonly acceptHistory?: boolean | undefined
-  readonly release?: string | undefined
-  readonly attributes: Readonly<Record<string, string>>
+  /** The open store (the `Persister` of the labs), from `Recovery.openStore`. */
+  readonly store: LogStore
+  readonly prepared?: Recovery.Prepared | undefined
 }
 
 /** The rules that a node runs. Tests replace them with faulty ones, to check that the simulator finds the fault. */
@@ -59,19 +52,11 @@ export const RaftRules = Context.Reference<Rules>("@effect-raft/core/RaftRules",
   defaultValue: () => Transition.apply
 })
 
-/** The archiver of a node (see ArchiveSource). Its functions run in the node's fibers, and must not throw. */
-export interface ArchiveObserver extends LogObserver {
-  readonly onConfirmed: (digests: RecordedDigests) => void
-  /** At `index`, a member had a different state than the majority. */
-  readonly onOutvoted: (index: number) => void
-  readonly status: () => ArchiveStatus
-}
-
 export type Node = Effect.Success<ReturnType<typeof make>>
 
-/** Recovers the state from the store, which stays open until the Scope closes. Starts no fiber. */
+/** Recovers the state from the store. Starts no fiber. */
 export const make = Effect.fnUntraced(function* (options: Options, supervisor: Supervisor) {
-  const { clusterName, config, groupId, membership, nodeId } = options
+  const { clusterName, config, groupId, membership, nodeId, prepared, store } = options
   const clock = yield* Clock.Clock
   const random = yield* Random.Random
   const tracer = (yield* RaftTrace)(nodeId)
@@ -86,17 +71,16 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
 
   const owner = { clusterName, groupId, nodeId }
-  const { actions, disk, bootstrapMembers, digests, history, identity, state, store } =
-    yield* Recovery.recover({
-      machines: options.machines,
-      owner,
-      config,
-      preferredLeader: options.preferredLeader,
-      membership,
-      acceptHistory: options.acceptHistory,
-      newRequestId: randomNumber,
-      takeReadings
-    })
+  const { actions, bootstrapMembers, identity, state } = yield* Recovery.recover({
+    store,
+    prepared,
+    owner,
+    config,
+    preferredLeader: options.preferredLeader,
+    membership,
+    newRequestId: randomNumber,
+    takeReadings
+  })
   tracer.onStart?.(state, nowMillis())
   const stateRef = MutableRef.make(state)
 
@@ -107,16 +91,14 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const snapshotIndex = state.snapshot?.lastIndex ?? LogIndex.zero
   yield* Queue.offer(applyCh, { log: state.log, commitIndex: state.commitIndex, snapshotIndex })
   const applied = yield* SubscriptionRef.make(LogIndex.zero)
-  const checked = yield* Latch.make(history === "None")
+  const checked = yield* Latch.make(prepared?.needsCheck !== true)
 
   return {
     owner,
     config,
     store,
-    /** The state on disk; absent if all states are in memory. */
-    disk,
     /** What the node found in its store when it started. */
-    recovered: { identity, bootstrapMembers, digests, history, snapshotIndex, term: state.currentTerm },
+    recovered: { identity, bootstrapMembers, snapshotIndex, term: state.currentTerm },
     supervisor,
     tracer,
     rules: yield* RaftRules,
@@ -129,7 +111,6 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     randomNumber,
     /** Identifies this run of the node to its peers. */
     runId: randomNumber(),
-    v8: V8Version.read(),
     /** The state of the Raft rules. Only a turn assigns it. */
     stateRef,
     /** The state as of the last turn. */
@@ -143,10 +124,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     status: yield* SubscriptionRef.make(statusOf(state, false)),
     /** The index of the last applied entry. The applier sets it after each batch. */
     applied,
-    /** Opens when the state has passed its check (see StartCheck). Until then the node saves no state. */
+    /** Opens when the application has checked its state, if it does that. Until then the node saves no state. */
     checked,
-    /** Empty without an archive. */
-    archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
     health: new HealthMonitor({
       state: () => MutableRef.get(stateRef),
       appliedIndex: () => SubscriptionRef.getUnsafe(applied),

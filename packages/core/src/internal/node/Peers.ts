@@ -4,11 +4,11 @@
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import { isForwardingMessage } from "../calls/Forwarding.ts"
 import type { PeerLost, Received } from "../consensus/Event.ts"
 import { until } from "../model/Condition.ts"
+import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { RaftMessage } from "../model/RaftMessage.ts"
+import { concernsRules, type RaftMessage } from "../model/RaftMessage.ts"
 import {
   type Endpoint,
   InvalidAddress,
@@ -16,41 +16,44 @@ import {
   TransportError,
   type TransportHandler
 } from "../ports/RaftTransport.ts"
-import * as Signature from "../model/Signature.ts"
-import * as SupportedVersion from "../replica/SupportedVersion.ts"
-import * as V8Version from "../model/V8Version.ts"
 import * as CatchUpLog from "../peers/CatchUpLog.ts"
 import * as DroppedMessages from "../peers/DroppedMessages.ts"
-import * as EngineCheck from "../peers/EngineCheck.ts"
 import * as Handshakes from "../peers/Handshakes.ts"
-import type { Node, Options } from "./Node.ts"
+import type { Node } from "./Node.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
-import * as Releases from "../peers/Releases.ts"
 import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
+
+export interface Options extends Pick<Handshakes.Options, "address" | "machines"> {
+  /** The current addresses of members, by node id, where they differ from those in the log. */
+  readonly addresses?: ReadonlyMap<string, PeerAddress>
+  /** What the node tells its peers when they connect. Raft does not read it. */
+  readonly attributes?: Readonly<Record<string, string>>
+  /** Where this process is reached, for messages. Default: its address. */
+  readonly location?: string
+}
 
 export interface Peers {
   readonly endpoint: Endpoint
   readonly handshakes: Handshakes.Handshakes
   /** Returns `false` if the message was dropped. */
   readonly send: (to: NodeId, message: RaftMessage) => boolean
-  /** Forwarded commands, their replies and digests, in order with the losses of connections. */
+  /** Forwarded commands, their replies and the application's messages, in order with the losses of connections. */
   readonly inbox: Queue.Dequeue<Received | PeerLost>
   readonly connected: ReadonlySet<NodeId>
-  readonly releases: Releases.Releases
   /** Follows changes of the membership, and logs what the rules have found wrong with a peer or with this log. */
   readonly onTurn: (turn: Turn) => Effect.Effect<void>
 }
 
 /** Connects until the Scope closes. */
 export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
-  const { address, attributes, machines, nodeId } = options
+  const { address, addresses = new Map(), attributes = {}, machines } = options
+  const { nodeId } = node.owner
   const { mailbox, supervisor, tracer } = node
-  const engine = machines.find(({ kind }) => kind === "Disk")?.evaluation?.engine()
   const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
   const dropped = yield* DroppedMessages.make(node.nowMillis)
   const catchUpLog = CatchUpLog.make(node.nowMillis)
-  const directory = PeerDirectory.make(node.state, options.addresses)
+  const directory = PeerDirectory.make(node.state, addresses)
   const connected = new Set<NodeId>()
 
   const isRestored = (applied: number) => applied >= node.recovered.snapshotIndex
@@ -67,11 +70,8 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     self: nodeId,
     identity: node.recovered.identity,
     runId: node.runId,
-    location: [address ?? "an unknown address", ...Object.values(attributes)].join(", ").slice(0, 100),
-    machines: machines.map(({ name, signatures }) => ({
-      name,
-      signatureHashes: signatures().map((signature) => signature && Signature.hash(signature))
-    })),
+    location: (options.location ?? address ?? nodeId).slice(0, 100),
+    machines,
     membership: node.recovered.bootstrapMembers,
     address,
     state: node.state,
@@ -91,12 +91,8 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     onMessage: (from, message) => {
       if (supervisor.stopped() !== undefined || !handshakes.acceptsMessagesFrom(from)) return
       const event: Received = { _tag: "Received", from, message }
-      const isForRules =
-        !isForwardingMessage(message) &&
-        message._tag !== "StateDigest" &&
-        message._tag !== "RequestCheck" &&
-        message._tag !== "RequestMigration"
-      if (!(isForRules ? mailbox.offerMessage(event) : Queue.offerUnsafe(inbox, event))) dropped.onQueueFull()
+      const isQueued = concernsRules(message) ? mailbox.offerMessage(event) : Queue.offerUnsafe(inbox, event)
+      if (!isQueued) dropped.onQueueFull()
     },
     onPeerLost: (peer) => {
       connected.delete(peer)
@@ -110,16 +106,9 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       reportPeers()
     }
   }
-  const release = Releases.toAttributes(machines, options.release)
   const endpoint = yield* (yield* RaftTransport).open({
     ...node.owner,
-    attributes: {
-      ...attributes,
-      ...release,
-      ...SupportedVersion.toAttributes(machines, node.config),
-      ...(node.v8 !== undefined && { [V8Version.attribute]: node.v8 }),
-      ...EngineCheck.attributesOf(engine)
-    },
+    attributes,
     peers: directory.peers(),
     handler
   })
@@ -134,27 +123,18 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     yield* supervisor.fork("firstElection", Effect.andThen(until(node.applied, isRestored), report))
   }
 
-  const checkEngines = EngineCheck.make(engine, endpoint)
   const peers: Peers = {
     endpoint,
     handshakes,
     inbox,
     connected,
-    releases: Releases.make({
-      own: release,
-      state: node.state,
-      connected,
-      attributesOf: endpoint.attributesOf
-    }),
     send: (to, message) => {
       tracer.onSend?.(to, message)
       return endpoint.send(to, message)
     },
     onTurn: (turn) => {
       directory.onTurn(turn.before, turn.after)
-      const logs = logActions(turn, dropped, catchUpLog)
-      const warnings = checkEngines(turn)
-      return warnings === undefined ? logs : Effect.andThen(logs, warnings)
+      return logActions(turn, dropped, catchUpLog)
     }
   }
   return peers

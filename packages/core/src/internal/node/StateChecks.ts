@@ -8,39 +8,30 @@ import * as NodeState from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 import * as V8Version from "../model/V8Version.ts"
-import type { Applier, Observers } from "../replica/Applier.ts"
-import type { Calls } from "./Calls.ts"
+import type { DiskSnapshots } from "../replica/DiskSnapshots.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
-import type { Node } from "./Node.ts"
+import type { Host } from "../host/Host.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
-import type { Peers } from "./Peers.ts"
-import type { Snapshots } from "./Snapshots.ts"
 import * as StartCheck from "../checks/StartCheck.ts"
 
 export interface StateChecks extends Pick<StartCheck.StartCheck, "replayed"> {
-  readonly observers: Pick<Observers, "consistencyCheck" | "startCheck">
+  readonly consistencyCheck: ConsistencyCheck.ConsistencyCheck
+  readonly startCheck: StartCheck.StartCheck
   /** Handles `RequestCheck` and `StateDigest` from a member. */
   readonly onMessage: (from: NodeId, message: RaftMessage) => void
   /** Forks the check of the start. */
   readonly start: (catchUp: StartCheck.Peers["catchUp"]) => Effect.Effect<unknown, never, Scope.Scope>
 }
 
-export const make = Effect.fnUntraced(function* (parts: {
-  readonly node: Node
-  readonly peers: Peers
-  readonly applier: Applier
-  readonly calls: Calls
-  readonly snapshots: Snapshots
-  /** Closes when the node's fibers have ended, and its store is still open. */
-  readonly lastScope: Scope.Scope
-}) {
-  const { applier, calls, lastScope, node, peers, snapshots } = parts
+export const make = Effect.fnUntraced(function* (node: Host, onDisk: DiskSnapshots | undefined) {
+  const { lastScope, replicas } = node
+  const { applier, calls, peers } = node.raft
   const { fork } = node.supervisor
   const self = node.owner.nodeId
-  const startCheck = StartCheck.make(node, applier.replicas)
-  const record = yield* StartCheck.startRecording(node, applier.replicas, lastScope, {
+  const startCheck = StartCheck.make(node, replicas)
+  const record = yield* StartCheck.startRecording(node, replicas, lastScope, {
     identity: peers.handshakes.identity,
-    commit: snapshots.onDisk?.commit ?? Effect.void
+    commit: onDisk?.commit ?? Effect.void
   })
 
   /** Requests for a `Check` entry. Simultaneous ones share an entry; if that is refused or lost, the node asks again. */
@@ -56,7 +47,7 @@ export const make = Effect.fnUntraced(function* (parts: {
       others.map((peer) => peers.endpoint.attributesOf(peer)[V8Version.attribute])
     )
 
-  const database = applier.replicas.all.find(({ machine }) => machine.kind === "Disk")?.machine.name
+  const database = replicas.all.find(({ machine }) => machine.kind === "Disk")?.machine.name
   const consistencyCheck = yield* ConsistencyCheck.make({
     self,
     intervalMillis: node.config.consistencyCheckIntervalMillis,
@@ -87,11 +78,11 @@ export const make = Effect.fnUntraced(function* (parts: {
   const onChecked = Effect.sync(() => {
     if (node.recovered.history === "Accept") record(undefined)
     consistencyCheck.onChecked()
-    snapshots.onApplied()
   })
 
   const checks: StateChecks = {
-    observers: { consistencyCheck, startCheck },
+    consistencyCheck,
+    startCheck,
     replayed: startCheck.replayed,
     onMessage: (from, message) => {
       if (message._tag === "StateDigest") consistencyCheck.onReport(from, message)

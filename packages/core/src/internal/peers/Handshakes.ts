@@ -17,7 +17,7 @@ import * as ErrorText from "../model/ErrorText.ts"
 import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { RaftStatus } from "../model/RaftStatus.ts"
+import type { Refusals } from "../model/NodeStatus.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import { DuplicateNode } from "../../RaftError.ts"
 import type { LogStore, StorageError } from "../ports/RaftStorage.ts"
@@ -40,7 +40,7 @@ export interface Handshakes {
    */
   readonly acceptsMessagesFrom: (peer: NodeId) => boolean
   /** Peers that are not connected because one of the two nodes refuses the other. */
-  readonly refusals: () => RaftStatus["refusals"]
+  readonly refusals: () => Refusals
   readonly identity: () => StoredIdentity
   readonly clusterId: () => ClusterId | null
   /** The bootstrap members without which the cluster cannot be created; empty when it is created. */
@@ -59,6 +59,7 @@ export interface Options {
   readonly runId: number
   /** Where this process is reached, for messages. */
   readonly location: string
+  /** What the node replicates. It refuses a peer that replicates something else. */
   readonly machines: Introduction["machines"]
   /** The initial membership of a new cluster. */
   readonly membership: Membership.Membership
@@ -102,7 +103,7 @@ const makeRefusals = (state: () => NodeState) => {
       if (refused.size > maxRefused) refused.delete(oldest!)
     },
     delete: (peer: NodeId): void => void refused.delete(peer),
-    all: (): RaftStatus["refusals"] =>
+    all: (): Refusals =>
       Array.from(refused.keys()).flatMap((nodeId) => {
         const reason = reasonOf(nodeId)
         return reason === undefined ? [] : [{ nodeId, reason }]

@@ -4,7 +4,7 @@ import type { Machine } from "../machine/Machine.ts"
 import type { StateBackend } from "../machine/StateBackend.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
-import { CommandDefect, type CommandResult, MissingReply, type Tagged } from "../model/Handler.ts"
+import { CommandDefect, type CommandResult, inCommand, MissingReply, type Tagged } from "../model/Handler.ts"
 import { toCall } from "../model/IdempotencyKey.ts"
 import * as LocalCause from "../model/LocalCause.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
@@ -54,7 +54,7 @@ export const make = (replica: CommandTarget, backend: StateBackend, planner: Pla
       const isApplied = cause instanceof MissingReply
       planner.end(isApplied)
       if (cause instanceof StorageError || cause instanceof EngineMismatch) throw cause
-      const thrown = command === undefined ? cause : LocalCause.inCommand(machine.name, command._tag, cause)
+      const thrown = command === undefined ? cause : inCommand(machine.name, command._tag, cause)
       if (!(cause instanceof CommandDefect)) throw thrown
       result = new CommandFailed({
         index: meta.index,

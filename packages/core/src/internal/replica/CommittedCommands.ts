@@ -27,7 +27,9 @@ export interface Committed<Command> extends EntryId {
 }
 
 /** A node's log, and how far it is applied. */
-interface AppliedLog extends Pick<Applier, "appliedIndex" | "restoredIndex" | "tookEffect"> {
+interface AppliedLog extends Pick<Applier, "appliedIndex" | "restoredIndex"> {
+  /** Whether the state machine has applied the command of that entry. */
+  readonly tookEffect: (index: LogIndex.LogIndex) => boolean
   readonly state: () => { readonly log: RaftLog.RaftLog }
   /** Waits until an entry after `index` is applied. Fails when the node stops or is outdated. */
   readonly appliedBeyond: (index: LogIndex.LogIndex) => Effect.Effect<void, RaftError>

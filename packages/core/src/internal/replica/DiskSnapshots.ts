@@ -10,7 +10,7 @@ import * as Stream from "effect/Stream"
 import type { Copy } from "../../OnDisk.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { MachineSnapshot, ReplicasSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
+import type { MachineSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as BackupCheck from "../snapshots/BackupCheck.ts"
 import { bytesOf, type DiskState } from "../snapshots/DiskState.ts"
@@ -18,6 +18,7 @@ import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import type { Applier } from "./Applier.ts"
+import type { Replicas, ReplicasSnapshot } from "./Replicas.ts"
 
 /** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
 const commitMillis = 100
@@ -34,7 +35,7 @@ const heldLogFactor = 4
 
 export interface DiskSnapshots {
   /** Makes the state on disk durable, and then writes the snapshot of the machines in memory. */
-  readonly store: Pick<SnapshotStore, "writer">
+  readonly writer: (meta: SnapshotMeta) => ReturnType<SnapshotStore["writer"]>
   /** A snapshot of all machines after the same entry: the last applied or a later one. */
   readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
   /**
@@ -54,6 +55,7 @@ export interface DiskSnapshots {
 
 /** What commits and copies need of their node. */
 interface CommittingNode {
+  readonly replicas: Replicas
   readonly config: ResolvedConfig
   readonly state: () => NodeState
   /** Opens when the state has passed the start check. */
@@ -67,7 +69,7 @@ export const make = (
   applier: Applier,
   describe: (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta
 ): DiskSnapshots => {
-  const { replicas } = applier
+  const { replicas } = node
   const replica = replicas.onDisk!
   const backupCheck = BackupCheck.make(disk.machine)
   let copiesForPeers = 0
@@ -150,7 +152,7 @@ export const make = (
   })
 
   return {
-    store: { writer: ({ meta }) => Effect.andThen(commit, disk.markWriter(meta)) },
+    writer: (meta) => Effect.andThen(commit, disk.markWriter(meta)),
     backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
       meta: snapshot.meta,
       chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))

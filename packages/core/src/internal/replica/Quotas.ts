@@ -15,6 +15,7 @@ import type { DiskState } from "../snapshots/DiskState.ts"
 import type { ProposingNode } from "../calls/Proposals.ts"
 import type { Applier } from "./Applier.ts"
 import type { Replica } from "./Replica.ts"
+import type { Replicas } from "./Replicas.ts"
 
 export interface Quota {
   readonly replicas: ReadonlyArray<Replica>
@@ -26,6 +27,7 @@ export interface Quota {
 
 /** What the quotas need of their node. */
 interface QuotaNode {
+  readonly replicas: Replicas
   readonly config: ResolvedConfig
   readonly disk: DiskState | undefined
   readonly state: () => NodeState
@@ -67,7 +69,7 @@ export const make = (
   calls: Proposer
 ): Effect.Effect<ReadonlyArray<Quota>> =>
   Effect.map(Effect.serviceOption(Heap), (heap) => {
-    const { all } = applier.replicas
+    const { all } = node.replicas
     return [findDisk(node, all), findMemory(node, all, Option.getOrUndefined(heap))]
       .filter((resource) => resource !== undefined)
       .map((resource) => makeQuota(resource, node, applier, calls))

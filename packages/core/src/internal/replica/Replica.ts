@@ -15,12 +15,13 @@ import * as ErrorText from "../model/ErrorText.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
-import type { Restoration, Subscribe, Tagged } from "../model/Handler.ts"
+import type { Subscribe, Tagged } from "../model/Handler.ts"
 import * as Sender from "../model/Sender.ts"
 import * as Signature from "../model/Signature.ts"
 import {
   type MigrationHistory as History,
   nameStateAt,
+  type Restoration,
   type Section,
   type StateName
 } from "../model/Snapshot.ts"

@@ -9,11 +9,12 @@ import { constVoid } from "effect/Function"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { Restoration, Tagged } from "../model/Handler.ts"
+import type { Tagged } from "../model/Handler.ts"
 import * as MachineId from "../model/MachineId.ts"
 import {
   type RemovedMachine,
-  type ReplicasSnapshot,
+  type Restoration,
+  type Section,
   type SnapshotMeta,
   withoutTables
 } from "../model/Snapshot.ts"
@@ -23,7 +24,6 @@ import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as EntryResult from "../sessions/EntryResult.ts"
 import type { Position } from "../snapshots/Position.ts"
 import * as Sections from "../snapshots/Sections.ts"
-import type { SnapshotRestoration } from "../snapshots/SnapshotRestorer.ts"
 import type { ReplayCheck } from "../machine/ReplayCheck.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
 import * as Replica from "./Replica.ts"
@@ -33,6 +33,32 @@ import type { Machine } from "../machine/Machine.ts"
 export interface OpenFiles {
   readonly files: { readonly state: unknown }
   readonly position: Position | undefined
+}
+
+/** What the state machines contribute to a snapshot. Later entries do not change it. */
+export interface ReplicasSnapshot {
+  /** Of the last entry. */
+  readonly clock: LogClock
+  readonly machines: ReadonlyArray<Section>
+  readonly removed: ReadonlyArray<RemovedMachine>
+  readonly chunks: Iterable<Uint8Array>
+}
+
+/** Completes the metadata that Raft has made for a snapshot. */
+export const completeMeta = (
+  meta: SnapshotMeta,
+  { clock, machines, removed }: Omit<ReplicasSnapshot, "chunks">
+): SnapshotMeta => ({
+  ...meta,
+  termStartMillis: clock.termStartMillis,
+  ...(clock.uptimeMillis === 0 ? undefined : { uptimeMillis: clock.uptimeMillis }),
+  machines,
+  ...(removed.length === 0 ? undefined : { removed })
+})
+
+interface ReplicasRestoration extends Restoration {
+  /** The offset of the last machine's section, once the chunks have reached it. */
+  readonly lastOffset: () => number | undefined
 }
 
 export class Replicas {
@@ -177,7 +203,7 @@ export class Replicas {
   }
 
   /** Begins to replace all machines with a snapshot. Its chunks may have any size. */
-  readonly restore = (meta: SnapshotMeta): SnapshotRestoration => {
+  readonly restore = (meta: SnapshotMeta): ReplicasRestoration => {
     const { lastIndex, machines = [], removed = [] } = meta
     const parts = machines.map((section): Restoration => {
       const replica = this.byId.get(MachineId.fromName(section.name))

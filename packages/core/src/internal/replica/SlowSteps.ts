@@ -2,7 +2,8 @@
  * Warns when a handler of the state machine, or a step of a snapshot, restore or digest, blocks the event loop for a fifth
  * of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks cause elections.
  */
-import { lastHandler, type Restoration, type Subscribe } from "../model/Handler.ts"
+import { lastHandler, type Subscribe } from "../model/Handler.ts"
+import type { Restoration } from "../model/Snapshot.ts"
 import { type Machine, intercept } from "../machine/Machine.ts"
 import type { Replica } from "./Replica.ts"
 
@@ -44,12 +45,14 @@ export const make = (options: {
     lastHandler.name = undefined
   }
   const time: Timer = (name, step) => {
+    const outer = lastHandler.name
     lastHandler.name = undefined
     const beganMillis = nowMillis()
     try {
       return step()
     } finally {
       check(name, beganMillis, nowMillis())
+      lastHandler.name = outer
     }
   }
   return { time, check }

@@ -3,8 +3,7 @@
  * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
  */
 import type { Table } from "../../OnDisk.ts"
-import type { Restoration } from "../model/Handler.ts"
-import type { Section } from "../model/Snapshot.ts"
+import type { Restoration, Section } from "../model/Snapshot.ts"
 import { type Group, type Item, makeReader, sizeOf } from "./Item.ts"
 import { beforeAll, compare, type Cursor, type StoredItem, toGroupKey } from "./ItemStore.ts"
 import { Pauses } from "./Pauses.ts"

@@ -7,14 +7,11 @@
  * or when the transfer continued an earlier one, because then the first chunks were not decoded.
  */
 import * as Effect from "effect/Effect"
-import { constVoid } from "effect/Function"
 import { MachineFailure, messageOf, BinaryTooOld, EngineMismatch } from "../../RaftError.ts"
 import * as LocalCause from "../model/LocalCause.ts"
 import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
-import type { SnapshotMeta } from "../model/Snapshot.ts"
-import type { Restoration } from "../model/Handler.ts"
-import type { DiskState } from "./DiskState.ts"
+import type { Restoration, SnapshotMeta } from "../model/Snapshot.ts"
 
 /** A chunk of a leader's snapshot. Each one begins where the previous one ended. */
 export interface ReceivedChunk {
@@ -40,20 +37,21 @@ export interface SnapshotRestorer {
   readonly forget: (index: LogIndex.LogIndex) => void
 }
 
+/** The optional members are for a state machine that copies the end of a snapshot into files of its own. */
 export interface SnapshotRestoration extends Restoration {
-  /** The offset of the last machine's section, once the chunks have reached it. */
-  readonly lastOffset: () => number | undefined
-}
-
-/** The state machines of a node. */
-interface Restorable {
-  readonly restore: (meta: SnapshotMeta) => SnapshotRestoration
-  readonly replacesFiles: (meta: SnapshotMeta) => boolean
+  /** How many bytes of the snapshot `add` needs, as far as that is known from the chunks so far. Default: all. */
+  readonly neededBytes?: () => number
+  /** Reads the rest, and calls `finish` with the number of bytes that stay in the store. */
+  readonly install?: (
+    snapshot: SnapshotReader,
+    finish: (storedBytes: number) => void
+  ) => Effect.Effect<void, Failure>
 }
 
 export interface Restored {
-  readonly meta: SnapshotMeta
-  /** Without a state on disk. */
+  /** The last entry that the state covers. */
+  readonly index: LogIndex.LogIndex
+  /** The size of the stored snapshot. */
   readonly sizeBytes: number
 }
 
@@ -68,10 +66,13 @@ interface Prepared {
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024
 
-export const make = (replicas: Restorable, snapshots: SnapshotStore, disk?: DiskState): SnapshotRestorer => {
+export const make = (
+  begin: (meta: SnapshotMeta) => SnapshotRestoration,
+  snapshots: SnapshotStore
+): SnapshotRestorer => {
   let arriving: Prepared | undefined
 
-  const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: replicas.restore(meta), bytes: 0 })
+  const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: begin(meta), bytes: 0 })
 
   const take = ({ data, offset, snapshot }: ReceivedChunk): Prepared | undefined => {
     const isNext = arriving?.meta.id === snapshot.id && arriving.bytes === offset
@@ -83,15 +84,7 @@ export const make = (replicas: Restorable, snapshots: SnapshotStore, disk?: Disk
   const read = Effect.fnUntraced(function* (reader: SnapshotReader) {
     const { meta, sizeBytes } = reader
     const prepared = yield* attempt(meta, () => prepare(meta))
-    const last = meta.machines?.at(-1)
-    // The files read the bytes of their state themselves.
-    const end = () =>
-      disk === undefined || last?.name !== disk.machine
-        ? sizeBytes
-        : Math.min(
-            sizeBytes,
-            (prepared.restoration.lastOffset() ?? Infinity) + last.sessionBytes + last.scheduleBytes
-          )
+    const end = () => Math.min(sizeBytes, prepared.restoration.neededBytes?.() ?? Infinity)
     while (prepared.bytes < end()) {
       const chunk = yield* reader.read(prepared.bytes, readBytes)
       yield* attempt(meta, () => add(prepared, chunk))
@@ -110,18 +103,12 @@ export const make = (replicas: Restorable, snapshots: SnapshotStore, disk?: Disk
     const hasArrived = arriving?.meta.id === meta.id && arriving.bytes === sizeBytes
     const arrived = hasArrived ? arriving : undefined
     arriving = undefined
-    const prepared = arrived ?? (yield* read(reader))
-    const offset = prepared.restoration.lastOffset()
-    const replace = (switchFiles: () => void, storedBytes = sizeBytes) =>
-      attempt(meta, () => {
-        switchFiles()
-        prepared.restoration.finish()
-        onReplaced({ meta, sizeBytes: storedBytes })
-      })
-    // Without the offset the snapshot is incomplete, which `finish` reports.
-    yield* disk !== undefined && offset !== undefined && replicas.replacesFiles(meta)
-      ? disk.install(reader, offset, (switchFiles) => replace(switchFiles, offset))
-      : replace(constVoid)
+    const { restoration } = arrived ?? (yield* read(reader))
+    const finish = (storedBytes: number): void => {
+      restoration.finish()
+      onReplaced({ index: meta.lastIndex, sizeBytes: storedBytes })
+    }
+    yield* restoration.install?.(reader, finish) ?? attempt(meta, () => finish(sizeBytes))
   }, Effect.scoped)
 
   const orForget = <A>(use: () => A): A | undefined => {
@@ -165,7 +152,8 @@ const add = (prepared: Prepared, chunk: Uint8Array): void => {
 
 const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? false
 
-const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
+/** Runs a step of the restoration of that snapshot. */
+export const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
 
 export type Failure = MachineFailure | BinaryTooOld | EngineMismatch | StorageError

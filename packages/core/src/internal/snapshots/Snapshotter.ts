@@ -16,9 +16,10 @@ import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as Configurations from "../consensus/Configurations.ts"
 import type { SnapshotTaken } from "../consensus/Event.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
+import type { LogEntry } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { MachineSnapshot, ReplicasSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
+import type { MachineSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 
@@ -40,14 +41,27 @@ const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number =>
 const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): number =>
   Math.min(bytesUntilDue(config, snapshotBytes), Math.max(config.snapshotAtLeastBytes, snapshotBytes / 2))
 
-/** The state machines after the entry at `index`. */
-export interface SnapshotSource {
+export interface CapturedSnapshot extends MachineSnapshot {
+  /** Replaces the writer of the store, for a state machine that must make its own files durable first. */
+  readonly writer?: ReturnType<SnapshotStore["writer"]> | undefined
+}
+
+/** What only the state machine knows about the right moment for a snapshot. */
+export interface SnapshotHints {
+  /** The log must not be compacted now. */
+  readonly isLogHeld?: boolean | undefined
+  /** A snapshot is due at once unless one covers this index. */
+  readonly dueIndex?: number
+  /** The size of the state machine's own files, which its snapshots omit. */
+  readonly onDiskBytes?: number | undefined
+}
+
+/** The state machine after the entry at `index`. */
+export interface SnapshotSource extends SnapshotHints {
   readonly log: RaftLog.RaftLog
   readonly index: LogIndex.LogIndex
-  /** See `Replicas.lastChangeIndex`. A binary without the old code or engine starts only from a later snapshot. */
-  readonly machineChangeIndex: number
   /** Captures the current state. */
-  readonly snapshot: () => MachineSnapshot
+  readonly snapshot: () => CapturedSnapshot
 }
 
 export interface Snapshotter {
@@ -73,25 +87,24 @@ export const make = (options: {
   /** The last index of the newest snapshot on disk. */
   readonly lastIndex: LogIndex.LogIndex
   readonly onTaken: (event: SnapshotTaken) => void
-  /** The size of a state on disk, which its snapshots omit. */
-  readonly onDiskBytes?: (() => number) | undefined
 }): Effect.Effect<Snapshotter> =>
   Effect.gen(function* () {
     const { config, store } = options
-    const inbox = yield* Queue.dropping<MachineSnapshot>(1)
+    const inbox = yield* Queue.dropping<CapturedSnapshot>(1)
     const failures = FailedSnapshots.make("Take")
     let lastIndex = options.lastIndex
     /** The size of the newest snapshot. */
     let snapshotBytes = 0
-    const sizeBytes = () => snapshotBytes + (options.onDiskBytes?.() ?? 0)
+    const stateBytes = ({ onDiskBytes = 0 }: SnapshotHints) => snapshotBytes + onDiskBytes
     let isBusy = false
 
-    const isDue = ({ index, log, machineChangeIndex }: SnapshotSource, dueBytes: number): boolean =>
-      machineChangeIndex > lastIndex ||
+    const isDue = ({ dueIndex = 0, index, log }: SnapshotSource, dueBytes: number): boolean =>
+      dueIndex > lastIndex ||
       index - lastIndex >= config.snapshotEveryEntries ||
       RaftLog.bytesBetween(log, LogIndex.plus(lastIndex, 1), index) >= dueBytes
 
     const consider = (state: SnapshotSource, dueBytes: number): void => {
+      if (state.isLogHeld === true) return
       if (isBusy || !isDue(state, dueBytes)) return
       // The entry is no longer in the log, because a leader's snapshot has been installed and will replace this state.
       if (state.index <= state.log.base.index) return
@@ -103,8 +116,8 @@ export const make = (options: {
      * until a major collection, which would be every snapshot since then.
      */
     const write = Effect.fnUntraced(
-      function* ({ meta, chunks }: MachineSnapshot) {
-        const writer = yield* store.writer({ meta, purpose: "Take" })
+      function* ({ meta, chunks, writer: ownWriter }: CapturedSnapshot) {
+        const writer = yield* ownWriter ?? store.writer({ meta, purpose: "Take" })
         let written = 0
         let beganMillis = options.nowMillis()
         for (const chunk of encoded(chunks)) {
@@ -135,8 +148,8 @@ export const make = (options: {
     )
 
     return {
-      consider: (state) => consider(state, bytesUntilDue(config, sizeBytes())),
-      considerIdle: (state) => consider(state, bytesUntilDueWhenIdle(config, sizeBytes())),
+      consider: (state) => consider(state, bytesUntilDue(config, stateBytes(state))),
+      considerIdle: (state) => consider(state, bytesUntilDueWhenIdle(config, stateBytes(state))),
       isBusy: () => isBusy,
       startAfter: (index) => {
         lastIndex = LogIndex.max(lastIndex, index)
@@ -144,7 +157,7 @@ export const make = (options: {
       restored: (bytes) => {
         snapshotBytes = bytes
       },
-      sizeBytes,
+      sizeBytes: () => snapshotBytes,
       run: Effect.forever(takeNext, { disableYield: true })
     }
   })
@@ -211,22 +224,19 @@ export const hasMembershipAt = (
   index: LogIndex.LogIndex
 ): boolean => Configurations.at(configurations, index).voters.length > 0
 
-/** The metadata of a snapshot. */
+/** The metadata of a snapshot that ends with the entry `last`. The state machine fills in its own fields. */
 export const makeMeta = (
   nodeId: NodeId,
   number: number,
   configurations: Configurations.Configurations,
-  { clock, machines, removed }: Omit<ReplicasSnapshot, "chunks">
+  last: Pick<LogEntry, "index" | "term" | "timestampMillis">
 ): SnapshotMeta => ({
-  id: `${nodeId}-${clock.index}-${number.toString(36)}`,
-  lastIndex: clock.index,
-  lastTerm: clock.term,
-  lastTimestampMillis: clock.timestampMillis,
-  termStartMillis: clock.termStartMillis,
-  ...(clock.uptimeMillis === 0 ? undefined : { uptimeMillis: clock.uptimeMillis }),
-  membership: Configurations.at(configurations, clock.index),
-  machines,
-  ...(removed.length === 0 ? undefined : { removed })
+  id: `${nodeId}-${last.index}-${number.toString(36)}`,
+  lastIndex: last.index,
+  lastTerm: last.term,
+  lastTimestampMillis: last.timestampMillis,
+  termStartMillis: 0,
+  membership: Configurations.at(configurations, last.index)
 })
 
 /** A snapshot whose chunks can be read once, while the Scope that made it is open. */

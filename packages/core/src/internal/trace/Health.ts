@@ -12,7 +12,7 @@ import type { Event } from "../consensus/Event.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
-import { describeClock, describeHealth, type Health } from "../model/RaftStatus.ts"
+import { describeClock, describeHealth, type Health } from "../model/NodeStatus.ts"
 import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
 
