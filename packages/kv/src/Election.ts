@@ -19,7 +19,7 @@ import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { Kv } from "./Kv.ts"
-import * as KvError from "./KvError.ts"
+import type * as KvError from "./KvError.ts"
 import * as Lock from "./Lock.ts"
 import { heldBy, queueOf } from "./internal/LockQueue.ts"
 import type { Entry } from "./internal/store/Entry.ts"
@@ -46,7 +46,7 @@ export const runWhileLeader =
     )((held) => Effect.exit(task(held))).pipe(
       Effect.tapError(({ message }) => Effect.logWarning(`Not the leader of ${name}: ${message}`)),
       Effect.retry({
-        while: (error) => error.reason._tag === "LeaseLost" || KvError.isTransient(error),
+        while: (error) => error.reason._tag === "LeaseLost" || error.isRetryable,
         schedule: Schedule.spaced("1 second")
       }),
       Effect.flatten

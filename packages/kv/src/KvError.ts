@@ -418,13 +418,10 @@ export class KvError extends Schema.TaggedError<KvError>()("KvError", { reason: 
   get outcome(): Outcome {
     return this.reason._tag === "OutcomeUnknown" ? "unknown" : "none"
   }
-}
 
-/**
- * Whether the same call can succeed later. `outcome` says whether a write may have taken effect already.
- *
- * @category errors
- * @since 0.1.0
- */
-export const isTransient = ({ reason }: KvError): boolean =>
-  reason._tag === "Unavailable" || reason._tag === "OutcomeUnknown" || reason._tag === "Compacted"
+  /** Whether the same call may succeed later. `outcome` says whether a write may have taken effect already. */
+  get isRetryable(): boolean {
+    const { _tag } = this.reason
+    return _tag === "Unavailable" || _tag === "OutcomeUnknown" || _tag === "Compacted"
+  }
+}

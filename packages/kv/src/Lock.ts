@@ -113,7 +113,7 @@ const acquire = (
   const key = keyOf(name, lease)
   // A node that lags behind still forwards renewals. A waiter there would not notice its turn, and would block all after it.
   const readQueue = keysBelow(kv, name).pipe(
-    Effect.retry({ while: KvError.isTransient, schedule: pauses }),
+    Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
     Effect.timeoutOrElse({
       duration: ttl,
       orElse: () => lost(lease, `the waiters of ${name} could not be read for a whole TTL`)
@@ -135,7 +135,7 @@ const acquire = (
       yield* awaitChange(kv, before, revision)
     }
   }).pipe(
-    Effect.retry({ while: KvError.isTransient, schedule: pauses }),
+    Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
     Effect.catchReason("KvError", "LeaseNotFound", () => lost(lease, "it has ended"))
   )
 }
@@ -163,7 +163,7 @@ const keyLost = (lease: Lease.Id, key: string) =>
 /** Fails when the key of a holder was deleted or written. */
 const changeOf = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>
   awaitChange(kv, held.key, held.fencingToken).pipe(
-    Effect.retry({ while: KvError.isTransient, schedule: pauses }),
+    Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
     Effect.andThen(keyLost(lease, held.key))
   )
 

@@ -13,6 +13,7 @@ import type {
   ScheduleQuery,
   ScheduleSelector
 } from "@effect-raft/core/RaftNode"
+import { temporaryRejections } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -359,9 +360,6 @@ const livenessTimeout = "5 seconds"
 /** Fails when the node no longer answers, which an open connection does not show. */
 const untilSilent = (node: Node) => Effect.forever(Effect.delay(ask(node, livenessTimeout), "1 second"))
 
-/** Rejections that end by themselves soon. */
-const passing: ReadonlySet<string> = new Set(["NothingCommittedYet", "ChangeInFlight", "TransferInProgress"])
-
 const ofRead = ({ kind, message }: Pick<Endpoint.RequestFailed, "kind" | "message">): AdminError =>
   new AdminError({ kind: kind === "Refused" ? "Refused" : "Unavailable", message })
 
@@ -376,7 +374,7 @@ const ofOperation = (
       return new AdminError({ kind: "OutcomeUnknown", message })
     case "OperationRefused":
       return new AdminError({
-        kind: passing.has(error.reason) ? "Unavailable" : "Refused",
+        kind: temporaryRejections.has(error.reason) ? "Unavailable" : "Refused",
         message,
         reason: error.reason
       })

@@ -214,6 +214,33 @@ it.effect("without a quorum, a command that is in the log gets 504, and a later 
 )
 
 it.effect.each(["at", "remote"] as const)(
+  "the calls of a removed machine get 500, not the 503 that pages retry: %s",
+  (via) =>
+    Effect.gen(function* () {
+      class Other extends StateMachine.Service<Other>()("test/Other", {
+        state: Schema.Null,
+        initial: null,
+        commands: {}
+      }) {}
+      const cluster = yield* RaftTest.make([Names, Other])
+      const leader = yield* cluster.awaitLeader()
+      const client = yield* makeClient(
+        via === "at" ? cluster.at(Names, leader) : cluster.remote(Names, leader)
+      )
+      const add = client.Add({ headers: {}, payload: { name: "ann" } })
+      yield* cluster.drive(add)
+      yield* cluster.drive(cluster.node(leader).removeMachine(Names.key))
+      const calls: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
+        add,
+        client.All(),
+        Effect.flatMap(client["All.changes"](), Stream.runDrain)
+      ]
+      for (const call of calls)
+        expect(yield* cluster.drive(Effect.flip(call))).toMatchObject({ status: 500, outcome: "none" })
+    })
+)
+
+it.effect.each(["at", "remote"] as const)(
   "a live query continues after seconds without a leader, and fails if that lasts: %s",
   (via) =>
     Effect.gen(function* () {

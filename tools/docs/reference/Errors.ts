@@ -1,10 +1,14 @@
 /** The reasons of `RaftError` and `KvError`. The advice is written here; the compiler demands one for each reason. */
-import { RaftError, type RaftErrorReason } from "../../../packages/core/src/RaftError.ts"
+import { readdirSync } from "node:fs"
+import * as path from "node:path"
+import { RaftErrorReason } from "../../../packages/core/src/RaftError.ts"
 import type { KvErrorReason } from "../../../packages/kv/src/KvError.ts"
-import { summaryOf } from "./Source.ts"
+import { packages, read, summaryOf } from "./Source.ts"
 import { code, table } from "./Table.ts"
 
-const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
+type RaftTag = RaftErrorReason["_tag"]
+
+const raftAdvice: Record<RaftTag, string> = {
   NotLeader: "Retry at the leader.",
   NoLeader: "Check the quorum; retry.",
   Unreachable: "Check endpoints and certificates.",
@@ -85,22 +89,38 @@ const kvAdvice: Record<KvErrorReason["_tag"], string> = {
   Refused: credentials
 }
 
-/** Asks the real getter, with both values of the fields on which an outcome can depend. */
-const outcomeOf = (_tag: string): string => {
+/** Asks the real getter, with two values of each field on which its result can depend. */
+const describe = (tag: RaftTag, property: "outcome" | "isRetryable"): string => {
+  const { prototype } = RaftErrorReason.members.find(({ identifier }) => identifier === tag)!
   const [first, second] = [false, true].map((flag) => {
-    const reason = { _tag, hasBegun: flag, isApplied: flag, outcome: flag ? "unknown" : "none" }
-    return Reflect.get(RaftError.prototype, "outcome", { reason })
+    const fields = {
+      hasBegun: flag,
+      isApplied: flag,
+      isRemoved: flag,
+      waitedMillis: Number(flag),
+      rejection: { _tag: flag ? "ChangeInFlight" : "NotAMember" },
+      ...(tag === "SessionExpired" && { outcome: flag ? "unknown" : "none" })
+    }
+    return (Object.setPrototypeOf(fields, prototype) as RaftErrorReason)[property]
   })
-  return first === second ? first! : "either"
+  return first === second ? String(first) : "either"
 }
+
+const folder = "core/src/internal/errors"
+
+const findFile = (tag: string): string =>
+  readdirSync(path.join(packages, folder))
+    .map((name) => `${folder}/${name}`)
+    .find((file) => read(file).includes(`export class ${tag} `))!
 
 export const raftErrors = (): string =>
   table(
-    ["reason", "outcome", "meaning and what to do"],
+    ["reason", "outcome", "isRetryable", "meaning and what to do"],
     Object.entries(raftAdvice).map(([tag, advice]) => [
       code(tag),
-      outcomeOf(tag),
-      `${summaryOf("core/src/RaftError.ts", tag)} **${advice}**`
+      describe(tag as RaftTag, "outcome"),
+      describe(tag as RaftTag, "isRetryable"),
+      `${summaryOf(findFile(tag), tag)} **${advice}**`
     ])
   )
 

@@ -39,6 +39,9 @@ ${metrics()}
 Calls fail with a [\`RaftError\`](../packages/core/src/RaftError.ts), which has a \`reason\` and an \`outcome\`. With
 \`none\`, the command had no effect. With \`unknown\`, it may have, so a retry can apply it twice.
 
+\`isRetryable\` says whether the same call may succeed later or at another node. If the outcome is \`unknown\`, retry a
+command only with the \`idempotencyKey\` of its first attempt. In the table, "either" means that the reason's fields decide.
+
 ${raftErrors()}
 
 ### KvError

@@ -41,15 +41,7 @@ const codeOf = (error: ActionError | InvalidOptions): number => {
   if (error._tag === "InvalidOptions") return ExitCode.usage
   if (error._tag !== "RaftError") return ExitCode.failed
   if (error.outcome === "unknown") return ExitCode.outcomeUnknown
-  const { reason } = error
-  // A client does not wait if the nodes refuse it, for example because they run another state machine.
-  const isRefused =
-    reason._tag === "Unreachable"
-      ? reason.waitedMillis === 0
-      : ["Forbidden", "AccessDenied", "InvalidCommand", "InvalidQuery", "IncompatibleSchema"].includes(
-          reason._tag
-        )
-  return isRefused ? ExitCode.usage : ExitCode.unavailable
+  return error.isRetryable || error.reason._tag === "QueryStalled" ? ExitCode.unavailable : ExitCode.usage
 }
 
 const codesHelp = (failed: string, rest = "") =>

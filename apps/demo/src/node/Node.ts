@@ -5,7 +5,6 @@ import { HistoryChanged, RaftError } from "@effect-raft/core/RaftError"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { Auth } from "@effect-raft/kv/Auth"
 import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
-import * as KvError from "@effect-raft/kv/KvError"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -194,7 +193,7 @@ const joining = ({ listen }: NodeOptions) =>
 const resetRootPassword = (password: Redacted.Redacted) =>
   Auth.use(({ users }) => users.changePassword("root", password)).pipe(
     Effect.retry({
-      while: (error) => error._tag === "KvError" && KvError.isTransient(error),
+      while: (error) => error._tag === "KvError" && error.isRetryable,
       schedule: Schedule.spaced("200 millis")
     }),
     Effect.matchEffect({

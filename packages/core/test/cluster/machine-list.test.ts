@@ -182,6 +182,7 @@ describe("a machine that is removed", () => {
         yield* Effect.flip(cluster.client(Orders).Fired())
       ]
       for (const { message } of errors) assert.include(message, "test/Orders was removed for good")
+      for (const error of errors) assert.propertyVal(error, "isRetryable", false)
       assert.isEmpty(yield* leader.scheduled())
       assert.include(
         (yield* Effect.flip(cluster.drive(leader.removeMachine(Apples.key)))).message,

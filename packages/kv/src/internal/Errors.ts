@@ -14,13 +14,10 @@ export const fail = (reason: KvError.KvErrorReason): Effect.Effect<never, KvErro
 export const ofRead = ({ message, reason }: RaftError): KvError.KvError => {
   if (reason._tag === "Forbidden" || reason._tag === "AccessDenied" || reason._tag === "QuotaExceeded")
     return because(reason)
-  if (reason._tag === "Unreachable" && reason.waitedMillis === 0)
-    return because(new KvError.Refused({ detail: reason.detail }))
-  return reason._tag === "InvalidQuery" ||
-    reason._tag === "InvalidCommand" ||
-    reason._tag === "InvalidArgument"
-    ? because(new KvError.Refused({ detail: message }))
-    : because(new KvError.Unavailable({ detail: message, raft: reason }))
+  // The work of the store's queries is bounded, so none of them is the cause of a stall.
+  if (reason.isRetryable || reason._tag === "QueryStalled")
+    return because(new KvError.Unavailable({ detail: message, raft: reason }))
+  return because(new KvError.Refused({ detail: reason._tag === "Unreachable" ? reason.detail : message }))
 }
 
 /** The error of a failed write. `valueBytes` is the size of its value, if it has one. */

@@ -83,7 +83,7 @@ export const hold = Effect.fnUntraced(function* (
     revoke(id).pipe(
       Effect.timeout(attemptTimeoutMillis),
       Effect.retry({
-        while: (error) => error._tag === "TimeoutError" || KvError.isTransient(error),
+        while: (error) => error._tag === "TimeoutError" || error.isRetryable,
         schedule: Schedule.spaced("100 millis")
       }),
       Effect.timeoutOption(
@@ -111,7 +111,7 @@ export const hold = Effect.fnUntraced(function* (
   // The grant has taken long, for example because of an election, and the first renewal would come too late.
   if (reliedUntilMillis - nowMillis() < 2 * renewalPart * ttlMillis) yield* Effect.ignore(renewal)
   const limited = renewal.pipe(
-    Effect.retry({ while: KvError.isTransient, schedule: Schedule.spaced("100 millis") }),
+    Effect.retry({ while: (error) => error.isRetryable, schedule: Schedule.spaced("100 millis") }),
     // With a short ttl, slow ones overlap.
     Effect.timeoutOption(Math.max(attemptTimeoutMillis, renewalPart * ttlMillis)),
     // `problem` has the reason.

@@ -2,18 +2,11 @@
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import {
-  BinaryTooOld,
-  EngineMismatch,
-  HistoryChanged,
-  IncompatibleSchema,
-  MigrationChanged,
-  MigrationFailed,
-  RaftError
-} from "@effect-raft/core/RaftError"
+import { IncompatibleSchema, RaftError } from "@effect-raft/core/RaftError"
 import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
+import { isStopReason } from "@effect-raft/core/unstable"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -61,25 +54,15 @@ export const handOver = <A, E>(
 /** `runMain` prints an error with its stack. For a wrong option, binary, directory or port, that would only show the library's checks. */
 export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
   Effect.sync(() => {
+    if (!(error instanceof Error)) return
+    const reason = error instanceof RaftError ? error.reason : error
     if (
       error instanceof InvalidOptions ||
       error instanceof StorageError ||
       error instanceof TransportError ||
       error instanceof IncompatibleSchema ||
-      error instanceof BinaryTooOld ||
-      error instanceof EngineMismatch ||
-      error instanceof HistoryChanged ||
-      error instanceof MigrationChanged ||
-      error instanceof MigrationFailed ||
-      (error instanceof RaftError &&
-        [
-          "EngineMismatch",
-          "HistoryChanged",
-          "StateDiverged",
-          "MigrationChanged",
-          "MigrationFailed",
-          "StorageFailure"
-        ].includes(error.reason._tag))
+      // An unknown outcome means a bug in a handler or in the library, whose stack helps.
+      (isStopReason(reason) && reason.outcome === "none")
     )
       error.stack = `${error.name}: ${error.message}`
   })

@@ -3,6 +3,8 @@ import * as Caller from "@effect-raft/core/Caller"
 import type { Contract, Method } from "@effect-raft/core/Contract"
 import { RaftError } from "@effect-raft/core/RaftError"
 import {
+  isNodeFault,
+  isStopReason,
   type JsonCall,
   type Machine,
   Payloads,
@@ -88,8 +90,12 @@ const toPublic = (error: unknown): unknown =>
     ? (error.toPublic as () => unknown)()
     : error
 
+/** Whether a live query has ended because this server has lost touch with the cluster, which it may regain. */
 const isOutdated = (error: unknown) =>
-  error instanceof RaftError && ["NoLeader", "Lagging", "Unreachable"].includes(error.reason._tag)
+  error instanceof RaftError &&
+  error.isRetryable &&
+  !isStopReason(error.reason) &&
+  (isNodeFault(error.reason) || error.reason._tag === "Unreachable")
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 

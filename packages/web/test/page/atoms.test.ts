@@ -107,6 +107,15 @@ it("after a lost reply, the next server gets the same key and defaults, before t
   assert.isTrue(Schema.is(Schema.String.check(Schema.isUUID(4)))(key))
 })
 
+it("a command that gets 500, as from a removed machine, fails without a retry", async () => {
+  const { add } = await openPage()
+  const result = add("a")
+  await advance()
+  await socket().refuse("Add", 500)
+  await advance(180_000)
+  assert.equal(await result, "500 none")
+})
+
 it("a refusal has no effect only if no earlier attempt may have had one", async () => {
   const { add } = await openPage()
   const results = Promise.all([add("a"), add("b")])

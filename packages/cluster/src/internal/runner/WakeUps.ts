@@ -1,3 +1,4 @@
+import { isNodeFault } from "@effect-raft/core/unstable"
 import { Sharding } from "effect/cluster/Sharding"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -82,7 +83,7 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
       ),
       // It fails every second while there is no leader or the node catches up, which the node reports itself.
       Effect.tapError((error) =>
-        error.reason._tag === "NoLeader" || error.reason._tag === "Lagging"
+        isNodeFault(error.reason)
           ? Effect.void
           : Effect.logWarning("Cannot follow the new messages of this runner", error)
       ),

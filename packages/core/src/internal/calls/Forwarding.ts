@@ -9,6 +9,7 @@ import * as Effect from "effect/Effect"
 import type * as Tracer from "effect/Tracer"
 import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../RaftError.ts"
 import type { EntryId } from "../model/LogEntry.ts"
+import { isNodeFault } from "../errors/Reason.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply, RaftMessage } from "../model/RaftMessage.ts"
 import * as Spans from "../model/Spans.ts"
@@ -143,28 +144,14 @@ export const make = (options: {
 }
 
 /**
- * The reason that the sender gets for a failed command. If the leader has stopped, this is `NotLeader` when the outcome is
+ * The reason that the sender gets for a failed command. If the leader cannot serve it, this is `NotLeader` when the outcome is
  * `"none"`, so that the sender tries the next leader, and otherwise `OutcomeUnknown`.
  */
 const reasonForSender = (reason: RaftErrorReason): RaftErrorReason => {
-  switch (reason._tag) {
-    case "ShuttingDown":
-    case "StorageFailure":
-    case "BinaryTooOld":
-    case "EngineMismatch":
-    case "StateDiverged":
-    case "HistoryChanged":
-    case "MigrationPending":
-    case "MigrationFailed":
-    case "MigrationChanged":
-    case "DuplicateNode":
-      return new NotLeader({ leader: null })
-    case "MachineFailure":
-    case "InvariantBroken":
-      return new OutcomeUnknown({ detail: `the leader has stopped: ${reason.message}` })
-    default:
-      return reason
-  }
+  if (!isNodeFault(reason) || reason._tag === "NotLeader" || reason._tag === "OutcomeUnknown") return reason
+  return reason.outcome === "none"
+    ? new NotLeader({ leader: null })
+    : new OutcomeUnknown({ detail: `the leader has stopped: ${reason.message}` })
 }
 
 /** Without it, the sender would wait for a reply that is too large for the transport. */

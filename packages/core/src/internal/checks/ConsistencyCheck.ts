@@ -23,7 +23,7 @@ import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { Captured, MachineDigests, RecordedDigests } from "../model/StateDigest.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
-import * as V8Version from "../model/V8Version.ts"
+import { databaseCause, describeCause, type V8Difference } from "../errors/Divergence.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 
@@ -77,7 +77,7 @@ export interface Options {
   readonly requestCheck: () => void
   /** The name of the machine whose state is on disk. Handlers cannot make its copies differ. */
   readonly database?: string | undefined
-  readonly compareV8: (peers: ReadonlyArray<NodeId>) => V8Version.Difference | undefined
+  readonly compareV8: (peers: ReadonlyArray<NodeId>) => V8Difference | undefined
 }
 
 /**
@@ -183,7 +183,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
         others: outvotedBy,
         ...(isDatabase ? { database: { isOutvoted: true } } : { v8: options.compareV8(outvotedBy) })
       })
-    const cause = isDatabase ? V8Version.databaseCause : V8Version.describeCause(options.compareV8(unlogged))
+    const cause = isDatabase ? databaseCause : describeCause(options.compareV8(unlogged))
     if (unlogged.length > 0)
       yield* Effect.logError(
         `At index ${index} the state of ${machine} on ${unlogged.join(", ")} differs from that on ${self}: ${cause}. ` +

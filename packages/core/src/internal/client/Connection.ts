@@ -22,6 +22,7 @@ import {
   type RaftErrorReason,
   ShuttingDown
 } from "../../RaftError.ts"
+import { isNodeFault } from "../errors/Reason.ts"
 import { PendingCalls } from "../calls/PendingCalls.ts"
 import * as Envelope from "../model/Envelope.ts"
 import type { Dialer } from "./Dialer.ts"
@@ -42,31 +43,6 @@ export interface Call {
 export interface Retirement extends Departure {
   readonly leaderAt?: string | null
   readonly successor?: Connection
-}
-
-/** Whether an error is one of the node, so that another node may serve the request, and if it may have had an effect. */
-export const nodeFaultOf = (reason: RaftErrorReason): "NoEffect" | "UnknownEffect" | undefined => {
-  switch (reason._tag) {
-    case "NotLeader":
-    case "NoLeader":
-    case "ShuttingDown":
-    case "StorageFailure":
-    case "BinaryTooOld":
-    case "EngineMismatch":
-    case "StateDiverged":
-    case "HistoryChanged":
-    case "MigrationPending":
-    case "MigrationFailed":
-    case "MigrationChanged":
-    case "DuplicateNode":
-      return "NoEffect"
-    case "OutcomeUnknown":
-    case "MachineFailure":
-    case "InvariantBroken":
-      return "UnknownEffect"
-    default:
-      return undefined
-  }
 }
 
 /** Why a request is too large for the node, or `undefined`. */
@@ -174,10 +150,7 @@ export class Connection implements ConnectionHandler {
       call.isSent = false
       if (answer._tag === "Done") this.hasServed = true
       // Before the caller continues, because it may send its next call at once.
-      else if (
-        nodeFaultOf(answer.reason) !== undefined ||
-        (this.takesAnyNode && answer.reason._tag === "ReleaseMismatch")
-      )
+      else if (isNodeFault(answer.reason) || (this.takesAnyNode && answer.reason._tag === "ReleaseMismatch"))
         this.retire(retirementOf(answer))
       const outcome = answer._tag === "Done" ? Effect.succeed(answer.bytes) : Effect.fail(answer.reason)
       Deferred.doneUnsafe(call.answer, outcome)

@@ -28,6 +28,7 @@ import {
   ShuttingDown,
   Unreachable
 } from "../../RaftError.ts"
+import { isStopReason } from "../errors/Reason.ts"
 import type { Channel } from "../calls/Channel.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import { type ClientAnswer, type ConnectionHandler, creditOf } from "../ports/RaftClientTransport.ts"
@@ -205,21 +206,13 @@ const connect = Effect.fnUntraced(function* (
   })
 })
 
-const stateAfter = ({ _tag }: RaftErrorReason) =>
-  _tag === "NoLeader"
-    ? "Leaderless"
-    : _tag === "Lagging" || _tag === "ReleaseMismatch" || _tag === "MigrationPending"
-      ? "Declined"
-      : "Down"
+const stateAfter = (reason: RaftErrorReason): Departure["state"] => {
+  if (isStopReason(reason)) return "Down"
+  return reason._tag === "NoLeader" ? "Leaderless" : "Declined"
+}
 
-/** Whether the request itself failed. Otherwise another node may serve it. */
-const isRefusal = ({ _tag }: RaftErrorReason): boolean =>
-  _tag === "AccessDenied" ||
-  _tag === "InvalidQuery" ||
-  _tag === "QueryTooExpensive" ||
-  _tag === "AnswerTooLarge" ||
-  _tag === "Overloaded" ||
-  _tag === "Unreachable"
+/** Whether the stream fails instead of moving to another node. All streams share a connection, so one over a limit must not end it. */
+const isRefusal = (reason: RaftErrorReason): boolean => !reason.isRetryable || reason._tag === "Overloaded"
 
 /**
  * Lets a subscription try the other nodes when one says that it lacks what the request needs (a miss). Nodes keep their

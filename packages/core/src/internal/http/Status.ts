@@ -1,7 +1,7 @@
 import type { RaftError } from "../../RaftError.ts"
 
-/** The HTTP status for a call of a method that has failed with this error. */
-export const toStatus = ({ outcome, reason }: RaftError): number => {
+/** The HTTP status for a call of a method that has failed with this error. Clients retry 503 and 504. */
+export const toStatus = ({ isRetryable, outcome, reason }: RaftError): number => {
   switch (reason._tag) {
     case "InvalidCommand":
     case "InvalidArgument":
@@ -18,15 +18,9 @@ export const toStatus = ({ outcome, reason }: RaftError): number => {
     case "AccessDenied":
       if (reason.isDefect === true) return 500
       return reason.kind === "PermissionDenied" ? 403 : 401
-    // The payload of a query was validated before, so its handler has thrown. The certificate is the server's own.
-    case "InvalidQuery":
-    case "Forbidden":
-    case "CommandFailed":
-    case "AnswerTooLarge":
-    case "InvalidReply":
-    case "QueryStalled":
-      return 500
     default:
+      // This includes `InvalidQuery`, whose payload was validated before, and `Forbidden`, whose certificate is the server's own.
+      if (!isRetryable) return 500
       return outcome === "unknown" ? 504 : 503
   }
 }

@@ -3,7 +3,7 @@
  * same handler can make another state after an upgrade of Node.js. A node records the version with its digests and announces
  * it to its peers, only to name it when states differ.
  */
-import * as Schema from "effect/Schema"
+import type { V8Difference } from "../errors/Divergence.ts"
 
 // oxlint-disable-next-line no-restricted-globals -- the version decides nothing, and appears only in messages
 const globals = globalThis as {
@@ -19,27 +19,13 @@ export const read = (): string | undefined => {
 /** The transport attribute by which a node announces its version. */
 export const attribute = "v8"
 
-/** The version of this node, and the one that has computed the other state. */
-export const Difference = Schema.Struct({ own: Schema.String, other: Schema.String })
-export type Difference = typeof Difference.Type
-
 /** `undefined` if a node with this very version has the other state too: then V8 is not the cause. */
 export const findDifference = (
   own: string | undefined,
   others: ReadonlyArray<string | undefined>
-): Difference | undefined => {
+): V8Difference | undefined => {
   const other = others.find((version) => version !== undefined)
   return own === undefined || other === undefined || others.includes(own)
     ? undefined
     : { own, other: other.slice(0, 100) }
 }
-
-/** Why two databases differ. No handler runs when their entries are applied, so neither a handler nor V8 can be the cause. */
-export const databaseCause = "one of them is damaged, or the nodes have different versions of SQLite"
-
-/** Why two states differ, as the end of a sentence. */
-export const describeCause = (v8: Difference | undefined): string =>
-  v8 === undefined
-    ? "a handler was edited, or is not deterministic"
-    : `this node runs on V8 ${v8.own}, but the other state was computed on V8 ${v8.other}. ` +
-      "Results of **, Math and Intl can differ between them, even if no handler was edited"

@@ -41,7 +41,7 @@ export class Deadline {
   withTotalWait(error: RaftError): RaftError {
     const { reason } = error
     const waitedMillis = Math.max(1, Math.round(this.timeoutMillis - this.remainingMillis))
-    return reason._tag === "Unreachable" && reason.waitedMillis > 0
+    return reason._tag === "Unreachable" && reason.isRetryable
       ? fromReason(new Unreachable({ waitedMillis, detail: reason.detail }))
       : error
   }

@@ -19,6 +19,7 @@ import * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import type { RaftErrorReason } from "../../RaftError.ts"
+import { awaitsRollout, isStopReason } from "../errors/Reason.ts"
 import {
   AlreadyAcknowledged,
   fromReason,
@@ -280,7 +281,7 @@ export const make = (
       previous: RaftError | undefined
     ): Effect.Effect<unknown, RaftError> =>
       Effect.catch(previous === undefined ? shareOpening : deadline.limit(shareOpening, previous), (error) =>
-        isTransient(error) && deadline.remainingMillis > timerSlackMillis
+        shouldRetry(error) && deadline.remainingMillis > timerSlackMillis
           ? awaitOpen(deadline, error)
           : Effect.fail(deadline.withTotalWait(error))
       )
@@ -453,7 +454,7 @@ const retry = <A>(
           mayHaveTakenEffect ||= error.outcome === "unknown"
         })
       ),
-      Effect.retry({ schedule: inTime, while: isTransient }),
+      Effect.retry({ schedule: inTime, while: shouldRetry }),
       Effect.mapError((error) => deadline.withTotalWait(error)),
       Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error))
     )
@@ -465,19 +466,18 @@ const retryAfter = <A>(
   call: Effect.Effect<A, RaftError>,
   deadline: Deadline
 ): Effect.Effect<A, RaftError> =>
-  isTransient(error) && initialBackoffMillis < deadline.remainingMillis
+  shouldRetry(error) && initialBackoffMillis < deadline.remainingMillis
     ? Effect.delay(retry(call, deadline, error), initialBackoffMillis)
     : Effect.fail(deadline.withTotalWait(error))
 
-const isTransient = ({ reason }: RaftError): boolean =>
-  reason._tag === "OutcomeUnknown" ||
-  reason._tag === "NotLeader" ||
-  reason._tag === "NoLeader" ||
-  reason._tag === "ReleaseMismatch" ||
-  // With `maxSessionReplies`, the command has already waited for room.
-  (reason._tag === "Overloaded" && reason.bound !== "maxSessionReplies") ||
-  // The nodes may be starting.
-  (reason._tag === "Unreachable" && reason.waitedMillis > 0)
+/** A session retries what is retryable, unless that needs another node, another session, or a wait that would hold up its later commands. */
+const shouldRetry = ({ reason }: RaftError): boolean =>
+  reason.isRetryable &&
+  !isStopReason(reason) &&
+  !awaitsRollout(reason) &&
+  reason._tag !== "SessionExpired" &&
+  // The command has already waited for room.
+  !(reason._tag === "Overloaded" && reason.bound === "maxSessionReplies")
 
 /** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
 const isFinal = ({ reason }: RaftError): boolean =>

@@ -93,8 +93,10 @@ export const make = Effect.gen(function* () {
   }
 })
 
-export const ofRaft = ({ message, outcome, reason }: RaftError): EtcdError.EtcdError =>
-  outcome === "unknown" ? EtcdError.timedOut : ofUnavailable(reason._tag, message)
+export const ofRaft = ({ isRetryable, message, outcome, reason }: RaftError): EtcdError.EtcdError => {
+  if (outcome === "unknown") return EtcdError.timedOut
+  return isRetryable ? ofUnavailable(reason._tag, message) : EtcdError.own("FailedPrecondition", message)
+}
 
 const ofUnavailable = (
   reason: RaftError["reason"]["_tag"] | undefined,

@@ -118,7 +118,9 @@ const layerOperator = ({ node, url }: Options) => {
       case "TransferFailed":
         return ApiError.OperationRefused.make({ message, reason: reason._tag })
       default:
-        return ApiError.unavailable(error)
+        return error.isRetryable
+          ? ApiError.unavailable(error)
+          : ApiError.OperationRefused.make({ message, reason: reason._tag })
     }
   }
   /** Only the leader knows why an upgrade has failed. */
@@ -184,10 +186,8 @@ const layerOperator = ({ node, url }: Options) => {
 
 const toCallFailure = (error: RaftError) => {
   const { message, outcome, reason } = error
-  const status = JsonCall.toStatus(error)
-  if (outcome === "none" && status === 413) return ApiError.BadRequest.make({ message, in: "body" })
-  // A handler that has thrown would do so again, and a full machine stays full, so the client must not retry.
-  return outcome === "none" && (status === 500 || status === 507)
+  // The request is valid, but would fail again: its handler has thrown, or the machine is full or removed.
+  return outcome === "none" && !error.isRetryable && JsonCall.toStatus(error) >= 500
     ? ApiError.OperationRefused.make({ message, reason: reason._tag })
     : ApiError.toFailure(error)
 }

@@ -159,8 +159,8 @@ export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(Refu
 )
 
 /**
- * The response to a failed call: 504 if it may have taken effect, 400 if its payload is invalid or too expensive, 401 or 403 if
- * the caller may not make it, otherwise 503.
+ * The response to a failed call: 504 if it may have taken effect, 401 or 403 if the caller may not make it, 503 if
+ * it `isRetryable`, and otherwise 400, because the same request would fail again.
  *
  * @category errors
  * @since 0.1.0
@@ -171,12 +171,7 @@ export const toFailure = (
   const { message, outcome, reason } = error
   if (outcome === "unknown") return outcomeUnknown(error)
   if (reason._tag === "AccessDenied") return toDenial(reason)
-  return reason._tag === "InvalidCommand" ||
-    reason._tag === "InvalidQuery" ||
-    reason._tag === "QueryTooExpensive" ||
-    reason._tag === "InvalidArgument"
-    ? { error: "BadRequest", message, in: "body" }
-    : unavailable(error)
+  return error.isRetryable ? unavailable(error) : { error: "BadRequest", message, in: "body" }
 }
 
 export const outcomeUnknown = ({ message }: RaftError): typeof OutcomeUnknown.Type => ({

@@ -221,8 +221,6 @@ export const make = (onBreakdown: (what: string) => void): Breakdowns => {
   }
 }
 
-const isBreakdown = ({ _tag }: RaftErrorReason): boolean =>
-  _tag === "InvariantBroken" ||
-  _tag === "MachineFailure" ||
-  _tag === "StateDiverged" ||
-  _tag === "HistoryChanged"
+/** Whether a node has stopped because of a bug, and not because of an injected fault or a deploy. */
+const isBreakdown = ({ _tag, outcome }: RaftErrorReason): boolean =>
+  outcome === "unknown" || _tag === "StateDiverged" || _tag === "HistoryChanged"

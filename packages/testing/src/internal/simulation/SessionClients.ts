@@ -8,6 +8,7 @@ import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import {
+  isStopReason,
   EntryResult,
   type RaftTrace,
   Session,
@@ -200,16 +201,10 @@ const atAnyNode = (
 }
 
 const asTransient = (error: RaftError): RaftError => {
-  switch (error.reason._tag) {
-    case "ShuttingDown":
-    case "StorageFailure":
-      return fromReason(new NotLeader({ leader: null }))
-    case "MachineFailure":
-    case "InvariantBroken":
-      return fromReason(new OutcomeUnknown({ detail: error.message }))
-    default:
-      return error
-  }
+  if (!isStopReason(error.reason)) return error
+  return fromReason(
+    error.outcome === "none" ? new NotLeader({ leader: null }) : new OutcomeUnknown({ detail: error.message })
+  )
 }
 
 // --- checks --------------------------------------------------------------------------------------------

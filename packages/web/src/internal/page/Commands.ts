@@ -62,7 +62,7 @@ export const makeSender = (connection: Connection.Connection, closed: Latch.Latc
         if (Exit.isSuccess(exit)) return exit.value
         const error = socket.closeCode() === messageTooBig ? tooLarge : Connection.toError(exit.cause)
         if (Connection.isApiError(error) && error.outcome === "none") uncertainAttempts--
-        if (!Connection.isTransient(error)) return yield* Effect.fail(error)
+        if (!Connection.isRetryable(error)) return yield* Effect.fail(error)
         if (error === Connection.noReply || Connection.shouldMove(attempt)) yield* socket.ended.open
         else yield* Connection.backOff(attempt)
       }

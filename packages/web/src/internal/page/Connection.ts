@@ -44,7 +44,8 @@ export const noReply = makeError(504, "unknown", "No server has answered in time
 
 export const isApiError = (error: unknown): error is ApiError => Predicate.isTagged(error, "ApiError")
 
-export const isTransient = (error: unknown) => isApiError(error) && [503, 504].includes(error.status)
+/** The server gives a `RaftError` one of these statuses only if it `isRetryable`. */
+export const isRetryable = (error: unknown) => isApiError(error) && [503, 504].includes(error.status)
 
 /** The declared error or `ApiError` of a failed call. A server that stops can end its calls with an interruption. */
 export const toError = (cause: Cause.Cause<unknown>): unknown => {

@@ -67,7 +67,7 @@ export const make = (
         Effect.exit
       )
       const error = Exit.isSuccess(exit) ? Connection.noReply : Connection.toError(exit.cause)
-      if (Connection.isTransient(error)) {
+      if (Connection.isRetryable(error)) {
         isStale = true
         publish()
         if (Connection.shouldMove(++failures)) yield* socket.ended.open

@@ -1,0 +1,60 @@
+/** The reasons of a failed change of the members or of the leader. */
+import * as Schema from "effect/Schema"
+import { describe, MembershipRejection } from "../model/Membership.ts"
+import { NodeId } from "../model/NodeId.ts"
+import type { Outcome } from "./Outcome.ts"
+
+/** The tags of the rejections that soon end by themselves. */
+export const temporaryRejections: ReadonlySet<string> = new Set<MembershipRejection["_tag"]>([
+  "NothingCommittedYet",
+  "ChangeInFlight",
+  "TransferInProgress"
+])
+
+/**
+ * The leader rejected the membership change. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class MembershipRejected extends Schema.TaggedError<MembershipRejected>()("MembershipRejected", {
+  rejection: MembershipRejection
+}) {
+  override get message() {
+    return `The membership was not changed: ${describe(this.rejection)}`
+  }
+
+  get outcome(): Outcome {
+    return "none"
+  }
+
+  get isRetryable(): boolean {
+    return temporaryRejections.has(this.rejection._tag)
+  }
+}
+
+/**
+ * Leadership was not transferred to `to`. No command is affected.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class TransferFailed extends Schema.TaggedError<TransferFailed>()("TransferFailed", {
+  to: Schema.NullOr(NodeId),
+  detail: Schema.String,
+  /** The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown". */
+  hasBegun: Schema.optionalKey(Schema.Boolean)
+}) {
+  override get message() {
+    const target = this.to === null ? "" : ` to ${this.to}`
+    return `Leadership was not transferred${target}: ${this.detail}`
+  }
+
+  get outcome(): Outcome {
+    return this.hasBegun === true ? "unknown" : "none"
+  }
+
+  get isRetryable(): boolean {
+    return this.hasBegun === true
+  }
+}

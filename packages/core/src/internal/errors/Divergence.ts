@@ -1,0 +1,123 @@
+/** Why a node stops whose state differs from that of others. Its calls are retryable at another node. */
+import * as Schema from "effect/Schema"
+import { replaceNodeSteps, withSteps } from "../model/ErrorText.ts"
+import { LogIndex } from "../model/LogIndex.ts"
+import { NodeId } from "../model/NodeId.ts"
+import type { Outcome } from "./Outcome.ts"
+
+/** The version of V8 on this node, and the one that has computed the other state. */
+export const V8Difference = Schema.Struct({ own: Schema.String, other: Schema.String })
+export type V8Difference = typeof V8Difference.Type
+
+/** Why two databases differ. No handler runs when their entries are applied, so neither a handler nor V8 can be the cause. */
+export const databaseCause = "one of them is damaged, or the nodes have different versions of SQLite"
+
+/** Why two states differ, as the end of a sentence. */
+export const describeCause = (v8: V8Difference | undefined): string =>
+  v8 === undefined
+    ? "a handler was edited, or is not deterministic"
+    : `this node runs on V8 ${v8.own}, but the other state was computed on V8 ${v8.other}. ` +
+      "Results of **, Math and Intl can differ between them, even if no handler was edited"
+
+/** Every step concerns only the node that has stopped, because the quorum may now need all the others. */
+const majoritySteps = [
+  "Leave those nodes running as they are: their state is the cluster's, even if an edited handler has made it, and a rollback of one can end the quorum",
+  "Start this node with their binary and version of Node.js",
+  "If it had those already, or stops again, its saved state is wrong or damaged: remove it from the cluster and add it again with an empty directory"
+]
+
+/**
+ * The node stopped because its state differs from that of a majority, or at its start, its database from that of a voter.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiverged", {
+  machine: Schema.String,
+  /** The states after this entry were compared. */
+  index: LogIndex,
+  /** The members with another state. */
+  others: Schema.Array(NodeId),
+  /** Present for a database, whose state does not depend on this node's handlers. `isOutvoted`: `others` are a majority that agrees. */
+  database: Schema.optional(Schema.Struct({ isOutvoted: Schema.Boolean })),
+  /** The versions of V8, if the other state was computed on another one. */
+  v8: Schema.optional(V8Difference)
+}) {
+  override get message() {
+    const finding = `At index ${this.index} the database of ${this.machine} on this node differs from that on ${this.others.join(", ")}`
+    if (this.database?.isOutvoted === true)
+      return withSteps(
+        `${finding}, a majority, so it is damaged or was written differently by its version of SQLite`,
+        "Leave the other nodes running",
+        "Check this node's disk, and give it their version of Node.js. If one of them has just been copied from the other, the damage may be theirs: keep this node's files",
+        ...replaceNodeSteps,
+        'Search the logs of the other nodes for "check its rows": those commands may have had a different effect than their callers were told'
+      )
+    if (this.database !== undefined)
+      return withSteps(
+        `${finding}, and no majority has confirmed either: ${databaseCause}`,
+        "Leave the running nodes as they are, and keep all directories",
+        "Start all nodes that are down at the same time, this one too, with the version of Node.js of the running ones",
+        "Follow the message of the node that then differs from the majority and stops"
+      )
+    return withSteps(
+      `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority: ${describeCause(this.v8)}`,
+      ...majoritySteps
+    )
+  }
+
+  get outcome(): Outcome {
+    return "none"
+  }
+
+  get isRetryable(): boolean {
+    return true
+  }
+}
+
+/**
+ * The node did not start, because its handlers make another state of the log than before, or than those of its peers.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("HistoryChanged", {
+  machine: Schema.String,
+  /** The entries that this node has applied to its saved state, both inclusive. */
+  fromIndex: LogIndex,
+  toIndex: LogIndex,
+  /** The members with another state; empty if it differs from what this node has recorded itself. */
+  others: Schema.Array(NodeId),
+  /** Whether `others` share one state and are a majority. */
+  isOutvoted: Schema.Boolean,
+  /** The versions of V8, if the other state was computed on another one. */
+  v8: Schema.optional(V8Difference)
+}) {
+  override get message() {
+    const finding = `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} another state than`
+    const cause = describeCause(this.v8)
+    const others = this.others.join(", ")
+    if (this.isOutvoted) return withSteps(`${finding} on ${others}, a majority: ${cause}`, ...majoritySteps)
+    if (this.others.length > 0)
+      return withSteps(
+        `${finding} on ${others}: ${cause}`,
+        "No majority has confirmed a state, so leave the running nodes as they are, and keep all directories",
+        `Start this node, and any other that is down, with the binary and version of Node.js of ${this.others.join(" or ")}`,
+        'If it stops again, see "An edited handler" in docs/guides/rolling-upgrade.md'
+      )
+    return withSteps(
+      `${finding} before this start: ${cause}`,
+      "Start this node with the binary and version of Node.js with which it last ran, even if this start was a rollback, and leave any other nodes running as they are",
+      "Change a handler only in a new version that names this one as previous",
+      "As a last resort, a cluster that is down anyway can start once with acceptHistory on all nodes, which changes what clients were told"
+    )
+  }
+
+  get outcome(): Outcome {
+    return "none"
+  }
+
+  get isRetryable(): boolean {
+    return true
+  }
+}

@@ -1,0 +1,101 @@
+/** The reasons for which a session, an idempotency key or a fencing token keeps a command from running. */
+import * as Schema from "effect/Schema"
+import { SessionId, show } from "../model/SessionId.ts"
+import { Term } from "../model/Term.ts"
+import type { Outcome } from "./Outcome.ts"
+
+/**
+ * The session was closed, has expired, or never existed. This call had no effect, but an earlier attempt with the
+ * same command may have been applied before the session ended; then `outcome` is "unknown". Open another session.
+ * Commands of the old session with an unknown outcome cannot be retried safely.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class SessionExpired extends Schema.TaggedError<SessionExpired>()("SessionExpired", {
+  session: SessionId,
+  outcome: Schema.Literals(["none", "unknown"])
+}) {
+  override get message() {
+    const earlier =
+      this.outcome === "unknown" ? "; an earlier attempt of the command may have taken effect" : ""
+    return `Session ${show(this.session)} has expired or was closed${earlier}`
+  }
+
+  get isRetryable(): boolean {
+    return true
+  }
+}
+
+/**
+ * The client had already acknowledged this command: it was applied earlier, or never will be. A client must not
+ * acknowledge a command that it may send again.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>()("AlreadyAcknowledged", {
+  session: SessionId,
+  sequence: Schema.Natural,
+  acknowledgedBelow: Schema.Natural
+}) {
+  override get message() {
+    return `Command ${this.sequence} of session ${show(this.session)} is out of date: the client has acknowledged all commands below ${this.acknowledgedBelow}`
+  }
+
+  get outcome(): Outcome {
+    return "unknown"
+  }
+
+  get isRetryable(): boolean {
+    return false
+  }
+}
+
+/**
+ * The caller has used the `idempotencyKey` for another command or another payload. This call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class IdempotencyKeyReused extends Schema.TaggedError<IdempotencyKeyReused>()(
+  "IdempotencyKeyReused",
+  {}
+) {
+  override get message() {
+    return "The idempotency key was already used for another command or payload. Use a new key for each call, and the same one only for its retries"
+  }
+
+  get outcome(): Outcome {
+    return "none"
+  }
+
+  get isRetryable(): boolean {
+    return false
+  }
+}
+
+/**
+ * The command has a fencing token of a leader that was replaced since. It was not applied, and never will be. Stop the
+ * task that the token belongs to: another node runs it now.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
+  token: Schema.Natural,
+  /** The term of the current leader, which is also its token. */
+  term: Term
+}) {
+  override get message() {
+    return `The command was not applied: its fencing token is ${this.token}, but the leader of term ${this.term} is in office`
+  }
+
+  get outcome(): Outcome {
+    return "none"
+  }
+
+  get isRetryable(): boolean {
+    return false
+  }
+}
