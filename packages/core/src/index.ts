@@ -1,5 +1,5 @@
 /**
- * The modules that most applications need. All others are imported by their path, such as `@effect-raft/core/Raft`.
+ * All public modules. Each can also be imported by its path, such as `@effect-raft/core/StateMachine`.
  */
 export * as Backup from "./Backup.ts"
 export * as BinaryCodec from "./BinaryCodec.ts"
@@ -12,7 +12,6 @@ export * as Leadership from "./Leadership.ts"
 export * as LogEntry from "./LogEntry.ts"
 export * as Membership from "./Membership.ts"
 export * as Monotonic from "./Monotonic.ts"
-export * as OnDisk from "./OnDisk.ts"
 export * as RaftClientTransport from "./RaftClientTransport.ts"
 export * as RaftConfig from "./RaftConfig.ts"
 export * as RaftError from "./RaftError.ts"

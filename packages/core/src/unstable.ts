@@ -25,6 +25,20 @@ export * as MachineId from "./internal/model/MachineId.ts"
 export * as JsonCall from "./internal/http/JsonCall.ts"
 export * as Payloads from "./internal/http/Payloads.ts"
 export { syncDirectory } from "./internal/ports/SyncDirectory.ts"
+export type {
+  CaptureContext,
+  Copy,
+  Difference,
+  Engine,
+  Evaluation,
+  Files,
+  Migration,
+  Migrations,
+  OnDisk,
+  Row,
+  StoredRow,
+  Table
+} from "./internal/ports/OnDisk.ts"
 export { Drains } from "./internal/ports/Drains.ts"
 export * as HandlerChecks from "./internal/machine/HandlerChecks.ts"
 export * as Feature from "./internal/machine/Feature.ts"

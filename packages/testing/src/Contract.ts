@@ -1,5 +1,5 @@
 /**
- * What the test suites for adapters have in common: `RaftStorageContract`, `OnDiskContract`, `RaftTransportContract` and
+ * What the test suites for adapters have in common: `RaftStorageContract`, `RaftTransportContract` and
  * `RaftClientTransportContract`.
  *
  * @since 0.1.0

@@ -1,10 +1,10 @@
 /** The simulated files of a state meet `OnDiskContract`, and the contract detects files that do not. */
-import type { Files } from "@effect-raft/core/OnDisk"
+import type { Files } from "@effect-raft/core/unstable"
 import { assert, describe, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import { constVoid, identity } from "effect/Function"
-import * as OnDiskContract from "../src/OnDiskContract.ts"
+import * as OnDiskContract from "./on-disk/OnDiskContract.ts"
 import { StateDisk } from "../src/internal/disk/StateDisk.ts"
 
 type List = Array<number>

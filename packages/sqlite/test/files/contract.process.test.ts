@@ -1,6 +1,6 @@
-import * as OnDiskContract from "@effect-raft/testing/OnDiskContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as OnDiskContract from "../../../testing/test/on-disk/OnDiskContract.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"

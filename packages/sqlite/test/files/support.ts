@@ -1,4 +1,4 @@
-import type { Copy, Files, OnDisk } from "@effect-raft/core/OnDisk"
+import type { Copy, Files, OnDisk } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as NodeFs from "node:fs"

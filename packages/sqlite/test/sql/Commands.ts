@@ -1,5 +1,5 @@
 /** Runs commands on a database as a single node does: it evaluates them, and replays their writes. */
-import type { CaptureContext } from "@effect-raft/core/OnDisk"
+import type { CaptureContext } from "@effect-raft/core/unstable"
 import type { Database, Outcome } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import type { Handler } from "../../src/internal/sql/Statements.ts"

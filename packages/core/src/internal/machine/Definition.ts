@@ -8,7 +8,7 @@ import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
 import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
-import type { OnDisk } from "../../OnDisk.ts"
+import type { OnDisk } from "../ports/OnDisk.ts"
 import type { AccessDenied, RaftError } from "../../RaftError.ts"
 import type { CommandMeta, EvaluationMeta, QueryMeta } from "../model/ApplyMeta.ts"
 import type { SnapshotOrigin } from "../model/Handler.ts"
@@ -50,8 +50,8 @@ export interface Structure<State> {
    */
   readonly trackReads?: (state: State, read: () => void, onChange: () => void) => () => void
   /**
-   * Keeps the state in files, in a node whose storage has a directory. Needs a `digest`. The machine then has
-   * `migrations` instead of versions.
+   * Not for applications: `@effect-raft/sqlite` sets it to keep the state in files, and its type may change in any release.
+   * For a state on disk, use `SqlMachine`.
    */
   readonly onDisk?: OnDisk<State>
   /** The handlers count the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply. Default: `false`. */

@@ -18,7 +18,7 @@ import type {
 } from "./Definition.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 import type { Envelope } from "../model/Envelope.ts"
-import type { Migrations, OnDisk } from "../../OnDisk.ts"
+import type { Migrations, OnDisk } from "../ports/OnDisk.ts"
 import type { MachineId } from "../model/MachineId.ts"
 import type { Signature } from "../model/Signature.ts"
 import type { StateBackend } from "./StateBackend.ts"

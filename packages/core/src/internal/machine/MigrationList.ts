@@ -1,5 +1,5 @@
 /** The list of migrations in the definition of a state on disk. */
-import type { Migration } from "../../OnDisk.ts"
+import type { Migration } from "../ports/OnDisk.ts"
 import type { MigrationBatch } from "../model/RaftMessage.ts"
 
 /** The metadata of every snapshot has a hash for each migration. */

@@ -9,7 +9,7 @@
  * Every `Migration` entry names the leader's engine, and a leader evaluates commands only while the last one names its own. Such an
  * entry also renames the state. So a command that is not stale was evaluated on the engine that the log named last.
  */
-import type { Difference, Engine } from "../../OnDisk.ts"
+import type { Difference, Engine } from "../ports/OnDisk.ts"
 import { EngineMismatch } from "../../RaftError.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import type { LogIndex } from "../model/LogIndex.ts"

@@ -3,7 +3,7 @@
  * everything else. The implementations are `replica/MemoryBackend.ts` and `replica/DiskBackend.ts`.
  */
 import type { MutableRef } from "effect/MutableRef"
-import type { MigrationFailure } from "../../OnDisk.ts"
+import type { MigrationFailure } from "../ports/OnDisk.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"

@@ -3,7 +3,7 @@
  * refused, because engines must differ for a while during a rolling upgrade.
  */
 import * as Effect from "effect/Effect"
-import type { Engine } from "../../OnDisk.ts"
+import type { Engine } from "../ports/OnDisk.ts"
 import { EngineMismatch } from "../../RaftError.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import type { Machine } from "../machine/Machine.ts"

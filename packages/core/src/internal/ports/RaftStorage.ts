@@ -102,7 +102,7 @@ export interface RecoveredState {
  */
 export interface LogStore {
   readonly recovered: RecoveredState
-  /** Where a state on disk has its files (see the module `OnDisk`). Without it, such a state is kept in memory. */
+  /** Where a SQL machine has its files. Without it, its database is kept in memory. */
   readonly directory?: string | undefined
   /**
    * Succeeds when the whole batch is durable. Dies if the batch does not match the log (see {@link

@@ -10,7 +10,7 @@
  */
 import * as Arr from "effect/Array"
 import * as Schema from "effect/Schema"
-import type { Migration, MigrationFailure } from "../../OnDisk.ts"
+import type { Migration, MigrationFailure } from "../ports/OnDisk.ts"
 import { MigrationChanged } from "../../RaftError.ts"
 import type { Machine } from "../machine/Machine.ts"
 import { describeMigration, maxBatchBytes, measureBytes } from "../machine/MigrationList.ts"

@@ -1,5 +1,5 @@
 /** The items of a state on disk, as rows of that state. So they are committed, copied and scrubbed with it. */
-import type { StoredRow, Table } from "../../OnDisk.ts"
+import type { StoredRow, Table } from "../ports/OnDisk.ts"
 import { decodeItem, encodeItem, type Group, type Item, sizeOf } from "./Item.ts"
 import { type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "./ItemStore.ts"
 

@@ -2,7 +2,7 @@
  * The commands and jobs that a state machine has scheduled. Like the sessions, the table depends only on the log, is the same
  * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
  */
-import type { Table } from "../../OnDisk.ts"
+import type { Table } from "../ports/OnDisk.ts"
 import type { Restoration, Section } from "../model/Snapshot.ts"
 import { type Group, type Item, makeReader, sizeOf } from "./Item.ts"
 import { beforeAll, compare, type Cursor, type StoredItem, toGroupKey } from "./ItemStore.ts"

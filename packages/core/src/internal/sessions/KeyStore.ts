@@ -1,6 +1,6 @@
 /** Where the idempotency keys of a `KeyTable` are: in memory, or in rows of a state on disk. */
 import * as Bytes from "effect/Bytes"
-import type { Table } from "../../OnDisk.ts"
+import type { Table } from "../ports/OnDisk.ts"
 import { Reader, Writer } from "../wire/MessageBytes.ts"
 
 export interface KeptKey {

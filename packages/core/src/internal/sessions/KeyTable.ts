@@ -6,7 +6,7 @@
  * every configuration. At a limit the new call is refused: if keys were evicted, a stranger could get a retry applied twice.
  */
 import type { Caller } from "../../Caller.ts"
-import type { Table } from "../../OnDisk.ts"
+import type { Table } from "../ports/OnDisk.ts"
 import { CommandFailed, IdempotencyKeyReused, Overloaded } from "../../RaftError.ts"
 import { encodeKeyError, isRefusal, isSuccess } from "../machine/Codecs.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"

@@ -10,7 +10,7 @@ import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
-import type { Copy } from "../../OnDisk.ts"
+import type { Copy } from "../ports/OnDisk.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 

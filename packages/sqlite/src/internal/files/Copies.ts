@@ -1,5 +1,5 @@
 /** Copies of the database: for a follower or a backup, and from a leader or a backup. */
-import type { Copy } from "@effect-raft/core/OnDisk"
+import type { Copy } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

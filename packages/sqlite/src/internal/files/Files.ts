@@ -5,7 +5,7 @@
  * complete and durable, so the highest one is valid after a crash, and no database can be paired with the WAL of another.
  * All other files whose names begin with `state` are removed at the start.
  */
-import type { Files, OnDisk } from "@effect-raft/core/OnDisk"
+import type { Files, OnDisk } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -4,7 +4,7 @@
  * A checkpoint copies SQLite's WAL into the database while commands continue. But the WAL is reset only after a
  * checkpoint that no commit has overtaken, so commands wait for a second, short one.
  */
-import type { Engine } from "@effect-raft/core/OnDisk"
+import type { Engine } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

@@ -4,7 +4,7 @@
  * A statement is logged only if it has succeeded or has violated a constraint. Both follow from the rows, so every node with
  * the same rows gets the same result.
  */
-import type { CaptureContext, Evaluation } from "@effect-raft/core/OnDisk"
+import type { CaptureContext, Evaluation } from "@effect-raft/core/unstable"
 import { QueryTooExpensive, QuotaExceeded } from "@effect-raft/core/RaftError"
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import type { Batch, Database } from "./Database.ts"

@@ -1,8 +1,7 @@
 /** Turns the definition of a `SqlMachine` into that of a `StateMachine`. */
-import type { Migration } from "@effect-raft/core/OnDisk"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { Feature } from "@effect-raft/core/unstable"
+import { type Migration, Feature } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"

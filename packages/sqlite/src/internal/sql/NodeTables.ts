@@ -4,7 +4,7 @@
  *
  * A table is created with its first row, and thus at the same entry on all nodes.
  */
-import type { Row, StoredRow, Table } from "@effect-raft/core/OnDisk"
+import type { Row, StoredRow, Table } from "@effect-raft/core/unstable"
 import type { DatabaseSync, SQLInputValue } from "node:sqlite"
 import { reservedPrefix } from "./Rules.ts"
 import type { Transaction } from "./Transaction.ts"

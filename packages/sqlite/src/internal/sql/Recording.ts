@@ -1,6 +1,5 @@
 /** The writes of the command that the leader is evaluating, and its limits. No handler can hide a failure from it. */
-import type { CaptureContext } from "@effect-raft/core/OnDisk"
-import { LimitExceeded } from "@effect-raft/core/unstable"
+import { type CaptureContext, LimitExceeded } from "@effect-raft/core/unstable"
 import type { SQLInputValue } from "node:sqlite"
 import type * as Functions from "./Functions.ts"
 import * as Values from "./Values.ts"

@@ -5,7 +5,7 @@
  * If the leader's file is damaged, the results differ on all healthy nodes. So no result that follows from the rows is a fault
  * here, not even an error: it is reported as a difference, and the node decides (see docs/decisions/checked-replay.md).
  */
-import type { Difference } from "@effect-raft/core/OnDisk"
+import type { Difference } from "@effect-raft/core/unstable"
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { Database } from "./Database.ts"
 import * as DeferredKeys from "./DeferredKeys.ts"

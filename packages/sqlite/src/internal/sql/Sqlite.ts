@@ -1,5 +1,5 @@
 /** Loads `node:sqlite` on first use, so that a remote client can import a state machine in any runtime. */
-import type { Engine } from "@effect-raft/core/OnDisk"
+import type { Engine } from "@effect-raft/core/unstable"
 import type * as NodeSqlite from "node:sqlite"
 
 /** Earlier versions can corrupt a database when one connection resets the WAL while another makes a checkpoint. */

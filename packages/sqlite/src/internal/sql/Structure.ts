@@ -1,7 +1,6 @@
 /** A database as the state of a `StateMachine`. */
-import type { Migration, Migrations } from "@effect-raft/core/OnDisk"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
-import { describeMigration } from "@effect-raft/core/unstable"
+import { type Migration, type Migrations, describeMigration } from "@effect-raft/core/unstable"
 import * as ComputedIndexes from "../files/ComputedIndexes.ts"
 import * as CopyFormat from "../files/CopyFormat.ts"
 import { isFullDisk, messageOf, toStorageError } from "../files/FileErrors.ts"

@@ -5,7 +5,7 @@
  * its switch leaves either state, a copy has the last commit before it is pinned, and a flush after a failed one makes nothing durable.
  * They also report a node that breaks its side of the port.
  */
-import type { Copy, Files, OnDisk } from "@effect-raft/core/OnDisk"
+import type { Copy, Files, OnDisk } from "@effect-raft/core/unstable"
 import { messageOf } from "@effect-raft/core/RaftError"
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
 import * as Bytes from "effect/Bytes"

@@ -1,8 +1,8 @@
 /** The cases of `OnDiskContract` for a state that has `table`. */
-import type { Row, Table } from "@effect-raft/core/OnDisk"
+import type { Row, Table } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import { chunksOf, expectEqual, type Kit, positionOf, readAll } from "./OnDiskContractKit.ts"
-import { violated } from "./StorageContractKit.ts"
+import { violated } from "../../src/internal/contracts/StorageContractKit.ts"
 
 const beforeAll = { dueMillis: -Number.MAX_VALUE, sequence: 0 }
 

@@ -1,27 +1,20 @@
 /**
- * The port for a state that lives in files of its own, as in `@effect-raft/sqlite`. Give it to a `Structure` as `onDisk`.
+ * The port for a state that lives in files of its own, which `@effect-raft/sqlite` gives to its `Structure` as `onDisk`.
  *
  * Such a state need not fit in memory, and it is the node's snapshot: the node commits it several times a second, each
  * time with its *position* in the log, and after a restart applies only the entries after that position. A copy is made
  * only for a follower that needs one, or for a backup. The log is what makes a command durable, so a commit needs no fsync.
  * A node can have one such state machine, beside any number in memory.
  *
- * `OnDiskContract` of `@effect-raft/testing` checks an implementation.
- *
- * @since 0.1.0
+ * `packages/testing/test/on-disk` has the tests that SQLite's files and the simulator's must both pass.
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
-import type { ApplyMeta } from "./internal/model/ApplyMeta.ts"
-import type { StorageError } from "./internal/ports/RaftStorage.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { StorageError } from "./RaftStorage.ts"
 
-/**
- * Opens the files of a state. A node whose storage has no directory does not call it, and keeps the state in memory.
- *
- * @category models
- * @since 0.1.0
- */
+/** Opens the files of a state. A node whose storage has no directory does not call it, and keeps the state in memory. */
 export interface OnDisk<State> {
   /**
    * Opens the state until the Scope closes, which discards what is not committed. Without files it is the initial state,
@@ -59,9 +52,6 @@ export interface OnDisk<State> {
 /**
  * Rows that the node keeps in a state. They are part of its commits, copies, digest and `usedBytes`, but handlers cannot see
  * them. Store them with checksums. The node writes only while it applies an entry, and stops if a method throws.
- *
- * @category models
- * @since 0.1.0
  */
 export interface Table {
   get(id: string): StoredRow | undefined
@@ -77,12 +67,7 @@ export interface Table {
   delete(sequence: number): void
 }
 
-/**
- * A value, and the fields by which a {@link Table} finds it.
- *
- * @category models
- * @since 0.1.0
- */
+/** A value, and the fields by which a {@link Table} finds it. */
 export interface Row {
   readonly id: string
   readonly key: string | undefined
@@ -91,23 +76,13 @@ export interface Row {
   readonly value: Uint8Array
 }
 
-/**
- * A row in its {@link Table}.
- *
- * @category models
- * @since 0.1.0
- */
+/** A row in its {@link Table}. */
 export interface StoredRow extends Row {
   /** Positive, and higher than that of all rows that the table had when this one was inserted. */
   readonly sequence: number
 }
 
-/**
- * Records what handlers write on the leader, and repeats that on every node.
- *
- * @category models
- * @since 0.1.0
- */
+/** Records what handlers write on the leader, and repeats that on every node. */
 export interface Evaluation<State> {
   /** The library that runs the writes in this process. */
   engine(): Engine
@@ -133,12 +108,7 @@ export interface Evaluation<State> {
   cpuMillis?(): number
 }
 
-/**
- * The version of a library on which the results of writes depend.
- *
- * @category models
- * @since 0.1.0
- */
+/** The version of a library on which the results of writes depend. */
 export interface Engine {
   /** Such as "SQLite 3.53.4". Engines with the same name give the same results. */
   readonly name: string
@@ -146,12 +116,7 @@ export interface Engine {
   readonly runtime: string
 }
 
-/**
- * A write whose replay has a different result than its evaluation on the leader.
- *
- * @category models
- * @since 0.1.0
- */
+/** A write whose replay has a different result than its evaluation on the leader. */
 export interface Difference {
   /** Names the write and both results, for the node's log. */
   readonly detail: string
@@ -159,12 +124,7 @@ export interface Difference {
   readonly result: string
 }
 
-/**
- * What the evaluation of one command depends on, and its limits.
- *
- * @category models
- * @since 0.1.0
- */
+/** What the evaluation of one command depends on, and its limits. */
 export interface CaptureContext {
   readonly timestampMillis: number
   /** A safe integer, from which the random numbers of statements follow. */
@@ -177,12 +137,7 @@ export interface CaptureContext {
   readonly isOverdue: () => boolean
 }
 
-/**
- * One change of a state's schema or data. It is identified by its position in the list and its text, of at most 512 KiB.
- *
- * @category models
- * @since 0.1.0
- */
+/** One change of a state's schema or data. It is identified by its position in the list and its text, of at most 512 KiB. */
 export interface Migration {
   /** For messages and the status; at most 100 characters. */
   readonly name?: string | undefined
@@ -192,9 +147,6 @@ export interface Migration {
 /**
  * The migrations of a state. A node that lists one that the cluster lacks has it put into the log, so every node runs it at the
  * same entry, also one whose binary is older.
- *
- * @category models
- * @since 0.1.0
  */
 export interface Migrations<State> {
   /** At most 2,000. A release may only append to it. */
@@ -215,24 +167,14 @@ export interface Migrations<State> {
   ): MigrationFailure | undefined
 }
 
-/**
- * Which of several migrations has failed, and why.
- *
- * @category models
- * @since 0.1.0
- */
+/** Which of several migrations has failed, and why. */
 export interface MigrationFailure {
   /** Its index among the scripts. */
   readonly at: number
   readonly error: string
 }
 
-/**
- * An open state. After a crash its files contain exactly one commit, and none before the last `flush` or `install`.
- *
- * @category models
- * @since 0.1.0
- */
+/** An open state. After a crash its files contain exactly one commit, and none before the last `flush` or `install`. */
 export interface Files<State> {
   /** The state, which is one object until the files are closed. Commands, migrations and `install` change it in place. */
   readonly state: State
@@ -276,12 +218,7 @@ export interface Files<State> {
   ) => Effect.Effect<() => void, StorageError>
 }
 
-/**
- * The state of one commit, in the format of the Structure's `snapshot`.
- *
- * @category models
- * @since 0.1.0
- */
+/** The state of one commit, in the format of the Structure's `snapshot`. */
 export interface Copy {
   readonly position: Uint8Array
   readonly sizeBytes: number

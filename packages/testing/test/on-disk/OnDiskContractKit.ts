@@ -1,5 +1,5 @@
 /** Tools for the cases of `OnDiskContract`. A state is always the numbers from 1 to some last one, which is also its position. */
-import type { Copy, Files } from "@effect-raft/core/OnDisk"
+import type { Copy, Files } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import type { Structure } from "@effect-raft/core/StateMachine"
 import * as Bytes from "effect/Bytes"
@@ -7,16 +7,11 @@ import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as Difference from "../invariants/Difference.ts"
-import { violated } from "./StorageContractKit.ts"
-import type { Case, ContractViolation } from "../../Contract.ts"
+import * as Difference from "../../src/internal/invariants/Difference.ts"
+import { violated } from "../../src/internal/contracts/StorageContractKit.ts"
+import type { Case, ContractViolation } from "../../src/Contract.ts"
 
-/**
- * The state under test, and how the cases use it as a list of numbers.
- *
- * @category models
- * @since 0.1.0
- */
+/** The state under test, and how the cases use it as a list of numbers. */
 export interface ContractOptions<State, R = never> {
   /** Its `onDisk` is tested, and that `snapshot` and `restore` have the same format as copies. */
   readonly structure: Structure<State>

@@ -1,9 +1,7 @@
 /**
- * The requirements for every state on disk (the module `OnDisk` of the core), as named effects for any test runner.
+ * The requirements for every state on disk (the module `OnDisk` of the core), which SQLite's files and the simulator's must meet.
  *
  * A case passes if its effect succeeds. The cases use the state as a list of numbers, and each gets new directories.
- *
- * @since 0.1.0
  */
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
@@ -19,18 +17,11 @@ import {
   chunksOf,
   positionOf,
   readAll
-} from "./internal/contracts/OnDiskContractKit.ts"
-import { tableCases } from "./internal/contracts/OnDiskTableCases.ts"
-import { violated } from "./internal/contracts/StorageContractKit.ts"
+} from "./OnDiskContractKit.ts"
+import { tableCases } from "./OnDiskTableCases.ts"
+import { violated } from "../../src/internal/contracts/StorageContractKit.ts"
 
-export type { ContractOptions } from "./internal/contracts/OnDiskContractKit.ts"
-
-/**
- * All cases that apply to the state. Run each as a test: `it.live(name, () => run)`.
- *
- * @category functions
- * @since 0.1.0
- */
+/** All cases that apply to the state. Run each as a test: `it.live(name, () => run)`. */
 export const cases = <State, R = never>(
   options: ContractOptions<State, R>
 ): ReadonlyArray<ContractCase<R>> => {
