@@ -24,8 +24,8 @@ const published: typeof fetch = (input) => {
     groupId: "default",
     machines: [],
     releases: [
-      { nodeId: "n1", hash: "0000aaaa", label: null },
-      { nodeId: "n2", hash: "0000bbbb", label: "v2" }
+      { nodeId: "n1", apiHash: "0000aaaa", label: null },
+      { nodeId: "n2", apiHash: "0000bbbb", label: "v2" }
     ],
     health: {
       state: "Healthy",
@@ -50,7 +50,7 @@ it.live("status shows the release of each node", () =>
       published
     )
     expect(outputLines.join("\n")).toMatch(
-      /HEALTH +RELEASE\n.* n1 .*Healthy +0000aaaa\n.* n2 .*Healthy +v2 0000bbbb/
+      /HEALTH +RELEASE +API\n.* n1 .*Healthy +none +0000aaaa\n.* n2 .*Healthy +v2 +0000bbbb/
     )
   })
 )

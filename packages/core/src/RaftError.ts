@@ -20,7 +20,7 @@ export {
   OutcomeUnknown,
   Overloaded,
   QueryStalled,
-  ReleaseMismatch,
+  ApiMismatch,
   Unreachable,
   VersionNotActive
 } from "./internal/errors/Unavailable.ts"

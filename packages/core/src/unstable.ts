@@ -8,7 +8,7 @@
  * @since 0.1.0
  */
 export { describeMigration } from "./internal/machine/MigrationList.ts"
-export { type Channel, invalidCommand, releasesDifferKey } from "./internal/calls/Channel.ts"
+export { type Channel, invalidCommand, apisDifferKey } from "./internal/calls/Channel.ts"
 export { shareChanges } from "./internal/live/Answers.ts"
 export type { Action } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"

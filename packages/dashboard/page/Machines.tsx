@@ -39,7 +39,10 @@ const Releases = ({ nodes }: Nodes) => (
     <ul>
       {nodes.map(({ id, release, state }) => (
         <li key={id}>
-          <b>{id}</b> {release === undefined ? "–" : release.label} <code class="soft">{release?.hash}</code>
+          <b>{id}</b> {release === undefined ? "–" : release.label}{" "}
+          <code class="soft" title="API hash">
+            {release?.apiHash}
+          </code>
           {state !== "up" && <span class="soft">{` (${state})`}</span>}
         </li>
       ))}

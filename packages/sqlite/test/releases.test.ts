@@ -124,8 +124,8 @@ it.effect("the status has the release of each connected member", () =>
   Effect.gen(function* () {
     const { cluster } = yield* start("n3")
     const [n1, n2, n3] = (yield* cluster.raftNode("n1").status).releases!
-    assert.deepEqual([n1!.label, n2!.hash, n3!.label], [null, n1!.hash, "v2"])
-    assert.notEqual(n3!.hash, n1!.hash)
+    assert.deepEqual([n1!.label, n2!.apiHash, n3!.label], [null, n1!.apiHash, "v2"])
+    assert.notEqual(n3!.apiHash, n1!.apiHash)
     yield* Effect.andThen(cluster.stop("n3"), cluster.advance("1 second"))
     assert.deepEqual((yield* cluster.raftNode("n1").status).releases, [n1!, n2!])
   })
@@ -208,7 +208,7 @@ it.effect("a new client's query is answered by a new node, also a live one, and 
     assert.equal(yield* cluster.awaitLeader(), "n1")
     const atOldNodes = New.internals.makeMethods(yield* connect(["n1", "n2"]))
     expect(yield* cluster.drive(Effect.flip(atOldNodes.All({ limit: 1 })))).toMatchObject({
-      reason: { _tag: "ReleaseMismatch" }
+      reason: { _tag: "ApiMismatch" }
     })
   })
 )
@@ -218,7 +218,7 @@ it.effect("a command that no release understands is refused without a handover",
     const { cluster, connect, term } = yield* start("n3")
     const before = yield* term
     const error = yield* cluster.drive(Effect.flip(Other.internals.makeMethods(yield* connect()).Unknown()))
-    expect(error).toMatchObject({ outcome: "none", reason: { _tag: "ReleaseMismatch", nodeId: "n1" } })
+    expect(error).toMatchObject({ outcome: "none", reason: { _tag: "ApiMismatch", nodeId: "n1" } })
     assert.equal(yield* term, before)
   })
 )
@@ -285,7 +285,7 @@ it.effect(
           (error) => [error.reason._tag, JsonCall.toStatus(error)]
         )
       for (const name of ["Add", "Added", "Dropped"])
-        assert.deepEqual(yield* refuse(name), ["ReleaseMismatch", 503])
+        assert.deepEqual(yield* refuse(name), ["ApiMismatch", 503])
       yield* deploy("n3", Old)
       for (const name of ["Add", "Added"]) assert.deepEqual(yield* refuse(name), ["InvalidArgument", 400])
     })

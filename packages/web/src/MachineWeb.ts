@@ -179,7 +179,7 @@ type RouterServices = Layer.Services<ReturnType<typeof HttpApiBuilder.layer<stri
  * them with `WebServer.layer`. Fails with `InvalidOptions` if the machine lacks a method of the contract, or its `allow`.
  *
  * Input is validated before it is proposed. A command may have `HttpIncomingMessage.MaxBodySize`, by default 1 MiB, and a
- * query 16 KiB. Unknown fields are ignored, but get a 503 from a node while the members run different releases of a SQL machine.
+ * query 16 KiB. Unknown fields are ignored, but get a 503 from a node while the members have different APIs of a SQL machine.
  * A server over `layerClient` always ignores them, so deploy all such servers before the page that sends a new field.
  *
  * @example

@@ -24,7 +24,7 @@ const raftAdvice: Record<RaftTag, string> = {
   InvalidCommand: "Fix the caller.",
   InvalidQuery: "Fix the caller.",
   InvalidReply: "Update the caller.",
-  ReleaseMismatch: "Finish the deploy; retry.",
+  ApiMismatch: "Finish the deploy; retry.",
   QueryTooExpensive: "Add an index.",
   IdempotencyKeyReused: "Use a new key.",
   QueryStalled: "Retry only a fast query.",

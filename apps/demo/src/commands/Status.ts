@@ -80,7 +80,7 @@ export const status = Command.make(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
       "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating or Diverged (docs/guides/monitoring.md). " +
-      "RELEASE is the node's label, and a hash of the methods of its SQL machine. " +
+      "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
       "Then each state machine with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
@@ -187,7 +187,7 @@ const tableOf = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): stri
   const hasReleases = answers.some(({ status }) => status?.releases !== undefined)
   const enginesDiffer = new Set(answers.flatMap(({ status }) => engineOf(status)?.name ?? [])).size > 1
   return Table.format([
-    [...heading, ...(hasReleases ? ["RELEASE"] : []), ...(enginesDiffer ? ["ENGINE"] : [])],
+    [...heading, ...(hasReleases ? ["RELEASE", "API"] : []), ...(enginesDiffer ? ["ENGINE"] : [])],
     ...answers.map((answer) => {
       const engine = enginesDiffer ? engineOf(answer.status) : undefined
       return rowOf(answer, colours).concat(engine === undefined ? [] : `${engine.name} (${engine.runtime})`)
@@ -198,11 +198,11 @@ const tableOf = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): stri
 const engineOf = (status: Admin.Status | null) =>
   status?.machines.find(({ engine }) => engine !== undefined)?.engine
 
-/** The cell with the node's own label and hash, if it has any. */
+/** The cells with the node's own label and API hash, if it has either. */
 const formatRelease = ({ nodeId, releases = [] }: Admin.Status): ReadonlyArray<string> =>
   releases
     .filter((release) => release.nodeId === nodeId)
-    .map(({ hash, label }) => [label, hash].filter((part) => part !== null).join(" "))
+    .flatMap(({ apiHash, label }) => [label ?? "none", apiHash ?? "none"])
 
 const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): ReadonlyArray<string> => {
   if (status === null) {

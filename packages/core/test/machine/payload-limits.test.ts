@@ -98,7 +98,7 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   }
   for (const name of ["Put", "Ask"]) {
     const request = { name, payload: JSON.parse(body) as Schema.JsonObject }
-    const node = { owner: { nodeId: "n1" }, releases: { differ: () => false } }
+    const node = { owner: { nodeId: "n1" }, releases: { apisDiffer: () => false } }
     const error = yield* Effect.flip(JsonCall.call([{ machine, methods, node }], request))
     expect(error.message).toContain(problem)
   }

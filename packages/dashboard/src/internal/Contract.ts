@@ -79,7 +79,7 @@ export const NodeFrame = Schema.Struct({
   archive: Schema.optionalKey(ArchiveStatus),
   /** The node's option `release`, and the hash of its SQL machine's methods and jobs. Absent if it has neither. */
   release: Schema.optionalKey(
-    Schema.Struct({ label: Schema.NullOr(Schema.String), hash: Schema.NullOr(Schema.String) })
+    Schema.Struct({ label: Schema.NullOr(Schema.String), apiHash: Schema.NullOr(Schema.String) })
   ),
   /** Indexes in its log: of the last entry that is known to be committed, is applied, is on disk, is in the log. */
   commit: Schema.Natural,

@@ -64,7 +64,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
         term: status.term,
         leader: status.leader,
         health: status.health,
-        ...(release && { release: { label: release.label, hash: release.hash } }),
+        ...(release && { release: { label: release.label, apiHash: release.apiHash } }),
         ...(status.archive && { archive: status.archive }),
         commit: status.commitIndex,
         applied: status.appliedIndex,

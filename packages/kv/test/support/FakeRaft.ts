@@ -146,7 +146,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     view: instance.view,
     outdated: Deferred.await(failure),
     isRetry: () => false,
-    releasesDiffer: () => false
+    apisDiffer: () => false
   }
   const config = ResolvedConfig.make({})
   const proposeRecord = () => Effect.die(new Error("a fake node has no sessions"))

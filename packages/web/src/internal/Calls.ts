@@ -8,7 +8,7 @@ import {
   type JsonCall,
   type Machine,
   Payloads,
-  releasesDifferKey,
+  apisDifferKey,
   shareChanges,
   withoutBuiltIns
 } from "@effect-raft/core/unstable"
@@ -40,8 +40,8 @@ export const findMistake = (machine: Machine, contract: Contract): string | unde
   return undefined
 }
 
-export const releasesDiffer = (service: object): boolean =>
-  (service as { readonly [releasesDifferKey]?: () => boolean })[releasesDifferKey]?.() === true
+export const apisDiffer = (service: object): boolean =>
+  (service as { readonly [apisDifferKey]?: () => boolean })[apisDifferKey]?.() === true
 
 export const deployInProgress = Errors.make(
   503,
@@ -76,7 +76,7 @@ const makeValidator = (service: object, schemas: Method) => {
     const input = yield* Effect.mapError(decode(json), toBadRequest)
     const malformed = fields.find((field) => hasLoneSurrogate((json as Record<string, unknown>)[field]))
     if (malformed !== undefined) return yield* Effect.fail(toMalformedText(malformed))
-    if (!releasesDiffer(service)) return input
+    if (!apisDiffer(service)) return input
     // A Struct without fields accepts every key.
     if (Record.isEmptyReadonlyRecord(payload.fields) && Object.keys(json as object).length > 0)
       return yield* Effect.fail(deployInProgress)

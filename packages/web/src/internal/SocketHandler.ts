@@ -78,7 +78,7 @@ const makeSerialization = (
   const findRefusal = (name: string, payload: unknown, bytes: number) => {
     const isCommand = Object.hasOwn(commands, name)
     if (!isCommand && !Object.hasOwn(queries, name))
-      return Calls.releasesDiffer(service)
+      return Calls.apisDiffer(service)
         ? Calls.deployInProgress
         : Errors.make(400, `This server has no method ${name.slice(0, 100)}; reload the page`)
     if (isCommand && !isKeyed(payload))

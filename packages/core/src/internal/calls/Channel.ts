@@ -20,7 +20,7 @@ import {
   messageOf,
   type RaftError,
   type RaftErrorReason,
-  ReleaseMismatch,
+  ApiMismatch,
   StorageFailure,
   VersionNotActive
 } from "../../RaftError.ts"
@@ -90,12 +90,12 @@ export interface LocalState {
   readonly view: () => AppliedState
   /** Whether the caller has used the idempotency key of this valid command before. */
   readonly isRetry: (command: Uint8Array, caller: Caller) => boolean
-  /** Whether a connected member runs another release. */
-  readonly releasesDiffer: () => boolean
+  /** Whether a connected member has another API hash. */
+  readonly apisDiffer: () => boolean
 }
 
-/** The key under which the methods of a machine on disk have `LocalState.releasesDiffer`, for its HTTP routes. */
-export const releasesDifferKey = Symbol("releasesDiffer")
+/** The key under which the methods of a machine on disk have `LocalState.apisDiffer`, for its HTTP routes. */
+export const apisDifferKey = Symbol("apisDiffer")
 
 export const invalidCommand = (cause: unknown): RaftError =>
   fromReason(new InvalidCommand({ detail: messageOf(cause) }))
@@ -119,7 +119,7 @@ export const invalidQuery = (cause: unknown): RaftError => {
       cause instanceof Forbidden ||
       cause instanceof Overloaded ||
       cause instanceof QueryTooExpensive ||
-      cause instanceof ReleaseMismatch ||
+      cause instanceof ApiMismatch ||
       cause instanceof VersionNotActive
       ? cause
       : LocalCause.attach(new InvalidQuery({ detail: messageOf(cause) }), cause)

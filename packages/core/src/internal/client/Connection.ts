@@ -150,7 +150,7 @@ export class Connection implements ConnectionHandler {
       call.isSent = false
       if (answer._tag === "Done") this.hasServed = true
       // Before the caller continues, because it may send its next call at once.
-      else if (isNodeFault(answer.reason) || (this.takesAnyNode && answer.reason._tag === "ReleaseMismatch"))
+      else if (isNodeFault(answer.reason) || (this.takesAnyNode && answer.reason._tag === "ApiMismatch"))
         this.retire(retirementOf(answer))
       const outcome = answer._tag === "Done" ? Effect.succeed(answer.bytes) : Effect.fail(answer.reason)
       Deferred.doneUnsafe(call.answer, outcome)

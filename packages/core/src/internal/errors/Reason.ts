@@ -9,7 +9,7 @@ import {
   OutcomeUnknown,
   Overloaded,
   QueryStalled,
-  ReleaseMismatch,
+  ApiMismatch,
   Unreachable,
   VersionNotActive
 } from "./Unavailable.ts"
@@ -82,7 +82,7 @@ export const RaftErrorReason = Schema.Union([
   QueryTooExpensive,
   QueryStalled,
   QuotaExceeded,
-  ReleaseMismatch,
+  ApiMismatch,
   InvalidReply,
   MigrationPending,
   MigrationFailed,

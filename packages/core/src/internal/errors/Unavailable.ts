@@ -256,13 +256,13 @@ export class MigrationPending extends Schema.TaggedError<MigrationPending>()("Mi
 }
 
 /**
- * The members run different releases of a SQL machine, and this node's cannot decode the call exactly. The call had no
+ * The members have different methods or Schemas for a SQL machine, and this node cannot decode the call exactly. The call had no
  * effect. Sessions and remote clients retry it, until a node that understands it has taken over or their time is up.
  *
  * @category errors
  * @since 0.1.0
  */
-export class ReleaseMismatch extends Schema.TaggedError<ReleaseMismatch>()("ReleaseMismatch", {
+export class ApiMismatch extends Schema.TaggedError<ApiMismatch>()("ApiMismatch", {
   machine: Schema.String,
   nodeId: NodeId,
   detail: Schema.String

@@ -127,7 +127,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
     )
 
   const checkProposal = ProposalCheck.make(node.owner.nodeId, config, replicas)
-  const released = replicas.listed.find(({ machine }) => machine.release !== undefined)
+  const released = replicas.listed.find(({ machine }) => machine.api !== undefined)
   const handover =
     released &&
     (yield* Handover.make({

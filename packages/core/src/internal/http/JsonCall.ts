@@ -4,7 +4,7 @@ import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../Caller.ts"
-import { fromReason, InvalidArgument, RaftError, ReleaseMismatch } from "../../RaftError.ts"
+import { fromReason, InvalidArgument, RaftError, ApiMismatch } from "../../RaftError.ts"
 import { payloadOf } from "../machine/Codecs.ts"
 import { type AnySchemas, isBuiltIn, type Machine, withoutBuiltIns } from "../machine/Machine.ts"
 import type { Sender } from "../model/Sender.ts"
@@ -39,7 +39,7 @@ interface MachineService {
   readonly methods: object
   readonly node: {
     readonly owner: { readonly nodeId: string }
-    readonly releases: { readonly differ: () => boolean }
+    readonly releases: { readonly apisDiffer: () => boolean }
   }
 }
 
@@ -51,17 +51,17 @@ const schemasOf = ({ machine: { definition } }: MachineService): Record<string, 
 const nameOf = ({ machine }: MachineService) => machine.name
 
 /** Another member's release may understand a call that this node does not. */
-const releasesDiffer = ({ machine, node }: MachineService): boolean =>
-  machine.release !== undefined && node.releases.differ()
+const apisDiffer = ({ machine, node }: MachineService): boolean =>
+  machine.api !== undefined && node.releases.apisDiffer()
 
 const toMismatch = ({ machine, node }: MachineService, detail: string) =>
-  fromReason(new ReleaseMismatch({ machine: machine.name, nodeId: node.owner.nodeId, detail }))
+  fromReason(new ApiMismatch({ machine: machine.name, nodeId: node.owner.nodeId, detail }))
 
 /** Refuses unknown fields. Otherwise the misspelled name of an optional field would silently leave its default. */
 const decodePayload = (service: MachineService, { name, payload = {} }: Request) => {
   const schema = payloadOf(schemasOf(service)[name]!)
   const decoded = Payloads.makeDecoder(schema, { onExcessProperty: "error" })(payload)
-  if (isBuiltIn(name) || !releasesDiffer(service))
+  if (isBuiltIn(name) || !apisDiffer(service))
     return Effect.mapError(decoded, ({ message }) => invalid(name, message))
   // A Struct without fields accepts every key.
   if (Record.isEmptyReadonlyRecord(schema.fields) && !Record.isEmptyReadonlyRecord(payload))
@@ -78,7 +78,7 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
     return yield* invalid(name, `there is no SQL machine${named} among ${machines.map(nameOf).join(", ")}`)
   }
   if (found === undefined) {
-    const deploying = candidates.find(releasesDiffer)
+    const deploying = candidates.find(apisDiffer)
     if (deploying !== undefined)
       return yield* toMismatch(deploying, `it has no command or query ${name.slice(0, 200)}`)
     const known = machines.map(
@@ -121,7 +121,7 @@ const withReserve = Effect.updateService(Caller.Current, (caller): Sender | unde
 
 /**
  * Runs on behalf of `Caller.Current`. An unknown name or an invalid payload fails with `InvalidArgument`, or with
- * `ReleaseMismatch` while the members run different releases.
+ * `ApiMismatch` while the members run different releases.
  */
 export const call = (
   machines: ReadonlyArray<MachineService>,

@@ -10,13 +10,13 @@ import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../Caller.ts"
-import { fromReason, InvalidReply, messageOf, RaftError, ReleaseMismatch } from "../../RaftError.ts"
+import { fromReason, InvalidReply, messageOf, RaftError, ApiMismatch } from "../../RaftError.ts"
 import {
   type Answer,
   type Channel,
   invalidCommand,
   invalidQuery,
-  releasesDifferKey,
+  apisDifferKey,
   tryEager
 } from "../calls/Channel.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
@@ -38,8 +38,7 @@ export const make = (machine: Machine, channel: Channel): Record<string, unknown
   for (const tag of Object.keys(withoutBuiltIns(commands))) methods[tag] = makeCommand(machine, channel, tag)
   for (const tag of Object.keys(withoutBuiltIns(queries))) methods[tag] = makeQuery(machine, channel, tag)
   for (const tag of Object.keys(streams)) methods[tag] = makeStream(machine, channel, tag)
-  if (machine.release !== undefined)
-    methods[releasesDifferKey] = () => channel.local?.().releasesDiffer() === true
+  if (machine.api !== undefined) methods[apisDifferKey] = () => channel.local?.().apisDiffer() === true
   return methods
 }
 
@@ -200,7 +199,7 @@ const failWithName =
   (cause: Cause.Cause<RaftError>): Effect.Effect<never, RaftError> => {
     const reason = Option.getOrUndefined(Cause.findErrorOption(cause))?.reason
     if (
-      reason?._tag !== "ReleaseMismatch" &&
+      reason?._tag !== "ApiMismatch" &&
       reason?._tag !== "InvalidCommand" &&
       reason?._tag !== "InvalidQuery"
     )
@@ -210,7 +209,7 @@ const failWithName =
     if (reason._tag === "InvalidCommand") return Effect.fail(invalidCommand(detail))
     if (reason._tag === "InvalidQuery") return Effect.fail(invalidQuery(detail))
     return Effect.fail(
-      fromReason(new ReleaseMismatch({ machine: reason.machine, nodeId: reason.nodeId, detail }))
+      fromReason(new ApiMismatch({ machine: reason.machine, nodeId: reason.nodeId, detail }))
     )
   }
 

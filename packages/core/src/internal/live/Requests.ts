@@ -63,7 +63,7 @@ export const withLiveQueryChecks =
   (bytes, onReady) => {
     const request = RemoteStreams.request.decode(Envelope.parse(bytes).body)
     if (request._tag !== "Answers") return open(bytes, onReady)
-    const mismatch = machine.release && checkExact(machine, "query", request.query)
+    const mismatch = machine.api && checkExact(machine, "query", request.query)
     if (mismatch !== undefined) throw mismatch
     return afterCatchUp(open(bytes, onReady), onReady)
   }

@@ -30,7 +30,7 @@ import * as Crons from "../model/Crons.ts"
 import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
 import * as Inheritance from "./Inheritance.ts"
 import * as JsonFormat from "./JsonFormat.ts"
-import * as Release from "./Release.ts"
+import * as Api from "./Api.ts"
 import * as Results from "./Results.ts"
 
 export const compile = (name: string, written: WrittenDefinition): Machine => {
@@ -199,7 +199,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     runQuery,
     openStream,
     ...codecs,
-    release: onDisk && Release.make(name, versions, variants),
+    api: onDisk && Api.make(name, versions, variants),
     replicated,
     payloadMaker,
     encodeReply: (result) => replies.get(result.tag)!.encode(result),

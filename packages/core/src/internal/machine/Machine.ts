@@ -66,7 +66,7 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   // --- encoding ---
 
   /** Only a machine on disk has one. */
-  readonly release: Release | undefined
+  readonly api: Api | undefined
   /** The codecs for the log and the schedule. They know only this version, because another node may lack the earlier ones. */
   readonly replicated: Readonly<Record<"command" | "job", CallCodec>>
   /** Returns a function that adds the constructor defaults to a method's payload, and throws if that is invalid. */
@@ -122,7 +122,7 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   readonly interceptors: ReadonlyArray<Interceptor>
 }
 
-export interface Release {
+export interface Api {
   /** Eight hexadecimal digits for the names and Schemas of all methods and jobs. Handlers do not count. */
   readonly hash: () => string
   /** Why well-formed bytes cannot be decoded exactly: an unknown method, an unknown field, or a value that does not fit. */

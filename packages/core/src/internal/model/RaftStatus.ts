@@ -148,14 +148,14 @@ export const RaftStatus = Schema.Struct({
   /** The state machines in this node's list, as of the entries that it has applied. */
   machines: Schema.Array(MachineStatus),
   /**
-   * The releases of this node and of the members that are connected to it. `hash` stands for the methods and jobs of a SQL
+   * The releases of this node and of the members that are connected to it. `apiHash` stands for the methods and jobs of a SQL
    * machine, and `label` is the node's option `release`. Nodes with neither are left out.
    */
   releases: Schema.optionalKey(
     Schema.Array(
       Schema.Struct({
         nodeId: NodeId,
-        hash: Schema.NullOr(Schema.String),
+        apiHash: Schema.NullOr(Schema.String),
         label: Schema.NullOr(Schema.String)
       })
     )

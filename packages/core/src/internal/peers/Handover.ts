@@ -69,10 +69,11 @@ export const make = Effect.fnUntraced(function* (options: {
 
   const check: Check = (proposal, from) => {
     const checked = checkExact(proposal, from)
-    if (!("_tag" in checked) || checked._tag !== "ReleaseMismatch") return checked
+    if (!("_tag" in checked) || checked._tag !== "ApiMismatch") return checked
     const term = state().currentTerm
     if (!leads(term)) return new NotLeader({ leader: NodeState.leaderOf(state()) })
-    const voter = from !== undefined && isVoter(from) && releases.others().includes(from) ? from : undefined
+    const voter =
+      from !== undefined && isVoter(from) && releases.withOtherApi().includes(from) ? from : undefined
     // A copy, because the bytes are a part of a connection's buffer.
     Queue.offerUnsafe(refused, {
       term,
@@ -101,7 +102,7 @@ export const make = Effect.fnUntraced(function* (options: {
         Effect.as(voter)
       )
     const probes = releases
-      .others()
+      .withOtherApi()
       .filter(isVoter)
       .flatMap((voter) => commands.map((command) => probe(voter, command)))
     return probes.length === 0
@@ -129,7 +130,7 @@ export const make = Effect.fnUntraced(function* (options: {
       }
       if (nowMillis() - lastMillis > backoffResetMillis) handovers = 0
       yield* Effect.sleep(toBackoffMillis(handovers))
-      if (!leads(commands[0]!.term) || !releases.others().includes(voter)) continue
+      if (!leads(commands[0]!.term) || !releases.withOtherApi().includes(voter)) continue
       handovers += 1
       lastMillis = nowMillis()
       yield* Effect.logInfo(`Hands over to ${voter}, because a command of ${machine.name} needs its release`)

@@ -1,10 +1,10 @@
 /**
- * The releases of a node and its peers, which they announce when they connect. Nothing is recorded.
+ * The releases of a node and its peers, of which they announce the label and the API hash when they connect. Nothing is recorded.
  *
- * While the releases of the connected members differ, a field that this node does not know may matter to another one. So
+ * While the APIs of the connected members differ, a field that this node does not know may matter to another one. So
  * the node takes only what it decodes exactly. Otherwise it ignores unknown fields, as a web server does.
  */
-import { ReleaseMismatch } from "../../RaftError.ts"
+import { ApiMismatch } from "../../RaftError.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { Machine, MethodKind } from "../machine/Machine.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -12,12 +12,12 @@ import type { RaftStatus } from "../model/RaftStatus.ts"
 
 type Attributes = Readonly<Record<string, string>>
 
-const hashAttribute = "releaseHash"
+const hashAttribute = "apiHash"
 const labelAttribute = "releaseLabel"
 
 /** At most one machine of a node is on disk, so a node has at most one hash. */
 export const toAttributes = (machines: ReadonlyArray<Machine>, label: string | undefined): Attributes => {
-  const hash = machines.find(({ release }) => release !== undefined)?.release?.hash()
+  const hash = machines.find(({ api }) => api !== undefined)?.api?.hash()
   return {
     ...(hash !== undefined && { [hashAttribute]: hash }),
     ...(label !== undefined && { [labelAttribute]: label })
@@ -25,11 +25,11 @@ export const toAttributes = (machines: ReadonlyArray<Machine>, label: string | u
 }
 
 export interface Releases {
-  readonly differ: () => boolean
-  /** The connected members that run another release. */
-  readonly others: () => ReadonlyArray<NodeId>
+  readonly apisDiffer: () => boolean
+  /** The connected members that have another API hash. */
+  readonly withOtherApi: () => ReadonlyArray<NodeId>
   /**
-   * Why this node must not take an encoded call or item while releases differ. `from` has forwarded it, and counts even if
+   * Why this node must not take an encoded call or item while APIs differ. `from` has forwarded it, and counts even if
    * it has disconnected since.
    */
   readonly checkExact: (
@@ -37,7 +37,7 @@ export interface Releases {
     kind: MethodKind,
     bytes: Uint8Array,
     from?: NodeId
-  ) => ReleaseMismatch | undefined
+  ) => ApiMismatch | undefined
   readonly status: () => Pick<RaftStatus, "releases">
 }
 
@@ -53,27 +53,27 @@ export const make = (options: {
     const hash = attributesOf(peer)[hashAttribute]
     return hash !== undefined && hash !== own[hashAttribute]
   }
-  /** Runs for every call, so it looks at the membership only when it has found another release. */
-  const differ = (): boolean => {
+  /** Runs for every call, so it looks at the membership only when it has found another hash. */
+  const apisDiffer = (): boolean => {
     for (const peer of connected) if (isOther(peer) && NodeState.peersOf(state()).includes(peer)) return true
     return false
   }
   return {
-    differ,
-    others: () => listConnected().filter(isOther),
-    checkExact: ({ name, release }, kind, bytes, from) => {
-      if (!differ() && (from === undefined || !isOther(from))) return undefined
-      const detail = release?.findMismatch(kind, bytes)
+    apisDiffer,
+    withOtherApi: () => listConnected().filter(isOther),
+    checkExact: ({ api, name }, kind, bytes, from) => {
+      if (!apisDiffer() && (from === undefined || !isOther(from))) return undefined
+      const detail = api?.findMismatch(kind, bytes)
       return detail === undefined
         ? undefined
-        : new ReleaseMismatch({ machine: name, nodeId: state().self, detail })
+        : new ApiMismatch({ machine: name, nodeId: state().self, detail })
     },
     status: () => {
       const { self } = state()
       const releases = [self, ...listConnected()].toSorted().flatMap((nodeId) => {
         const { [hashAttribute]: hash = null, [labelAttribute]: label = null } =
           nodeId === self ? own : attributesOf(nodeId)
-        return hash === null && label === null ? [] : [{ nodeId, hash, label }]
+        return hash === null && label === null ? [] : [{ nodeId, apiHash: hash, label }]
       })
       return releases.length === 0 ? {} : { releases }
     }

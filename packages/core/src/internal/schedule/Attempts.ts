@@ -187,13 +187,13 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
   /** A failed timer is not checked before an upgrade, and may be retried after it. */
   const decode = ({ kind, payload }: Item): unknown => {
     if (kind === "Job") return Versions.decodeJob(machine, payload)
-    return machine.release === undefined
+    return machine.api === undefined
       ? Versions.checkItem(machine, version(), false, payload)
       : machine.command.decode(payload)
   }
 
   /**
-   * Takes the due items that this binary can run. Another release may have scheduled the others, so they wait while releases
+   * Takes the due items that this binary can run. Another release may have scheduled the others, so they wait while APIs
    * differ, and are failed after that. An `onFailure` command of a later version waits until that is active.
    */
   const takeFitting = Effect.fnUntraced(function* (queue: DueQueue, max: number, term: number) {

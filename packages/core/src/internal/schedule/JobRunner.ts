@@ -125,9 +125,9 @@ export const make = Effect.fnUntraced(function* (
     yield* attempts.report({ _tag: "AttemptFailed", id, dueMillis, term, attempt, error, backoffMillis })
   })
 
-  const release = ({ isRecorded, item, leadership }: Run) =>
+  const reportInterruption = ({ isRecorded, item, leadership }: Run) =>
     isRecorded
-      ? attempts.report({ _tag: "AttemptReleased", id: item.id, term: leadership.term })
+      ? attempts.report({ _tag: "AttemptInterrupted", id: item.id, term: leadership.term })
       : Effect.void
 
   /** Waits for the end of a run, and reports it. A lost leadership is not reported, since the job may have caused it. */
@@ -154,7 +154,7 @@ export const make = Effect.fnUntraced(function* (
         `grace ${item.name}`,
         `${Attempts.describe(item)} is interrupted after the grace period of ${gracePeriodMillis / 1000} s, and will run again`
       )
-    if (reason === "HandedOver" || reason === "GraceExpired") yield* release(run)
+    if (reason === "HandedOver" || reason === "GraceExpired") yield* reportInterruption(run)
     if (reason === "TimedOut")
       yield* reportFailure(run, item, Cause.fail(`it has timed out after ${timeoutMillis / 1000} s`))
     yield* Effect.timeoutOption(Fiber.await(fiber), interruptionMillis)
@@ -170,7 +170,7 @@ export const make = Effect.fnUntraced(function* (
     if (isDraining) return
     if (run.isRecorded) yield* attempts.start(run.item, term)
     const item = attempts.findDue(run.item, term)
-    if (item === undefined || Deferred.isDoneUnsafe(run.ended)) return yield* release(run)
+    if (item === undefined || Deferred.isDoneUnsafe(run.ended)) return yield* reportInterruption(run)
     yield* Effect.acquireUseRelease(
       Effect.forkDetach(callHandler(run.job, item), { startImmediately: true, uninterruptible: false }),
       (fiber) => supervise(run, item, fiber),

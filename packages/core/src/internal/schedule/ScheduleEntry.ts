@@ -37,7 +37,7 @@ const JsonEntry = Schema.TaggedUnion({
   /** The leader is about to run an item that may have ended an earlier leader. */
   AttemptStarted: { id },
   /** The attempt that was started in `term` was stopped in order, and does not count. */
-  AttemptReleased: { id, term: Schema.Natural },
+  AttemptInterrupted: { id, term: Schema.Natural },
   AttemptFailed: { ...attempt, error, backoffMillis: Schema.Natural },
   /** The item gets no more attempts. `onFailure` is a command, which becomes a timer. */
   Failed: {
@@ -90,7 +90,7 @@ export const toProposal = (machine: { readonly id: MachineId }, entry: ScheduleE
   payload: encode(entry)
 })
 
-const reports = new Set<ScheduleEntry["_tag"]>(["Done", "AttemptReleased", "AttemptFailed", "Failed"])
+const reports = new Set<ScheduleEntry["_tag"]>(["Done", "AttemptInterrupted", "AttemptFailed", "Failed"])
 
 /** Whether the entry says how an attempt has ended. Only these may be forwarded, by a node that no longer leads. */
 export const isReport = (payload: Uint8Array): boolean => {

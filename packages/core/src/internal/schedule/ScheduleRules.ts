@@ -87,7 +87,7 @@ const change = (
       if (item.state !== "Pending" || item.startedTerm === meta.term) return false
       table.put({ ...countCrash(item, meta.term), startedTerm: meta.term })
       return true
-    case "AttemptReleased":
+    case "AttemptInterrupted":
       if (item.startedTerm !== entry.term) return false
       table.put({ ...item, startedTerm: undefined })
       return true

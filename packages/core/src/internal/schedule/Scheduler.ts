@@ -99,7 +99,7 @@ export const make = (
   }
 
   /** No handler takes such a job, so it waits among the commands until it is failed. */
-  const isUnknownJob = ({ name }: Group) => machine.release !== undefined && !machine.variants.job.has(name)
+  const isUnknownJob = ({ name }: Group) => machine.api !== undefined && !machine.variants.job.has(name)
 
   /** Proposes the timers, and returns those that have not run to the queue. */
   const fire = Effect.fnUntraced(function* (
@@ -143,9 +143,9 @@ export const make = (
     const started = new Set<string>()
     const waiting = new Set<string>()
     // A handler is synchronous, so if this node lives to see its term end, no timer has crashed it.
-    const release = (id: string) => attempts.report({ _tag: "AttemptReleased", id, term })
+    const reportInterruption = (id: string) => attempts.report({ _tag: "AttemptInterrupted", id, term })
     yield* Effect.addFinalizer(() =>
-      Effect.sync(() => node.runFork(Effect.forEach(started, release, allAtOnce)))
+      Effect.sync(() => node.runFork(Effect.forEach(started, reportInterruption, allAtOnce)))
     )
     const keepDue = (items: ReadonlyArray<Item>) =>
       items.flatMap((item) => attempts.findDue(item, term) ?? [])

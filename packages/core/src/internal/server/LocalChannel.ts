@@ -52,7 +52,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     follow: LocalSubscribers.make(node, replica),
     view: replica.view,
     isRetry: (command, caller) => replica.keys.has(Envelope.parse(command).key, caller),
-    releasesDiffer: node.releases.differ
+    apisDiffer: node.releases.apisDiffer
   }
   const channel: LocalChannel = {
     propose: (command) => Effect.map(proposeCommand(node, machine, command), ({ reply }) => reply),

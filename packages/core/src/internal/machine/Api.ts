@@ -1,10 +1,10 @@
-/** A machine on disk has no versions. Its release is the set of methods and jobs that this binary has, with their Schemas. */
+/** A machine on disk has no versions. Its API is the set of methods and jobs that this binary has, with their Schemas. */
 import * as Record from "effect/Record"
 import { messageOf } from "../../RaftError.ts"
 import * as Signature from "../model/Signature.ts"
 import * as Codecs from "./Codecs.ts"
 import * as JsonFormat from "./JsonFormat.ts"
-import type { Machine, MethodKind, Release } from "./Machine.ts"
+import type { Machine, MethodKind, Api } from "./Machine.ts"
 import { LimitExceeded } from "./PayloadLimits.ts"
 import * as Variants from "./Variants.ts"
 
@@ -12,7 +12,7 @@ export const make = (
   name: string,
   versions: { readonly first: number; readonly last: number },
   variants: Machine["variants"]
-): Release => {
+): Api => {
   let hash: string | undefined
   let codecs: Pick<Machine, MethodKind> | undefined
   return {
