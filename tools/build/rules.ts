@@ -4,7 +4,9 @@ import * as path from "node:path"
 import { declarationOf, docstringOf } from "./patterns/excerpt.ts"
 
 const root = path.resolve(import.meta.dirname, "../..")
-const folders = ["consensus", "sessions"].map((folder) => `packages/core/src/internal/${folder}`)
+const folders = ["raft/consensus", "machines/sessions"].map(
+  (folder) => `packages/core/src/internal/${folder}`
+)
 
 /** The rules that a story names, each once. */
 export const rulesIn = (story: string): ReadonlySet<string> =>

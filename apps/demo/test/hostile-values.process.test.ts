@@ -5,7 +5,7 @@ import {
   type ClientRequest,
   RaftClientTransport
 } from "@effect-raft/core/RaftClientTransport"
-import { request as streamRequest } from "@effect-raft/core/internal/live/RemoteStreams"
+import { request as streamRequest } from "@effect-raft/core/internal/machines/live/RemoteStreams"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { expect } from "@effect/vitest"
@@ -23,7 +23,7 @@ import { Profiles } from "./fuzz/Profiles.ts"
 import { brackets } from "./fuzz/Values.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
-import type { Machine } from "@effect-raft/core/internal/machine/Machine"
+import type { Machine } from "@effect-raft/core/internal/machines/definition/Machine"
 
 const offsets = { peers: 0, clients: 10, admin: 20, shop: 30, profiles: 40 }
 type Port = keyof typeof offsets

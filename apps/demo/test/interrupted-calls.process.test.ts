@@ -3,9 +3,9 @@
  * start, where each call that waits for a leader has a timer: afterwards this process has no more sockets and timers
  * than before, and every slot is free.
  */
-import * as LocalNode from "@effect-raft/core/internal/layers/LocalNode"
-import type * as RaftOptions from "@effect-raft/core/internal/layers/RaftOptions"
-import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
+import * as LocalNode from "@effect-raft/core/internal/service/layers/LocalNode"
+import type * as RaftOptions from "@effect-raft/core/internal/service/layers/RaftOptions"
+import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"

@@ -1,9 +1,9 @@
 /** The gate between a node of `effect-raft up` and its transport. */
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
-import * as Term from "@effect-raft/core/internal/model/Term"
+import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import * as Term from "@effect-raft/core/internal/raft/model/Term"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

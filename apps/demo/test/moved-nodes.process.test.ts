@@ -4,7 +4,7 @@
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"

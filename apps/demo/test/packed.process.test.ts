@@ -134,7 +134,7 @@ scenario(
         imports.map((module, at) => `export * as m${at} from "${module}"\n`).join("")
       )
       yield* there("node all.ts")
-      const internal = `node -e 'import("@effect-raft/core/internal/calls/Channel").catch(({ code }) => console.log(code))'`
+      const internal = `node -e 'import("@effect-raft/core/internal/machines/sessions/Channel").catch(({ code }) => console.log(code))'`
       expect(yield* there(internal)).toBe("ERR_PACKAGE_PATH_NOT_EXPORTED\n")
       expect(yield* there("node node_modules/vitest/vitest.mjs run")).toMatch(/1 passed/)
       yield* there(`${typeCheck} --module nodenext --skipLibCheck false`)

@@ -3,9 +3,9 @@ import {
   type ClientAnswer,
   neededRoles,
   RaftClientTransport
-} from "@effect-raft/core/internal/ports/RaftClientTransport"
-import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
-import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
+} from "@effect-raft/core/internal/service/ports/RaftClientTransport"
+import { ClusterName, defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
+import * as SessionRecord from "@effect-raft/core/internal/machines/sessions/SessionRecord"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority, type Files } from "@effect-raft/test-certificates/Authority"

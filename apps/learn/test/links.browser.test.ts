@@ -1,6 +1,6 @@
 /** A copied link opens the same run, in a browser and in Node. */
 import { createHash } from "node:crypto"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
 import { it } from "@effect-raft/dashboard/test/browser/Browser"
 import type { Page } from "playwright-core"

@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { readdirSync, readFileSync } from "node:fs"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as Recording from "../src/recording/Recording.ts"
 import * as ScriptRecording from "../src/recording/ScriptRecording.ts"

@@ -2,7 +2,7 @@
 import * as Recording from "../src/recording/Recording.ts"
 import { restOf, stepMillis } from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { readdirSync, readFileSync } from "node:fs"
 import { assert, describe, it } from "vitest"
 import * as Address from "../src/Address.ts"

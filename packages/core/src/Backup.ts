@@ -14,5 +14,5 @@ export {
   encode,
   open,
   stateBytes
-} from "./internal/backup/BackupFormat.ts"
-export { load } from "./internal/checks/BackupCheck.ts"
+} from "./internal/machines/backup/BackupFormat.ts"
+export { load } from "./internal/machines/backup/BackupCheck.ts"

@@ -6,8 +6,8 @@
  */
 import type * as Schema from "effect/Schema"
 import type { Simplify, UnionToIntersection } from "effect/Types"
-import type * as Definition from "./internal/machine/Definition.ts"
-import { cronsKey } from "./internal/model/CronsKey.ts"
+import type * as Definition from "./internal/machines/definition/Definition.ts"
+import { cronsKey } from "./internal/machines/model/CronsKey.ts"
 
 /**
  * The Schemas of a command, query or job. By default it has no fields, no result and no error.

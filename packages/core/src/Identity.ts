@@ -6,5 +6,5 @@
  *
  * @since 0.1.0
  */
-export { ClusterId, StoredIdentity } from "./internal/model/ClusterIdentity.ts"
-export { ClusterName, GroupId, NodeId } from "./internal/model/NodeId.ts"
+export { ClusterId, StoredIdentity } from "./internal/raft/model/ClusterIdentity.ts"
+export { ClusterName, GroupId, NodeId } from "./internal/raft/model/NodeId.ts"

@@ -14,7 +14,7 @@ export {
   lastIndex,
   type LogEntry,
   MalformedBlock
-} from "./internal/model/LogEntry.ts"
-export { LogIndex } from "./internal/model/LogIndex.ts"
-export { SnapshotMeta } from "./internal/model/Snapshot.ts"
-export { Term } from "./internal/model/Term.ts"
+} from "./internal/raft/model/LogEntry.ts"
+export { LogIndex } from "./internal/raft/model/LogIndex.ts"
+export { SnapshotMeta } from "./internal/raft/model/Snapshot.ts"
+export { Term } from "./internal/raft/model/Term.ts"

@@ -14,4 +14,4 @@ export {
   MembershipRejection,
   ofVoters,
   PeerAddress
-} from "./internal/model/Membership.ts"
+} from "./internal/raft/model/Membership.ts"

@@ -21,5 +21,5 @@ export {
   checkHello,
   type Capacity,
   type ServerHandshake
-} from "./internal/ports/RaftClientTransport.ts"
-export { layer as layerMemory } from "./internal/memory/MemoryClientTransport.ts"
+} from "./internal/service/ports/RaftClientTransport.ts"
+export { layer as layerMemory } from "./internal/service/ports/MemoryClientTransport.ts"

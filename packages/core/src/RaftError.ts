@@ -8,8 +8,8 @@
  * @since 0.1.0
  */
 import * as Schema from "effect/Schema"
-import type { Outcome } from "./internal/errors/Outcome.ts"
-import { RaftErrorReason } from "./internal/errors/Reason.ts"
+import type { Outcome } from "./internal/raft/errors/Outcome.ts"
+import { RaftErrorReason } from "./internal/raft/errors/Reason.ts"
 
 export {
   Lagging,
@@ -23,7 +23,7 @@ export {
   ApiMismatch,
   Unreachable,
   VersionNotActive
-} from "./internal/errors/Unavailable.ts"
+} from "./internal/raft/errors/Unavailable.ts"
 export {
   AccessDenied,
   AnswerTooLarge,
@@ -37,14 +37,14 @@ export {
   InvalidReply,
   QueryTooExpensive,
   QuotaExceeded
-} from "./internal/errors/Calls.ts"
+} from "./internal/raft/errors/Calls.ts"
 export {
   AlreadyAcknowledged,
   IdempotencyKeyReused,
   SessionExpired,
   StaleToken
-} from "./internal/errors/Sessions.ts"
-export { MembershipRejected, TransferFailed } from "./internal/errors/Administration.ts"
+} from "./internal/raft/errors/Sessions.ts"
+export { MembershipRejected, TransferFailed } from "./internal/raft/errors/Administration.ts"
 export {
   BinaryTooOld,
   DuplicateNode,
@@ -56,10 +56,10 @@ export {
   MigrationFailed,
   ShuttingDown,
   StorageFailure
-} from "./internal/errors/Stops.ts"
-export { HistoryChanged, StateDiverged } from "./internal/errors/Divergence.ts"
-export type { Outcome } from "./internal/errors/Outcome.ts"
-export { RaftErrorReason } from "./internal/errors/Reason.ts"
+} from "./internal/raft/errors/Stops.ts"
+export { HistoryChanged, StateDiverged } from "./internal/raft/errors/Divergence.ts"
+export type { Outcome } from "./internal/raft/errors/Outcome.ts"
+export { RaftErrorReason } from "./internal/raft/errors/Reason.ts"
 
 /**
  * The error of all calls. `reason` says what has happened, and `outcome` whether the command may have taken effect.

@@ -4,6 +4,6 @@
  *
  * @since 0.1.0
  */
-export { RaftMessage } from "./internal/model/RaftMessage.ts"
-export { MalformedMessage } from "./internal/wire/MessageBytes.ts"
-export { decode, encode, encodedBytes } from "./internal/wire/MessageCodec.ts"
+export { RaftMessage } from "./internal/raft/model/RaftMessage.ts"
+export { MalformedMessage } from "./internal/raft/wire/MessageBytes.ts"
+export { decode, encode, encodedBytes } from "./internal/raft/wire/MessageCodec.ts"

@@ -25,36 +25,36 @@ import type {
   HistoryChanged,
   RaftError
 } from "./RaftError.ts"
-import type { LogSummary } from "./internal/trace/LogSummary.ts"
-import type { QueryOptions } from "./internal/machine/Definition.ts"
-import type { EntryId } from "./internal/model/LogEntry.ts"
-import type { Membership, MembershipChange } from "./internal/model/Membership.ts"
+import type { LogSummary } from "./internal/raft/trace/LogSummary.ts"
+import type { QueryOptions } from "./internal/machines/definition/Definition.ts"
+import type { EntryId } from "./internal/raft/model/LogEntry.ts"
+import type { Membership, MembershipChange } from "./internal/raft/model/Membership.ts"
 import type {
   MachineStatus,
   RaftStatus,
   ScheduledItem,
   ScheduledItemDetails
-} from "./internal/model/RaftStatus.ts"
-import type { Committed } from "./internal/replica/CommittedCommands.ts"
-import type { ClientListener, RaftClientService } from "./internal/ports/RaftClientTransport.ts"
-import type { StorageError } from "./internal/ports/RaftStorage.ts"
-import type { TransportError } from "./internal/ports/RaftTransport.ts"
-import type { Tagged } from "./internal/model/Handler.ts"
-import type { Scheduler } from "./internal/schedule/Scheduler.ts"
-import type { ArchiveSource } from "./internal/node/ArchiveSource.ts"
-import type { MachineService } from "./internal/node/RunningNode.ts"
+} from "./internal/machines/model/RaftStatus.ts"
+import type { Committed } from "./internal/machines/replica/CommittedCommands.ts"
+import type { ClientListener, RaftClientService } from "./internal/service/ports/RaftClientTransport.ts"
+import type { StorageError } from "./internal/raft/ports/RaftStorage.ts"
+import type { TransportError } from "./internal/raft/ports/RaftTransport.ts"
+import type { Tagged } from "./internal/machines/model/Handler.ts"
+import type { Scheduler } from "./internal/machines/schedule/Scheduler.ts"
+import type { ArchiveSource } from "./internal/machines/host/ArchiveSource.ts"
+import type { MachineService } from "./internal/service/node/RunningNode.ts"
 
-export { Heap } from "./internal/ports/Heap.ts"
-export type { LogSummary } from "./internal/trace/LogSummary.ts"
+export { Heap } from "./internal/machines/model/Heap.ts"
+export type { LogSummary } from "./internal/raft/trace/LogSummary.ts"
 export {
   ArchiveStatus,
   MachineStatus,
   RaftStatus,
   ScheduledItem,
   ScheduledItemDetails
-} from "./internal/model/RaftStatus.ts"
-export { describeClock, describeHealth, Health, Role } from "./internal/model/NodeStatus.ts"
-export type { Committed } from "./internal/replica/CommittedCommands.ts"
+} from "./internal/machines/model/RaftStatus.ts"
+export { describeClock, describeHealth, Health, Role } from "./internal/raft/model/NodeStatus.ts"
+export type { Committed } from "./internal/machines/replica/CommittedCommands.ts"
 
 /**
  * Selects items of the schedule. By default, all of them.

@@ -29,5 +29,5 @@ export {
   StoreOwner,
   UnsupportedFormat,
   type WriteBatch
-} from "./internal/ports/RaftStorage.ts"
-export { layer as layerMemory } from "./internal/memory/MemoryStorage.ts"
+} from "./internal/raft/ports/RaftStorage.ts"
+export { layer as layerMemory } from "./internal/raft/memory/MemoryStorage.ts"

@@ -14,5 +14,5 @@ export {
   RaftTransport,
   TransportError,
   type TransportHandler
-} from "./internal/ports/RaftTransport.ts"
-export { layer as layerMemory } from "./internal/memory/MemoryTransport.ts"
+} from "./internal/raft/ports/RaftTransport.ts"
+export { layer as layerMemory } from "./internal/raft/memory/MemoryTransport.ts"

@@ -17,18 +17,18 @@ import type * as Contract from "./Contract.ts"
 import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
 import type { RaftError } from "./RaftError.ts"
 import type * as RaftNode from "./RaftNode.ts"
-import * as MachineLayers from "./internal/layers/MachineLayers.ts"
-import type * as D from "./internal/machine/Definition.ts"
-import * as Feature from "./internal/machine/Feature.ts"
-import type { WrittenDefinition } from "./internal/machine/Machine.ts"
-import type { CommandMeta } from "./internal/model/ApplyMeta.ts"
-import type { RaftClientTransport } from "./internal/ports/RaftClientTransport.ts"
-import type { RaftStorage } from "./internal/ports/RaftStorage.ts"
-import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
+import * as MachineLayers from "./internal/service/layers/MachineLayers.ts"
+import type * as D from "./internal/machines/definition/Definition.ts"
+import * as Feature from "./internal/machines/definition/Feature.ts"
+import type { WrittenDefinition } from "./internal/machines/definition/Machine.ts"
+import type { CommandMeta } from "./internal/machines/model/ApplyMeta.ts"
+import type { RaftClientTransport } from "./internal/service/ports/RaftClientTransport.ts"
+import type { RaftStorage } from "./internal/raft/ports/RaftStorage.ts"
+import type { RaftTransport } from "./internal/raft/ports/RaftTransport.ts"
 
-export type { Feature } from "./internal/machine/Feature.ts"
-export type { JobOptions } from "./internal/machine/JobPolicy.ts"
-export { PermanentFailure } from "./internal/schedule/JobRunner.ts"
+export type { Feature } from "./internal/machines/definition/Feature.ts"
+export type { JobOptions } from "./internal/machines/definition/JobPolicy.ts"
+export { PermanentFailure } from "./internal/machines/schedule/JobRunner.ts"
 export type {
   Allow,
   ApplyResult,
@@ -54,8 +54,8 @@ export type {
   Structure,
   StructureRestoration,
   SuccessAt
-} from "./internal/machine/Definition.ts"
-export { hasLeaseEnded, leaseRemainingMillis } from "./internal/model/ApplyMeta.ts"
+} from "./internal/machines/definition/Definition.ts"
+export { hasLeaseEnded, leaseRemainingMillis } from "./internal/machines/model/ApplyMeta.ts"
 export type {
   ApplyMeta,
   CommandMeta,
@@ -63,9 +63,9 @@ export type {
   LeaseTime,
   QueryMeta,
   ScheduleOptions
-} from "./internal/model/ApplyMeta.ts"
-export { CommandDefect } from "./internal/model/Handler.ts"
-export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
+} from "./internal/machines/model/ApplyMeta.ts"
+export { CommandDefect } from "./internal/machines/model/Handler.ts"
+export { ofBytes as digestOf } from "./internal/raft/model/StateDigest.ts"
 
 /**
  * The methods of every state machine whose state has a Schema.

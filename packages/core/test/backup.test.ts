@@ -4,11 +4,11 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
-import * as Backup from "../src/internal/backup/BackupFormat.ts"
-import { LogIndex } from "../src/internal/model/LogIndex.ts"
-import { ofVoters } from "../src/internal/model/Membership.ts"
-import { ClusterName, defaultGroup, NodeId } from "../src/internal/model/NodeId.ts"
-import { Term } from "../src/internal/model/Term.ts"
+import * as Backup from "../src/internal/machines/backup/BackupFormat.ts"
+import { LogIndex } from "../src/internal/raft/model/LogIndex.ts"
+import { ofVoters } from "../src/internal/raft/model/Membership.ts"
+import { ClusterName, defaultGroup, NodeId } from "../src/internal/raft/model/NodeId.ts"
+import { Term } from "../src/internal/raft/model/Term.ts"
 
 const header: Backup.BackupHeader = {
   clusterName: ClusterName.make("shop"),

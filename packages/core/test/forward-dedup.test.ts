@@ -1,8 +1,8 @@
 /** A leader accepts each forwarded command once, however often and in whatever order it arrives. */
 import { describe, expect, it } from "@effect/vitest"
 import { scaled } from "../../../tools/vitest/Scale.ts"
-import { ForwardDedup, type Decision } from "../src/internal/calls/ForwardDedup.ts"
-import type { Term } from "../src/internal/model/Term.ts"
+import { ForwardDedup, type Decision } from "../src/internal/raft/calls/ForwardDedup.ts"
+import type { Term } from "../src/internal/raft/model/Term.ts"
 import { Rng } from "./rules/Rng.ts"
 
 const term = 3 as Term

@@ -3,9 +3,9 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftLog from "../src/internal/consensus/RaftLog.ts"
-import * as LogIndex from "../src/internal/model/LogIndex.ts"
-import * as Snapshotter from "../src/internal/snapshots/Snapshotter.ts"
+import * as RaftLog from "../src/internal/raft/consensus/RaftLog.ts"
+import * as LogIndex from "../src/internal/raft/model/LogIndex.ts"
+import * as Snapshotter from "../src/internal/raft/snapshots/Snapshotter.ts"
 import { index } from "./rules/Harness.ts"
 
 /** A controllable applier and snapshotter, and the times of the idle signal. */

@@ -5,7 +5,7 @@ import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../src/StateMachine.ts"
-import * as DroppedMessages from "../src/internal/peers/DroppedMessages.ts"
+import * as DroppedMessages from "../src/internal/raft/peers/DroppedMessages.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Bank } from "./machine/Bank.ts"
 

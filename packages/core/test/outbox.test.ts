@@ -1,9 +1,9 @@
 /** Messages that wait for a write. */
 import { assert, it } from "@effect/vitest"
-import type { SendWhenDurable } from "../src/internal/consensus/Action.ts"
-import { NodeId } from "../src/internal/model/NodeId.ts"
-import type { RaftMessage } from "../src/internal/model/RaftMessage.ts"
-import { Outbox } from "../src/internal/node/Outbox.ts"
+import type { SendWhenDurable } from "../src/internal/raft/consensus/Action.ts"
+import { NodeId } from "../src/internal/raft/model/NodeId.ts"
+import type { RaftMessage } from "../src/internal/raft/model/RaftMessage.ts"
+import { Outbox } from "../src/internal/raft/node/Outbox.ts"
 import * as Build from "./rules/Build.ts"
 
 it("keeps one answer for each write while a disk hangs, however many heartbeats ask", () => {

@@ -2,15 +2,15 @@
  * The peers of a node: the members of the last configuration in its log, and previous members that may become members
  * again.
  */
-import { ResolvedConfig } from "../src/internal/model/ResolvedConfig.ts"
-import * as Configurations from "../src/internal/consensus/Configurations.ts"
-import * as NodeState from "../src/internal/consensus/NodeState.ts"
-import * as LogEntry from "../src/internal/model/LogEntry.ts"
-import * as LogIndex from "../src/internal/model/LogIndex.ts"
-import * as Membership from "../src/internal/model/Membership.ts"
-import { NodeId } from "../src/internal/model/NodeId.ts"
-import * as Term from "../src/internal/model/Term.ts"
-import * as PeerDirectory from "../src/internal/peers/PeerDirectory.ts"
+import { ResolvedConfig } from "../src/internal/raft/model/ResolvedConfig.ts"
+import * as Configurations from "../src/internal/raft/consensus/Configurations.ts"
+import * as NodeState from "../src/internal/raft/consensus/NodeState.ts"
+import * as LogEntry from "../src/internal/raft/model/LogEntry.ts"
+import * as LogIndex from "../src/internal/raft/model/LogIndex.ts"
+import * as Membership from "../src/internal/raft/model/Membership.ts"
+import { NodeId } from "../src/internal/raft/model/NodeId.ts"
+import * as Term from "../src/internal/raft/model/Term.ts"
+import * as PeerDirectory from "../src/internal/raft/peers/PeerDirectory.ts"
 import { assert, describe, it } from "@effect/vitest"
 
 const addressOf = (id: string) => `memory:${id}`

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import { PendingCalls } from "../src/internal/calls/PendingCalls.ts"
+import { PendingCalls } from "../src/internal/raft/calls/PendingCalls.ts"
 
 describe("PendingCalls", () => {
   it("assigns consecutive numbers, and returns each call once", () => {

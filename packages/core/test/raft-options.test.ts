@@ -1,7 +1,7 @@
 /** Errors for options that do not fit together: which option is wrong, and what is possible. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as RaftOptions from "../src/internal/layers/RaftOptions.ts"
+import * as RaftOptions from "../src/internal/service/layers/RaftOptions.ts"
 
 const members = { n1: "memory:1", n2: "memory:2" }
 

@@ -1,11 +1,11 @@
-/** What a node knows of its cluster after a restart (`node/Recovery`). */
+/** What a node knows of its cluster after a restart (`raft/node/Recovery`). */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Election from "../src/internal/consensus/Election.ts"
-import * as MemoryStorage from "../src/internal/memory/MemoryStorage.ts"
-import { ClusterId, newStore } from "../src/internal/model/ClusterIdentity.ts"
-import { ClusterName, GroupId } from "../src/internal/model/NodeId.ts"
-import * as Recovery from "../src/internal/node/Recovery.ts"
+import * as Election from "../src/internal/raft/consensus/Election.ts"
+import * as MemoryStorage from "../src/internal/raft/memory/MemoryStorage.ts"
+import { ClusterId, newStore } from "../src/internal/raft/model/ClusterIdentity.ts"
+import { ClusterName, GroupId } from "../src/internal/raft/model/NodeId.ts"
+import * as Recovery from "../src/internal/raft/node/Recovery.ts"
 import * as Build from "./rules/Build.ts"
 import { index, term } from "./rules/Harness.ts"
 

@@ -1,6 +1,6 @@
 import { assert, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
-import * as Sections from "../src/internal/snapshots/Sections.ts"
+import * as Sections from "../src/internal/machines/model/Sections.ts"
 
 const sections = [[[1, 2], [], [3]], [], [Array.from({ length: 300 }, (_, at) => at % 256)], [[7], [8, 9]]]
 const bytes = Bytes.concat(

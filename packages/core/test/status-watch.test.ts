@@ -5,8 +5,8 @@ import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as TestClock from "effect/testing/TestClock"
-import { makeStatusWatch } from "../src/internal/calls/AtLeader.ts"
-import { statusOf } from "../src/internal/node/Node.ts"
+import { makeStatusWatch } from "../src/internal/raft/calls/AtLeader.ts"
+import { statusOf } from "../src/internal/raft/node/Node.ts"
 import { follower } from "./rules/Harness.ts"
 
 const setUp = Effect.gen(function* () {

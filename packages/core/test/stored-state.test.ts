@@ -1,8 +1,8 @@
 /** The state of a store after very many batches. */
 import { describe, expect, it } from "vitest"
 import type * as RaftStorage from "../src/RaftStorage.ts"
-import { applyBatch, emptyState, lastIndexOf } from "../src/internal/ports/RaftStorage.ts"
-import type { EntryBlock } from "../src/internal/model/LogEntry.ts"
+import { applyBatch, emptyState, lastIndexOf } from "../src/internal/raft/ports/RaftStorage.ts"
+import type { EntryBlock } from "../src/internal/raft/model/LogEntry.ts"
 import * as Build from "./rules/Build.ts"
 import { index } from "./rules/Harness.ts"
 

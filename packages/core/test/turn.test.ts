@@ -1,9 +1,9 @@
 /** How a turn converts its mail to events. */
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
-import type { PendingProposal } from "../src/internal/calls/Proposals.ts"
-import { PendingReads } from "../src/internal/calls/Reads.ts"
-import * as Turn from "../src/internal/node/Turn.ts"
+import type { PendingProposal } from "../src/internal/raft/calls/Proposals.ts"
+import { PendingReads } from "../src/internal/raft/calls/Reads.ts"
+import * as Turn from "../src/internal/raft/node/Turn.ts"
 
 const proposalOf = (bytes: number): PendingProposal => ({
   kind: "Command",

@@ -3,8 +3,8 @@
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
-import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
+import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
+import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"

@@ -3,7 +3,7 @@
  * the documentation, and invalid requests.
  */
 import { fromReason, NoLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"

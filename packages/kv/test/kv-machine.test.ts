@@ -1,5 +1,5 @@
 /** The key-value machine: replies compared with a plain Map, and snapshots. */
-import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
+import { restoreFrom } from "@effect-raft/core/internal/machines/model/Handler"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"

@@ -1,5 +1,5 @@
 /** Watches and locks at a follower that hears the leader, but no longer applies entries because its disk hangs. */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -1,5 +1,5 @@
 /** Locks and elections in a cluster in virtual time. */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"

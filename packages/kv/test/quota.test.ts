@@ -1,5 +1,5 @@
 /** The quota of the store, in a cluster in virtual time. */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

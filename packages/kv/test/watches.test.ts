@@ -3,7 +3,7 @@
  * stop reading, and continue at other nodes.
  */
 import { assert, describe, it } from "@effect/vitest"
-import type { Subscription } from "@effect-raft/core/internal/model/Handler"
+import type { Subscription } from "@effect-raft/core/internal/machines/model/Handler"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
 import type { Entry } from "../src/internal/store/Entry.ts"

@@ -1,6 +1,6 @@
 /** How a cluster gets the migrations of a new release. */
 import { RaftError, StateMachine } from "@effect-raft/core"
-import * as MigrationHistory from "@effect-raft/core/internal/replica/MigrationHistory"
+import * as MigrationHistory from "@effect-raft/core/internal/machines/database/MigrationHistory"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

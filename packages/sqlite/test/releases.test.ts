@@ -1,10 +1,10 @@
 /** Two releases of a SQL machine in one cluster, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import * as RemoteChannel from "@effect-raft/core/internal/client/RemoteChannel"
-import * as JsonCall from "@effect-raft/core/internal/http/JsonCall"
+import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
+import * as JsonCall from "@effect-raft/core/internal/service/http/JsonCall"
 import * as Calls from "@effect-raft/web/internal/Calls"
 import * as Failures from "@effect-raft/web/internal/Failures"
-import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
+import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

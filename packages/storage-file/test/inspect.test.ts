@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { LogStore } from "@effect-raft/core/RaftStorage"
-import { newStore } from "@effect-raft/core/internal/model/ClusterIdentity"
+import { newStore } from "@effect-raft/core/internal/raft/model/ClusterIdentity"
 import {
   snapshotOf,
   takeSnapshot,

@@ -2,11 +2,11 @@
  * The recovery of a surviving node as a cluster of one: what it writes, when it is refused, and what a dry run does.
  */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import * as ClusterIdentity from "@effect-raft/core/internal/model/ClusterIdentity"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
+import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import * as ClusterIdentity from "@effect-raft/core/internal/raft/model/ClusterIdentity"
+import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as Inspect from "../src/internal/admin/Inspect.ts"

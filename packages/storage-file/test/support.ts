@@ -9,7 +9,7 @@ import {
   type StoreOwner,
   type WriteBatch
 } from "@effect-raft/core/RaftStorage"
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import type { Snapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
 import * as FileStore from "@effect-raft/storage-file/internal/FileStore"

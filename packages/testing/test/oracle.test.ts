@@ -1,8 +1,8 @@
 /** Tests of the simulator's oracle, which compares the clients' results with the applied commands. */
 import { describe, expect, it } from "vitest"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import type { LogEntry } from "@effect-raft/core/internal/raft/model/LogEntry"
+import type { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import type { Term } from "@effect-raft/core/internal/raft/model/Term"
 import * as Oracle from "../src/internal/simulation/Oracle.ts"
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)

@@ -12,7 +12,7 @@ import {
   type RecoveredState,
   StorageError
 } from "@effect-raft/core/RaftStorage"
-import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
+import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as StorageContractKit from "../src/internal/contracts/StorageContractKit.ts"
 import { append, block, vote } from "../src/internal/contracts/StorageScripts.ts"
 import * as MemoryDisk from "../src/internal/disk/MemoryDisk.ts"

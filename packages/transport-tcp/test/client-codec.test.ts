@@ -1,8 +1,8 @@
 /** Encoding and decoding of requests and answers, and the detection of damaged frames. */
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
 import { RaftErrorReason } from "@effect-raft/core/RaftError"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { TraceParent } from "@effect-raft/core/internal/model/Spans"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import { TraceParent } from "@effect-raft/core/internal/raft/model/Spans"
 import * as ClientFrame from "../src/internal/clients/ClientFrame.ts"
 import { FrameReader, MalformedFrame } from "../src/internal/frames/FrameReader.ts"
 import { FrameWriter } from "../src/internal/frames/FrameWriter.ts"

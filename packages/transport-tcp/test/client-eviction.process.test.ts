@@ -1,7 +1,7 @@
 /** A listener that has reached `maxConnections` evicts the connection that has been idle longest. */
 import * as Net from "node:net"
 import { ClusterId } from "@effect-raft/core/Identity"
-import * as RemoteChannel from "@effect-raft/core/internal/client/RemoteChannel"
+import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import type { ClientRequest, RaftClientService } from "@effect-raft/core/RaftClientTransport"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /** Which group a port for clients serves, and when. */
 import type { ConnectFailed, RaftClientService } from "@effect-raft/core/RaftClientTransport"
-import { GroupId } from "@effect-raft/core/internal/model/NodeId"
+import { GroupId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { assert, it } from "@effect/vitest"

@@ -3,7 +3,7 @@
  * resources that remain afterwards. Where the other end must misbehave, it is a raw socket.
  */
 import * as Net from "node:net"
-import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
+import { ClusterName, defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { frameTypes } from "../src/internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "../src/internal/clients/ClientHandshake.ts"

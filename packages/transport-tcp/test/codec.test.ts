@@ -1,7 +1,7 @@
 /** Encoding and decoding of messages, in chunks of any size; invalid bytes give a typed error. */
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { raftMessage } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
 import { FrameReader, MalformedFrame } from "../src/internal/frames/FrameReader.ts"
 import { frameHeaderBytes, FrameWriter } from "../src/internal/frames/FrameWriter.ts"

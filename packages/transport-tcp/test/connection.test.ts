@@ -1,5 +1,5 @@
 /** Keep-alive and batching of a connection, without sockets: two ends joined in memory, under a test's clock. */
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { FrameReader } from "../src/internal/frames/FrameReader.ts"
 import * as MessageFrame from "../src/internal/frames/MessageFrame.ts"
 import type { Connection } from "../src/internal/net/Connection.ts"

@@ -1,7 +1,7 @@
 /** Sockets and servers that remain after a transport has closed. */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

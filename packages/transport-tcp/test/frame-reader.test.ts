@@ -1,6 +1,6 @@
 /** Frames are the same in chunks of any size, and use no more memory than they need. */
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { FrameReader, MalformedFrame } from "../src/internal/frames/FrameReader.ts"
 import * as MessageFrame from "../src/internal/frames/MessageFrame.ts"
 import { assert, describe, it } from "@effect/vitest"

@@ -1,6 +1,6 @@
 /** Connections with peers that misbehave, stop sending, connect twice, restart, or do not run. */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { frame } from "../src/internal/frames/FrameWriter.ts"
 import * as HandshakeFrames from "../src/internal/peers/HandshakeFrames.ts"

@@ -5,7 +5,7 @@
  * there, while OpenSSL uses the real time.
  */
 import * as NodeFs from "node:fs"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { assert, describe, it } from "@effect/vitest"

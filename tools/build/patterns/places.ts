@@ -25,14 +25,14 @@ const core = "packages/core/src/internal"
 export const places: ReadonlyArray<Place> = [
   {
     pattern: "01-explicit-argument",
-    file: `${core}/node/RoleFibers.ts`,
+    file: `${core}/raft/node/RoleFibers.ts`,
     name: "requestVotes",
     uses: "(voter) => requestVote(node, voter)",
     text: "A candidate starts one fiber for each voter, and passes the voter as an argument."
   },
   {
     pattern: "02-wait-for-all",
-    file: `${core}/node/RoleFibers.ts`,
+    file: `${core}/raft/node/RoleFibers.ts`,
     name: "requestVotes",
     uses: 'concurrency: "unbounded"',
     text: "The same function is the wait group. If the role changes first, interrupting it interrupts all requests."
@@ -46,21 +46,21 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "03-stop-a-periodic-task",
-    file: `${core}/node/RoleFibers.ts`,
+    file: `${core}/raft/node/RoleFibers.ts`,
     name: "heartbeat",
     uses: "Effect.forever",
     text: "The heartbeat loop has no flag and no exit."
   },
   {
     pattern: "03-stop-a-periodic-task",
-    file: `${core}/node/RoleFibers.ts`,
+    file: `${core}/raft/node/RoleFibers.ts`,
     name: "replace",
     uses: "Scope.close",
     text: "It stops when the leader steps down, because each role and term has a Scope of its own."
   },
   {
     pattern: "04-critical-section",
-    file: `${core}/node/Turn.ts`,
+    file: `${core}/raft/node/Turn.ts`,
     name: "run",
     uses: "MutableRef.set(node.stateRef",
     text: "A turn is what `rf.mu` guards in the labs. It is a plain function, so no other fiber runs during it."
@@ -74,14 +74,14 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "05-count-votes",
-    file: `${core}/consensus/Election.ts`,
+    file: `${core}/raft/consensus/Election.ts`,
     name: "countVote",
     uses: "Quorum.isWon",
     text: "Each reply arrives in the mailbox, and the actor counts it with this pure function."
   },
   {
     pattern: "06-channels",
-    file: `${core}/node/Node.ts`,
+    file: `${core}/raft/node/Node.ts`,
     name: "make",
     lines: ["const writes =", "const applyCh ="],
     uses: "Queue.sliding",
@@ -91,70 +91,70 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "06-channels",
-    file: `${core}/node/Calls.ts`,
+    file: `${core}/raft/node/Calls.ts`,
     name: "submit",
     uses: "outcome: Deferred.makeUnsafe()",
     text: "A proposal travels through the mailbox with a `Deferred` inside, on which its sender waits."
   },
   {
     pattern: "07-producers-and-consumer",
-    file: `${core}/node/Actor.ts`,
+    file: `${core}/raft/node/Actor.ts`,
     name: "run",
     uses: "Queue.takeAll(node.mailbox.queue)",
     text: "Callers, connections, timers and the log writer produce mail. The actor is the one consumer."
   },
   {
     pattern: "07-producers-and-consumer",
-    file: `${core}/node/LogWriter.ts`,
+    file: `${core}/raft/node/LogWriter.ts`,
     name: "run",
     uses: "Queue.takeAll(writes)",
     text: "The log writer takes all waiting writes at once, so they share one fsync."
   },
   {
     pattern: "08-no-deadlock",
-    file: `${core}/node/RoleFibers.ts`,
+    file: `${core}/raft/node/RoleFibers.ts`,
     name: "requestVote",
     uses: "node.send(voter, request)",
     text: "This fiber sends and retries. The reply goes to the mailbox, so the actor never waits for a peer."
   },
   {
     pattern: "09-stale-replies",
-    file: `${core}/consensus/Transition.ts`,
+    file: `${core}/raft/consensus/Transition.ts`,
     name: "checkTerm",
     uses: "message.term < state.currentTerm",
     text: "Every message passes this function before a rule sees it."
   },
   {
     pattern: "10-kill",
-    file: `${core}/node/Supervisor.ts`,
+    file: `${core}/raft/node/Supervisor.ts`,
     name: "watch",
     uses: "FiberSet.join",
     text: "The node stops when its Scope closes or one of its fibers fails. Every waiting caller is answered first."
   },
   {
     pattern: "11-cond-as-latch",
-    file: `${core}/node/RoleFibers.ts`,
+    file: `${core}/raft/node/RoleFibers.ts`,
     name: "retryReads",
     uses: "Latch.await",
     text: "A follower's retry timer sleeps on a `Latch` while no read is pending. It checks and closes in one step, and the actor opens it after a turn."
   },
   {
     pattern: "11-cond-as-latch",
-    file: `${core}/model/Condition.ts`,
+    file: `${core}/raft/model/Condition.ts`,
     name: "until",
     uses: "SubscriptionRef.changes",
     text: "Many fibers wait for the applied index, so it is a `SubscriptionRef`: each sees the current value first."
   },
   {
     pattern: "12-cond-as-deferred",
-    file: `${core}/calls/Proposals.ts`,
+    file: `${core}/raft/calls/Proposals.ts`,
     name: "await",
     uses: "Deferred.await(proposal.outcome)",
     text: "Each caller waits for its own `Deferred`. If it is interrupted, it removes its entry."
   },
   {
     pattern: "12-cond-as-deferred",
-    file: `${core}/replica/Applier.ts`,
+    file: `${core}/raft/node/Applier.ts`,
     name: "applyBatch",
     lines: ["Deferred.doneUnsafe(", "      )"],
     uses: "Effect.succeed(applied)",
@@ -162,7 +162,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/layers/NodeServices.ts`,
+    file: `${core}/service/layers/NodeServices.ts`,
     name: "toMachineNode",
     lines: ["const submit =", "  }"],
     uses: '"Appended"',
@@ -170,14 +170,14 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/replica/Applier.ts`,
+    file: `${core}/raft/node/Applier.ts`,
     name: "run",
     uses: "Queue.take(node.applyCh)",
     text: "Inside the node, `applyCh` is a `Queue` from the actor to the applier fiber."
   },
   {
     pattern: "14-happens-before",
-    file: `${core}/node/Calls.ts`,
+    file: `${core}/raft/node/Calls.ts`,
     name: "settle",
     uses: "proposals.answerSubmitted",
     text: "Completing a `Deferred` runs its caller. So the first loop records everything, and only the second answers."

@@ -17,7 +17,9 @@ describe("relativeLinks", () => {
   })
 
   it("finds a link whose text is code", () => {
-    assert.deepEqual(relativeLinks("[`step`](consensus/Transition.ts)"), ["consensus/Transition.ts"])
+    assert.deepEqual(relativeLinks("[`step`](raft/consensus/Transition.ts)"), [
+      "raft/consensus/Transition.ts"
+    ])
   })
 
   it("leaves out URLs, anchors and code", () => {

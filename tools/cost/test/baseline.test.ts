@@ -3,7 +3,7 @@ import { expect, it } from "vitest"
 import * as Baseline from "../src/Baseline.ts"
 import * as Counts from "../src/Counts.ts"
 
-const applier = "packages/core/src/internal/replica/Applier.ts"
+const applier = "packages/core/src/internal/raft/node/Applier.ts"
 
 const baseline = (changes: Record<string, number> = {}, versions = "Node 1, Effect 2"): Baseline.Baseline => {
   const counts = {

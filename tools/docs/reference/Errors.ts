@@ -106,7 +106,7 @@ const describe = (tag: RaftTag, property: "outcome" | "isRetryable"): string => 
   return first === second ? String(first) : "either"
 }
 
-const folder = "core/src/internal/errors"
+const folder = "core/src/internal/raft/errors"
 
 const findFile = (tag: string): string =>
   readdirSync(path.join(packages, folder))

@@ -1,6 +1,6 @@
 /** The limits that have no setting of their own, from their constants. */
-import { maxMillis, maxPartBytes } from "../../../packages/core/src/internal/evaluation/Limits.ts"
-import { ResolvedConfig } from "../../../packages/core/src/internal/model/ResolvedConfig.ts"
+import { maxMillis, maxPartBytes } from "../../../packages/core/src/internal/machines/database/Limits.ts"
+import { ResolvedConfig } from "../../../packages/core/src/internal/raft/model/ResolvedConfig.ts"
 import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
 import { constantOf } from "./Source.ts"
 import { table } from "./Table.ts"
@@ -28,8 +28,12 @@ export const limits = (): string =>
       ["pending requests per connection", format(settings.maxClientRequests), "`Overloaded`"],
       ["streams per connection", format(settings.maxClientStreams), "`Overloaded`"],
       ["sessions", format(settings.maxSessions), "`Overloaded`"],
-      ["idempotency keys of a caller", limit("core/sessions/KeyTable", "maxCallerBytes"), "`Overloaded`"],
-      ["all idempotency keys", limit("core/sessions/KeyTable", "maxTableBytes"), "`Overloaded`"],
+      [
+        "idempotency keys of a caller",
+        limit("core/machines/sessions/KeyTable", "maxCallerBytes"),
+        "`Overloaded`"
+      ],
+      ["all idempotency keys", limit("core/machines/sessions/KeyTable", "maxTableBytes"), "`Overloaded`"],
       ["pending commands per session", format(settings.maxSessionReplies), "waits, then `Overloaded`"],
       ...[
         ["nested levels in a payload's field", "maxDepth"],
@@ -37,7 +41,7 @@ export const limits = (): string =>
         ["characters of repeated strings in a payload", "maxRepeatedCharacters"]
       ].map(([what, name]) => [
         what!,
-        limit("core/machine/PayloadLimits", name!),
+        limit("core/machines/definition/PayloadLimits", name!),
         "`InvalidCommand`, `InvalidQuery`"
       ]),
       ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`KeyInvalid`"],

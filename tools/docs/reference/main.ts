@@ -28,7 +28,7 @@ ${limits()}
 
 A node serves these at \`/metrics\` for Prometheus; [monitoring](guides/monitoring.md) has alerts. Names that end in
 \`_total\` are counters, those in \`_duration_seconds\` histograms, the others gauges. The \`raft_\` metrics have the labels
-\`node\` and \`group\`, and [some have more](../packages/core/src/internal/trace/RaftMetrics.ts).
+\`node\` and \`group\`, and [some have more](../packages/core/src/internal/raft/trace/RaftMetrics.ts).
 
 ${metrics()}
 

@@ -1,6 +1,6 @@
 /** Calls of every method that a service has, and the verdict on a call. */
-import { payloadOf } from "@effect-raft/core/internal/machine/Codecs"
-import { parameters } from "@effect-raft/core/internal/layers/Parameters"
+import { payloadOf } from "@effect-raft/core/internal/machines/definition/Codecs"
+import { parameters } from "@effect-raft/core/internal/service/layers/Parameters"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -9,7 +9,7 @@ import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { show, type Values } from "./Values.ts"
-import type { Machine } from "@effect-raft/core/internal/machine/Machine"
+import type { Machine } from "@effect-raft/core/internal/machines/definition/Machine"
 
 /** What is wrong with the end of a call, if anything. It may succeed, or fail with a typed error that has a message. */
 export const judge = <A, E, R>(call: Effect.Effect<A, E, R>): Effect.Effect<string | undefined, never, R> =>

@@ -1,6 +1,6 @@
 /** Speaks the native protocol below a client, which would not send most of this. */
-import { request as streamRequest } from "@effect-raft/core/internal/live/RemoteStreams"
-import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
+import { request as streamRequest } from "@effect-raft/core/internal/machines/live/RemoteStreams"
+import * as SessionRecord from "@effect-raft/core/internal/machines/sessions/SessionRecord"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/ClientFrame"
 import { Hello, identity as helloFields } from "@effect-raft/transport-tcp/internal/clients/ClientHandshake"

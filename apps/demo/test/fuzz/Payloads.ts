@@ -1,10 +1,10 @@
 /** The commands, queries and streams of a state machine, derived from its definition. */
-import { payloadOf } from "@effect-raft/core/internal/machine/Codecs"
-import type { AnySchemas, Machine } from "@effect-raft/core/internal/machine/Machine"
+import { payloadOf } from "@effect-raft/core/internal/machines/definition/Codecs"
+import type { AnySchemas, Machine } from "@effect-raft/core/internal/machines/definition/Machine"
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import type { Values } from "./Values.ts"
-import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
+import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
 
 /** At most `count` encoded calls of each method, and damaged copies of some. */
 export const encoded = (machine: Machine, values: Values, count: number) => {

@@ -1,6 +1,6 @@
 /** A state in which each kind of container is too large for one frame. Recordings are compared with it, so do not change it. */
 import * as Zlib from "node:zlib"
-import * as StateCodec from "@effect-raft/core/internal/state/StateCodec"
+import * as StateCodec from "@effect-raft/core/internal/machines/state/StateCodec"
 import { Bytes, Chunk, HashMap, HashSet, Option, Schema } from "effect"
 
 class Guest extends Schema.Class<Guest>("Guest")({ name: Schema.String, visits: Schema.Array(Schema.Int) }) {}

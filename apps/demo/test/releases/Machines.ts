@@ -5,10 +5,10 @@
  * read an old log differ from those that have read it before.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { restoreFrom, type Tagged } from "@effect-raft/core/internal/model/Handler"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
+import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import { restoreFrom, type Tagged } from "@effect-raft/core/internal/machines/model/Handler"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Bytes from "effect/Bytes"
@@ -17,8 +17,8 @@ import * as Schema from "effect/Schema"
 import * as ClusterCalls from "./ClusterCalls.ts"
 import * as KvCalls from "./KvCalls.ts"
 import { reencode, fromHex, type Recorded, toHex } from "./Recorded.ts"
-import type { Machine } from "@effect-raft/core/internal/machine/Machine"
-import * as Requests from "@effect-raft/core/internal/live/Requests"
+import type { Machine } from "@effect-raft/core/internal/machines/definition/Machine"
+import * as Requests from "@effect-raft/core/internal/machines/live/Requests"
 import { standalone } from "../../../../packages/core/test/machine/Standalone.ts"
 
 export interface Applied {

@@ -1,10 +1,10 @@
 /** Makes a {@link Recording} from the states of nodes and the messages between them. */
-import { leaderOf, type NodeState, type RoleState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import { leaderOf, type NodeState, type RoleState } from "@effect-raft/core/internal/raft/consensus/NodeState"
+import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
+import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
+import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import {
   type Entry,
   type Flight,

@@ -5,10 +5,10 @@
  * `ScriptRecording` records a script, `SimulatedRun` a simulation. In the recording of a script each step takes
  * `stepMillis`.
  */
-import type { RoleState } from "@effect-raft/core/internal/consensus/NodeState"
-import type { EntryKind } from "@effect-raft/core/internal/model/LogEntry"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { RoleState } from "@effect-raft/core/internal/raft/consensus/NodeState"
+import type { EntryKind } from "@effect-raft/core/internal/raft/model/LogEntry"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 
 export interface Recording {
   readonly endMillis: number

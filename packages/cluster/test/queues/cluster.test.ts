@@ -1,7 +1,7 @@
 /** Effect's persisted queues in processes that run a node, and in others that are clients, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import type * as Context from "effect/Context"

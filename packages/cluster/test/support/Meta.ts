@@ -1,7 +1,7 @@
 /** The context of commands in tests of the rules. */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import * as Term from "@effect-raft/core/internal/model/Term"
+import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import * as Term from "@effect-raft/core/internal/raft/model/Term"
 
 /** A command at a time of the log. One leader is in office. */
 export const metaAt = (timestampMillis: number, index: number): ApplyMeta => ({

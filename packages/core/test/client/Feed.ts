@@ -3,7 +3,7 @@ import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../src/BinaryCodec.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
+import * as RemoteStreams from "../../src/internal/machines/live/RemoteStreams.ts"
 
 const utf8 = new TextEncoder()
 const fromUtf8 = new TextDecoder()

@@ -5,7 +5,7 @@ import {
   type AcceptOptions,
   type ClientAnswer,
   creditOf
-} from "../../src/internal/ports/RaftClientTransport.ts"
+} from "../../src/internal/service/ports/RaftClientTransport.ts"
 import { encodeText } from "../cluster/Journal.ts"
 import * as Feed from "./Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"

@@ -1,7 +1,7 @@
 /** The client transport in memory meets the contract of client transports. */
 import { describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
+import * as MemoryClientTransport from "../../src/internal/service/ports/MemoryClientTransport.ts"
 import * as RaftClientTransportContract from "@effect-raft/testing/RaftClientTransportContract"
 
 describe("MemoryClientTransport", () => {

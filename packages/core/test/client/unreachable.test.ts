@@ -5,7 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
 import { ConnectFailed, RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import { StateDiverged } from "../../src/RaftError.ts"
-import { LogIndex } from "../../src/internal/model/LogIndex.ts"
+import { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
 import { clientTest, makeClient } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 

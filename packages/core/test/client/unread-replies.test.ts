@@ -4,9 +4,13 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type { ClientAnswer } from "../../src/RaftClientTransport.ts"
-import { AppendedProposals, type Outcome, type PendingProposal } from "../../src/internal/calls/Proposals.ts"
-import { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import { Term } from "../../src/internal/model/Term.ts"
+import {
+  AppendedProposals,
+  type Outcome,
+  type PendingProposal
+} from "../../src/internal/raft/calls/Proposals.ts"
+import { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
+import { Term } from "../../src/internal/raft/model/Term.ts"
 import { encodeText } from "../cluster/Journal.ts"
 import { clientTest } from "./ClientTest.ts"
 

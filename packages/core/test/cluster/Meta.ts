@@ -1,6 +1,6 @@
-import type { ApplyMeta } from "../../src/internal/model/ApplyMeta.ts"
-import { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import { Term } from "../../src/internal/model/Term.ts"
+import type { ApplyMeta } from "../../src/internal/machines/model/ApplyMeta.ts"
+import { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
+import { Term } from "../../src/internal/raft/model/Term.ts"
 
 /** The meta of the command at `position`: as from one leader, with some milliseconds between commands. */
 export const metaAt = (position: number): ApplyMeta => ({

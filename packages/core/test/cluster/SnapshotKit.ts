@@ -2,7 +2,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { IoFailed, StorageError } from "../../src/RaftStorage.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import type { FaultyDisk } from "@effect-raft/testing/internal/disk/FaultyDisk"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import type { JournalCluster } from "./ClusterTest.ts"

@@ -1,7 +1,7 @@
 /** A restarted node applies the entries that it knows to be committed, before there is a leader. */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { clusterTest } from "./ClusterTest.ts"
 
 clusterTest(

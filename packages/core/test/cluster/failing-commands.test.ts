@@ -7,8 +7,8 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as Session from "../../src/internal/sessions/Session.ts"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
+import * as Session from "../../src/internal/machines/sessions/Session.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
 import { clusterTestOf } from "./ClusterTest.ts"
 
 /** An account that must not be overdrawn, but whose handler does not check that. */

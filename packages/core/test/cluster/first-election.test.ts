@@ -1,11 +1,11 @@
 /**
  * How soon a started cluster has a leader, and that a node that restarts alone does not disturb the others
- * (`consensus/FirstElection`).
+ * (`raft/consensus/FirstElection`).
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
-import type { RaftStorage } from "../../src/internal/ports/RaftStorage.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
+import type { RaftStorage } from "../../src/internal/raft/ports/RaftStorage.ts"
 import type { FaultyDisk } from "@effect-raft/testing/internal/disk/FaultyDisk"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"

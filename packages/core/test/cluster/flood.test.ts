@@ -2,8 +2,8 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import type { Event } from "../../src/internal/consensus/Event.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { Event } from "../../src/internal/raft/consensus/Event.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { clusterTest } from "./ClusterTest.ts"
 import { append, encodeText } from "./Journal.ts"
 

@@ -3,14 +3,14 @@
  * `broken-rules.test.ts` tests them with broken rules.
  */
 import { assert, describe, it } from "@effect/vitest"
-import type { Action } from "../../src/internal/consensus/Action.ts"
-import * as NodeState from "../../src/internal/consensus/NodeState.ts"
-import { ProgressMap } from "../../src/internal/consensus/Progress.ts"
-import * as Progress from "../../src/internal/consensus/Progress.ts"
-import * as LogEntry from "../../src/internal/model/LogEntry.ts"
-import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
-import type { Term } from "../../src/internal/model/Term.ts"
+import type { Action } from "../../src/internal/raft/consensus/Action.ts"
+import * as NodeState from "../../src/internal/raft/consensus/NodeState.ts"
+import { ProgressMap } from "../../src/internal/raft/consensus/Progress.ts"
+import * as Progress from "../../src/internal/raft/consensus/Progress.ts"
+import * as LogEntry from "../../src/internal/raft/model/LogEntry.ts"
+import type { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
+import type { SnapshotMeta } from "../../src/internal/raft/model/Snapshot.ts"
+import type { Term } from "../../src/internal/raft/model/Term.ts"
 import * as Invariants from "@effect-raft/testing/internal/invariants/Invariants"
 import * as Build from "../rules/Build.ts"
 

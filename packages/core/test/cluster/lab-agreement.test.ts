@@ -3,8 +3,8 @@
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { lab, type Lab, labElectionTimeoutMillis, next } from "./LabHarness.ts"
 

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import type { RaftError } from "../../src/RaftError.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { lab, type Lab, labElectionTimeoutMillis } from "./LabHarness.ts"
 
 const propose = (lab: Lab, server: NodeId, command: string) =>

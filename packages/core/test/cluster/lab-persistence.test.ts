@@ -4,7 +4,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { lab, type Lab, labElectionTimeoutMillis } from "./LabHarness.ts"
 

@@ -1,7 +1,7 @@
 /** Members whose binaries run state machines with different names. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"

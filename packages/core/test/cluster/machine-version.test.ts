@@ -8,10 +8,10 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as StateMachine from "../../src/StateMachine.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
-import * as ReplicaStatus from "../../src/internal/replica/ReplicaStatus.ts"
+import * as ReplicaStatus from "../../src/internal/machines/replica/ReplicaStatus.ts"
 
 const state = Schema.Array(Schema.String)
 type Texts = typeof state.Type

@@ -6,7 +6,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { sample } from "../../../../tools/vitest/Scale.ts"
-import { NodeId } from "../../src/internal/model/NodeId.ts"
+import { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 
 const within = "10 seconds"

@@ -2,7 +2,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
-import { NodeId } from "../../src/internal/model/NodeId.ts"
+import { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 
 const [n1, n3] = [NodeId.make("n1"), NodeId.make("n3")]

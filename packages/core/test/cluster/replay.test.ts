@@ -2,7 +2,7 @@
 import { assert } from "@effect/vitest"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import * as Effect from "effect/Effect"
-import { NodeId } from "../../src/internal/model/NodeId.ts"
+import { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 import { proposeMany } from "./SnapshotKit.ts"
 

@@ -5,8 +5,8 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import { ResolvedConfig } from "../../src/internal/raft/model/ResolvedConfig.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest } from "./ClusterTest.ts"
 

@@ -6,7 +6,7 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
 import { clusterTest } from "./ClusterTest.ts"
 import {
   baseOf,

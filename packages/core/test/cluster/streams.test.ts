@@ -4,8 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { clusterTest } from "./ClusterTest.ts"
 
 const at = (index: number) => LogIndex.plus(LogIndex.zero, index)

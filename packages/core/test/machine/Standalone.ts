@@ -1,8 +1,8 @@
 /** The state of a machine without a node, a log or sessions, for tests that apply commands by hand. */
-import * as LiveQueries from "../../src/internal/live/LiveQueries.ts"
-import * as Requests from "../../src/internal/live/Requests.ts"
-import type { Machine } from "../../src/internal/machine/Machine.ts"
-import { makeBackend } from "../../src/internal/replica/Replica.ts"
+import * as LiveQueries from "../../src/internal/machines/live/LiveQueries.ts"
+import * as Requests from "../../src/internal/machines/live/Requests.ts"
+import type { Machine } from "../../src/internal/machines/definition/Machine.ts"
+import { makeBackend } from "../../src/internal/machines/replica/Replica.ts"
 import { metaAt } from "../cluster/Meta.ts"
 
 export const standalone = (machine: Machine) => {

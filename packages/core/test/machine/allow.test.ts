@@ -9,12 +9,12 @@ import * as Stream from "effect/Stream"
 import * as Caller from "../../src/Caller.ts"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as Envelope from "../../src/internal/model/Envelope.ts"
-import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
+import * as Envelope from "../../src/internal/machines/model/Envelope.ts"
+import * as SessionRecord from "../../src/internal/machines/sessions/SessionRecord.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { clusterTestOf } from "../cluster/ClusterTest.ts"
 import { standalone } from "./Standalone.ts"
-import { checkProposal } from "../../src/internal/machine/Authorization.ts"
+import { checkProposal } from "../../src/internal/machines/definition/Authorization.ts"
 
 /** The owner may do everything, and others may read their own note. */
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {

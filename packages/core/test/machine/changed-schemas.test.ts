@@ -8,8 +8,8 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as SchemaSignature from "../../src/internal/state/SchemaSignature.ts"
-import * as Signature from "../../src/internal/model/Signature.ts"
+import * as SchemaSignature from "../../src/internal/machines/state/SchemaSignature.ts"
+import * as Signature from "../../src/internal/raft/model/Signature.ts"
 
 type Fields = Record<string, Schema.Codec<unknown, unknown>>
 

@@ -2,7 +2,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../src/BinaryCodec.ts"
-import * as Codecs from "../../src/internal/machine/Codecs.ts"
+import * as Codecs from "../../src/internal/machines/definition/Codecs.ts"
 
 const value = Uint8Array.of(1, 2, 3)
 

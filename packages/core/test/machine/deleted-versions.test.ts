@@ -4,9 +4,9 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../src/StateMachine.ts"
-import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
-import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
-import { Replicas } from "../../src/internal/replica/Replicas.ts"
+import type { LogEntry } from "../../src/internal/raft/model/LogEntry.ts"
+import * as UpgradeEntry from "../../src/internal/machines/model/UpgradeEntry.ts"
+import { Replicas } from "../../src/internal/machines/replica/Replicas.ts"
 
 const define = StateMachine.Service<never>()
 const [name, state] = ["test/Deleted", Schema.Int]

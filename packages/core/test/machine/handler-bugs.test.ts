@@ -3,7 +3,7 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { expect, it } from "@effect/vitest"
 import { Cause, Context, Effect, Layer, Logger, Schema } from "effect"
 import { TestClock } from "effect/testing"
-import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
+import * as RemoteStreams from "../../src/internal/machines/live/RemoteStreams.ts"
 import { RaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 

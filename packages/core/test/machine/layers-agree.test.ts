@@ -9,7 +9,7 @@ import { RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
+import * as MemoryClientTransport from "../../src/internal/service/ports/MemoryClientTransport.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
 
 const name = { name: Schema.String }

@@ -2,9 +2,9 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Leadership from "../../src/Leadership.ts"
-import type { RaftStatus } from "../../src/internal/model/RaftStatus.ts"
+import type { RaftStatus } from "../../src/internal/machines/model/RaftStatus.ts"
 import { fromReason, StaleToken } from "../../src/RaftError.ts"
-import type { Term } from "../../src/internal/model/Term.ts"
+import type { Term } from "../../src/internal/raft/model/Term.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
 
 const staleToken = (token: number) => fromReason(new StaleToken({ token, term: 9 as Term }))

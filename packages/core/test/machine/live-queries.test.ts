@@ -12,8 +12,8 @@ import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { NoLeader } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as FirstAnswers from "../../src/internal/live/FirstAnswers.ts"
-import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
+import * as FirstAnswers from "../../src/internal/machines/live/FirstAnswers.ts"
+import * as RemoteStreams from "../../src/internal/machines/live/RemoteStreams.ts"
 import { standalone } from "./Standalone.ts"
 
 let runs = 0

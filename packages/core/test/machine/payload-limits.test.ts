@@ -11,9 +11,9 @@ import * as MachineHttp from "@effect-raft/web/MachineHttp"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import type { RaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as JsonCall from "../../src/internal/http/JsonCall.ts"
-import * as PayloadLimits from "../../src/internal/machine/PayloadLimits.ts"
-import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
+import * as JsonCall from "../../src/internal/service/http/JsonCall.ts"
+import * as PayloadLimits from "../../src/internal/machines/definition/PayloadLimits.ts"
+import * as RemoteStreams from "../../src/internal/machines/live/RemoteStreams.ts"
 
 type Tree = ReadonlyArray<Tree>
 const Tree: Schema.Codec<Tree> = Schema.Array(Schema.suspend(() => Tree))

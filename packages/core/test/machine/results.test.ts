@@ -14,7 +14,7 @@ import type { RaftError } from "../../src/RaftError.ts"
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import { restoreFrom } from "../../src/internal/model/Handler.ts"
+import { restoreFrom } from "../../src/internal/machines/model/Handler.ts"
 import { standalone } from "./Standalone.ts"
 
 type Methods = Record<"Add" | "Slip" | "Total" | "state", () => Effect.Effect<unknown, RaftError>> & {

@@ -3,8 +3,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as MemoryStorage from "../../src/internal/memory/MemoryStorage.ts"
-import * as MemoryTransport from "../../src/internal/memory/MemoryTransport.ts"
+import * as MemoryStorage from "../../src/internal/raft/memory/MemoryStorage.ts"
+import * as MemoryTransport from "../../src/internal/raft/memory/MemoryTransport.ts"
 
 class Probe extends StateMachine.Service<Probe>()("test/Probe", {
   state: Schema.Null,

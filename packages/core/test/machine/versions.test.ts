@@ -6,11 +6,11 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import type { RaftNode } from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
-import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
-import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
-import * as ProposalCheck from "../../src/internal/replica/ProposalCheck.ts"
-import { Replicas } from "../../src/internal/replica/Replicas.ts"
+import type { LogEntry } from "../../src/internal/raft/model/LogEntry.ts"
+import { ResolvedConfig } from "../../src/internal/raft/model/ResolvedConfig.ts"
+import * as UpgradeEntry from "../../src/internal/machines/model/UpgradeEntry.ts"
+import * as ProposalCheck from "../../src/internal/machines/replica/ProposalCheck.ts"
+import { Replicas } from "../../src/internal/machines/replica/Replicas.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 

@@ -2,8 +2,8 @@
  * Ways to aim a plan at bugs that are rare: more of the trouble in which they show. What an aim adds is drawn
  * from the plan's own seed, so that seeds stay different from each other.
  */
-import type { MembershipChange } from "../../src/internal/model/Membership.ts"
-import { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { MembershipChange } from "../../src/internal/raft/model/Membership.ts"
+import { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
 

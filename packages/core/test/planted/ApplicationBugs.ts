@@ -12,7 +12,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the files are committed beyond the durable log",
     seed: 43,
     claim: "the machines in memory reach the position of the files through the log (docs/ARCHITECTURE.md)",
-    file: "replica/DiskSnapshots.ts",
+    file: "machines/host/DiskSnapshots.ts",
     find: "node.state().durability.durableIndex >= applier.appliedIndex()",
     replace: "applier.appliedIndex() >= 0",
     aim: Aims.all(Aims.powerCuts, Aims.slowDisks, Aims.busy)
@@ -22,7 +22,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the files do not skip the entries that are replayed for the other machines",
     seed: 8,
     claim: "each entry is applied once (paper, figure 2)",
-    file: "replica/Replicas.ts",
+    file: "machines/replica/Replicas.ts",
     find: "index <= this.recoveredIndex ? this.onDisk : undefined",
     replace: "index < 0 ? this.onDisk : undefined",
     aim: Aims.powerCuts
@@ -32,7 +32,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "a copy has the files of a later commit than its other machines",
     seed: 1,
     claim: oneCut,
-    file: "snapshots/DiskState.ts",
+    file: "machines/database/DiskState.ts",
     find: "this.files.export(onPinned),\n          ({ position }) => Position.codec.decode(position).meta.lastIndex === index,",
     replace: "Effect.andThen(onPinned, this.files.export(Effect.void)),\n          () => true,",
     aim: Aims.all(Aims.backingUp, Aims.compacting, Aims.slowDisks, Aims.busy)
@@ -42,7 +42,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "a copy has the machines in memory of a later entry than its files",
     seed: 2,
     claim: oneCut,
-    file: "replica/DiskSnapshots.ts",
+    file: "machines/host/DiskSnapshots.ts",
     find: "return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }",
     replace:
       "const files = hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles\n" +
@@ -54,7 +54,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "the entry of a due command leaves its item in the schedule",
     claim: exactlyOnce,
-    file: "schedule/ScheduleRules.ts",
+    file: "machines/schedule/ScheduleRules.ts",
     find: "table.get(id)!\n  table.remove(item)",
     replace: "table.get(id)!"
   },
@@ -63,7 +63,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the schedule is not restored from a snapshot",
     seed: 8,
     claim: exactlyOnce,
-    file: "replica/Replica.ts",
+    file: "machines/replica/Replica.ts",
     find: "items.install()",
     replace: "",
     aim: Aims.powerCuts
@@ -73,7 +73,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "a scheduled command is due a millisecond early",
     seed: 2,
     claim: exactlyOnce,
-    file: "schedule/Planner.ts",
+    file: "machines/schedule/Planner.ts",
     find: "nowMillis + toDelayMillis(after)",
     replace: "nowMillis + toDelayMillis(after) - 1"
   }

@@ -8,7 +8,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "all callers share their idempotency keys",
     claim: "each caller has its own keys (docs/guides/http-api.md)",
-    file: "sessions/KeyStore.ts",
+    file: "machines/sessions/KeyStore.ts",
     find: "string => owner + key",
     replace: "string => owner.slice(0, 0) + key",
     machine: "SqlJournals"
@@ -16,7 +16,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "idempotency keys are not restored from a snapshot",
     claim: firstReply,
-    file: "sessions/KeyTable.ts",
+    file: "machines/sessions/KeyTable.ts",
     find: "this.bytes = totals?.usedBytes ?? 0",
     replace: "this.bytes = 0 * (totals?.usedBytes ?? 0)",
     machine: "Journals"
@@ -25,7 +25,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
     name: "a denial uses up its idempotency key",
     seed: 3,
     claim: "a denied call has no effect (docs/guides/http-api.md)",
-    file: "sessions/KeyTable.ts",
+    file: "machines/sessions/KeyTable.ts",
     find: "if (answer instanceof Uint8Array && isRefusal(answer)) return",
     replace: "",
     machine: "Journals"
@@ -33,7 +33,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "an idempotency key with a different payload gets the first reply",
     claim: "a key stands for one call (the error IdempotencyKeyReused)",
-    file: "sessions/KeyTable.ts",
+    file: "machines/sessions/KeyTable.ts",
     find: "kept.digest === call.digest",
     replace: "kept.key === call.key",
     machine: "Journals"
@@ -41,7 +41,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "the idempotency key of a command in a session is not looked up",
     claim: firstReply,
-    file: "sessions/Verdict.ts",
+    file: "machines/sessions/Verdict.ts",
     find: "if (reply !== undefined) return",
     replace: "if (reply !== undefined && session === undefined) return",
     machine: "Journals"
@@ -49,7 +49,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "the key of a caller is looked up among those of the node's process",
     claim: firstReply,
-    file: "sessions/Verdict.ts",
+    file: "machines/sessions/Verdict.ts",
     find: "toCall(key, caller)",
     replace: "toCall(key, undefined)",
     machine: "SqlJournals"
@@ -57,7 +57,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "allow is checked only before a command is proposed",
     claim: "a node that is behind cannot admit a write that the cluster forbids (the module Caller)",
-    file: "machine/Compiler.ts",
+    file: "machines/definition/Compiler.ts",
     find: "const caller = sender && Authorization.admit(machine, { state, version }, sender, () => command)",
     replace:
       "const verdict = sender && Authorization.admit(machine, { state, version }, sender, () => command)\nconst caller = (verdict instanceof Error ? sender : verdict) as typeof verdict",
@@ -66,7 +66,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "a node that is behind denies a command without a linearizable read",
     claim: "a call sees the access that was granted before it (paper, 8)",
-    file: "layers/AuthorizedChannel.ts",
+    file: "service/layers/AuthorizedChannel.ts",
     find: "send() : confirm()",
     replace: "send() : Effect.fail(fromReason(denial))",
     machine: "Journals"
@@ -74,7 +74,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "the retry of a command that has revoked its own access is denied",
     claim: firstReply,
-    file: "machine/Authorization.ts",
+    file: "machines/definition/Authorization.ts",
     find: "isRetry?.() === true ?",
     replace: 'isRetry?.() === true && caller.kind !== "web" ?',
     machine: "Journals"
@@ -82,7 +82,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "a web user with the id of an operator operates",
     claim: "a web user never operates (the module Caller)",
-    file: "machine/Authorization.ts",
+    file: "machines/definition/Authorization.ts",
     find: 'const operates = kind !== "web" && (',
     replace: "const operates = (",
     machine: "Journals"

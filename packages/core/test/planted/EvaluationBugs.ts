@@ -10,7 +10,7 @@ export const evaluationBugs: ReadonlyArray<Bug> = [
     name: "an evaluation is replayed without a check of the evaluated state",
     seed: 12,
     claim: "an entry has no effect on another state than it was evaluated on (docs/decisions/evaluation.md)",
-    file: "evaluation/EvaluatedCommand.ts",
+    file: "machines/database/EvaluatedCommand.ts",
     find: "const isSameState = reader.natural() === current[0] && reader.natural() === current[1]",
     replace: "const isSameState = current.every(() => Number.isFinite(reader.natural()))",
     aim: Aims.busy
@@ -20,7 +20,7 @@ export const evaluationBugs: ReadonlyArray<Bug> = [
     name: "the reply of an evaluation is sent before the commit",
     seed: 5,
     claim: "a leader answers when the entry is committed and applied (paper, 5.3)",
-    file: "evaluation/Evaluator.ts",
+    file: "machines/database/Evaluator.ts",
     find: "yield* proposals.awaitEach(",
     // With the right index and reply, so that only the loss of the entry shows it.
     replace: `const replies = proposed.map(({ entry }) => (entry.decoded?.command as { reply?: Uint8Array } | undefined)?.reply)

@@ -9,7 +9,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
     name: "a job is dropped after a failed attempt",
     seed: 3,
     claim,
-    file: "schedule/ScheduleRules.ts",
+    file: "machines/schedule/ScheduleRules.ts",
     find: "table.put({ ...endAttempt(item, entry), dueMillis: meta.timestampMillis + entry.backoffMillis })",
     replace: "table.remove(item)",
     machine: "Agenda"
@@ -17,7 +17,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
   {
     name: "a failed job does not run its onFailure",
     claim,
-    file: "schedule/ScheduleRules.ts",
+    file: "machines/schedule/ScheduleRules.ts",
     find: "if (entry.onFailure !== undefined) table.put(makeTimer(entry.onFailure, meta))",
     replace: "",
     machine: "Agenda"
@@ -25,7 +25,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
   {
     name: "an attempt during which the leader crashes is not counted",
     claim,
-    file: "schedule/ScheduleRules.ts",
+    file: "machines/schedule/ScheduleRules.ts",
     find: "...countCrash(item, meta.term), startedTerm",
     replace: "...item, startedTerm",
     unseen: "no simulated job crashes its node",
@@ -35,7 +35,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
   {
     name: "a late report of a failure counts after an operator's retry",
     claim,
-    file: "schedule/ScheduleRules.ts",
+    file: "machines/schedule/ScheduleRules.ts",
     find: "item.dueMillis === dueMillis &&",
     replace: "item.dueMillis >= dueMillis &&",
     unseen: "no simulated operator retries a job",

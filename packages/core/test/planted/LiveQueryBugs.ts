@@ -8,7 +8,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     name: "the first answer of a live query does not wait for a linearizable read",
     seed: 2,
     claim: "a read sees every acknowledged write (paper, 8)",
-    file: "live/Requests.ts",
+    file: "machines/live/Requests.ts",
     find: "return afterCatchUp(open(bytes, onReady), onReady)",
     replace: "void afterCatchUp\nreturn open(bytes, onReady)",
     machine: "Journals"
@@ -16,7 +16,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
   {
     name: "a web user and a client with the same id share a live query",
     claim: "a query that reads its caller runs for each caller (docs/ARCHITECTURE.md)",
-    file: "live/LiveQueries.ts",
+    file: "machines/live/LiveQueries.ts",
     find: "[key, caller?.kind, caller?.id,",
     replace: "[key, caller?.id,",
     unseen,
@@ -26,7 +26,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
   {
     name: "a live query checks allow only for its first answer",
     claim: "each answer is checked against the state that it is read from (the module Caller)",
-    file: "live/LiveQueries.ts",
+    file: "machines/live/LiveQueries.ts",
     find: "if (permission !== undefined) take(permission)",
     replace: "if (permission !== undefined && held.last === undefined) take(permission)",
     unseen,

@@ -8,7 +8,7 @@ export const migrationBugs: ReadonlyArray<Bug> = [
     name: "the history forgets the migrations of earlier entries",
     seed: 4,
     claim: "each migration runs once (docs/ARCHITECTURE.md)",
-    file: "replica/MigrationHistory.ts",
+    file: "machines/database/MigrationHistory.ts",
     find: "hashes: [...hashes, ...added],",
     replace: "hashes: added,",
     machine: "Chain"
@@ -16,7 +16,7 @@ export const migrationBugs: ReadonlyArray<Bug> = [
   {
     name: "a migration runs after different predecessors than its release lists",
     claim: "a migration runs only on the schema that it was written for (the module MigrationHistory)",
-    file: "replica/MigrationHistory.ts",
+    file: "machines/database/MigrationHistory.ts",
     find: " && previousHash === (hashes.at(-1) ?? 0)",
     replace: "",
     unseen,
@@ -26,7 +26,7 @@ export const migrationBugs: ReadonlyArray<Bug> = [
   {
     name: "an edit of an applied migration goes unnoticed",
     claim: "a release with an edited migration does not serve (the error MigrationChanged)",
-    file: "replica/MigrationHistory.ts",
+    file: "machines/database/MigrationHistory.ts",
     find: "hash !== hashes[index]",
     replace: "hash !== listHashes[index]",
     unseen,

@@ -9,21 +9,21 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   {
     name: "the actor sends without waiting for the disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
-    file: "node/Outbox.ts",
+    file: "raft/node/Outbox.ts",
     find: 'else if (action._tag === "SendWhenDurable") this.holdBack(action)',
     replace: 'else if (action._tag === "SendWhenDurable") this.send(action.to, action.message)'
   },
   {
     name: "a write is told before it has ended",
     claim: "servers update stable storage before they respond (paper, figure 2)",
-    file: "node/LogWriter.ts",
+    file: "raft/node/LogWriter.ts",
     find: "yield* store.write(mergeAll(batch))",
     replace: 'onPersisted({ ...batch.at(-1)!, _tag: "Persisted" })\n    yield* store.write(mergeAll(batch))'
   },
   {
     name: "only the first of the waiting writes is written",
     claim: "servers update stable storage before they respond (paper, figure 2)",
-    file: "node/LogWriter.ts",
+    file: "raft/node/LogWriter.ts",
     find: "yield* store.write(mergeAll(batch))",
     replace: "yield* store.write(batch[0])",
     aim: Aims.slowDisks
@@ -31,7 +31,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   {
     name: "a failed write is taken for done",
     claim: "a node whose disk failed stops (docs/ARCHITECTURE.md)",
-    file: "node/LogWriter.ts",
+    file: "raft/node/LogWriter.ts",
     find: "yield* store.write(mergeAll(batch))",
     replace: "yield* Effect.ignore(store.write(mergeAll(batch)))"
   },
@@ -39,7 +39,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "two writes made one lose a truncation",
     seed: 16,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
-    file: "node/LogWriter.ts",
+    file: "raft/node/LogWriter.ts",
     find: "mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom",
     replace: "first.truncateFrom"
   },
@@ -47,7 +47,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "two writes made one lose term and vote",
     seed: 4,
     claim: "currentTerm and votedFor are persistent state (paper, figure 2)",
-    file: "node/LogWriter.ts",
+    file: "raft/node/LogWriter.ts",
     find: "second.hardState ?? first.hardState",
     replace: "second.hardState"
   },
@@ -55,7 +55,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "commands are applied before they are committed",
     seed: 7,
     claim: "an entry is applied once it is safe to (paper, 5.3)",
-    file: "node/Actor.ts",
+    file: "raft/node/Actor.ts",
     find: "commitIndex: after.commitIndex, snapshotIndex",
     replace: "commitIndex: after.log.lastIndex, snapshotIndex"
   },
@@ -63,7 +63,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "the applier leaves out an entry between two portions",
     seed: 2,
     claim: "entries are applied in order, each once (paper, 5.3)",
-    file: "replica/Applier.ts",
+    file: "raft/node/Applier.ts",
     find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
     replace:
       "const first = LogIndex.plus(this.appliedIndex(), commitIndex - this.appliedIndex() > maxBatchEntries ? 2 : 1)",
@@ -73,7 +73,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "the applier applies an entry again between two portions",
     seed: 2,
     claim: "entries are applied in order, each once (paper, 5.3)",
-    file: "replica/Applier.ts",
+    file: "raft/node/Applier.ts",
     find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
     replace:
       "const first = LogIndex.plus(this.appliedIndex(), this.appliedIndex() > 0 && commitIndex - this.appliedIndex() > maxBatchEntries ? 0 : 1)",
@@ -83,7 +83,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a restarted node applies its log to the state from before",
     seed: 4,
     claim: "a restarted machine begins where lastApplied says (paper, figure 2)",
-    file: "host/Host.ts",
+    file: "machines/host/Host.ts",
     find: "  const { address, attributes, clusterName,",
     replace:
       '  const kept = (yield* Effect.context()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Options["machines"][number]["interceptors"][number]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, interceptors: [...machine.interceptors, (backend) => (kept[options.nodeId] ??= backend)] })) }\n  const { address, attributes, clusterName,'
@@ -92,7 +92,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a read runs before the state is fresh enough",
     seed: 7,
     claim: "a read waits until its read index is applied (thesis, 6.4)",
-    file: "calls/Reads.ts",
+    file: "raft/calls/Reads.ts",
     find: "readIndex <= appliedIndex",
     replace: "readIndex >= 0"
   },
@@ -100,7 +100,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a forwarded command that arrives twice is taken twice",
     seed: 10,
     claim: "a command that is proposed once is executed at most once (paper, 8)",
-    file: "calls/ForwardDedup.ts",
+    file: "raft/calls/ForwardDedup.ts",
     find: 'if (this.accepted.get(term)?.get(from)?.has(requestId) === true) return "Ignore"',
     replace: ""
   },
@@ -108,7 +108,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a leader's silence is taken for a refusal",
     seed: 12,
     claim: "a command of which nothing is known is not tried again (docs/ARCHITECTURE.md)",
-    file: "calls/Forwarding.ts",
+    file: "raft/calls/Forwarding.ts",
     find: "sentMillis <= sinceMillis).forEach(failUnknown)",
     replace:
       "sentMillis <= sinceMillis).forEach(({ outcome }) => Deferred.doneUnsafe(outcome, Effect.succeed(notAccepted)))",
@@ -118,7 +118,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "callers are forgotten when the leader steps down",
     test: "core/test/cluster/calls-end",
     claim: "every call ends (AGENTS.md, rules)",
-    file: "node/Calls.ts",
+    file: "raft/node/Calls.ts",
     find: "proposals.failAfter(after.commitIndex)",
     replace: "void proposals",
     unseen: "a call that is forgotten ends with its timeout; calls-end.test.ts sees it"

@@ -2,7 +2,7 @@
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
-const common = { file: "snapshots/DiskState.ts", stateOnDisk: true } as const
+const common = { file: "machines/database/DiskState.ts", stateOnDisk: true } as const
 
 export const onDiskBugs: ReadonlyArray<Bug> = [
   {
@@ -28,7 +28,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     name: "a start does not install a snapshot that was received before a crash",
     seed: 126,
     claim: "a log begins after its snapshot or before it (paper, 7)",
-    file: "replica/Restoration.ts",
+    file: "machines/replica/Restoration.ts",
     find: "!replicas.replacesFiles(meta)",
     replace: "!replicas.replacesFiles(meta) || (replicas.clock.index === 0 && disk.index > 0)",
     aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
@@ -38,7 +38,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     name: "commands do not wait for a commit or its backpressure",
     seed: 8,
     claim: "no entry is applied until afterCommit has completed (the module OnDisk)",
-    file: "host/MachineApplier.ts",
+    file: "machines/host/MachineApplier.ts",
     find: "disk?.change(effect) ?? effect",
     replace: "effect",
     aim: Aims.all(Aims.slowDisks, Aims.busy)

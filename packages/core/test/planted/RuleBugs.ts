@@ -10,14 +10,14 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "two votes in a term",
     seed: 3,
     claim: "each server votes for at most one candidate in a term (paper, 5.2)",
-    file: "consensus/Election.ts",
+    file: "raft/consensus/Election.ts",
     find: "    (state.votedFor === null || state.votedFor === from) &&\n",
     replace: ""
   },
   {
     name: "a restarted node has forgotten its vote",
     claim: "votedFor is persistent state (paper, figure 2)",
-    file: "consensus/NodeState.ts",
+    file: "raft/consensus/NodeState.ts",
     find: "votedFor: options.hardState.votedFor,",
     replace: "votedFor: null,"
   },
@@ -25,7 +25,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a write says that all before it is committed",
     seed: 29,
     claim: "an entry is committed once a majority has it (paper, 5.3)",
-    file: "consensus/StableStorage.ts",
+    file: "raft/consensus/StableStorage.ts",
     find: "committed: state.commitIndex,",
     replace: "committed: kept.lastIndex,"
   },
@@ -33,28 +33,28 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a restarted node takes its whole log for committed",
     seed: 24,
     claim: "an entry is committed once a majority has it (paper, 5.3)",
-    file: "consensus/NodeState.ts",
+    file: "raft/consensus/NodeState.ts",
     find: "LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed)",
     replace: "log.lastIndex"
   },
   {
     name: "stepping down within a term forgets the vote",
     claim: "each server votes for at most one candidate in a term (paper, 5.2)",
-    file: "consensus/Election.ts",
+    file: "raft/consensus/Election.ts",
     find: "options.term > state.currentTerm ? null : state.votedFor",
     replace: "null"
   },
   {
     name: "the term is not written with the vote",
     claim: "currentTerm is persistent state (paper, figure 2)",
-    file: "consensus/StableStorage.ts",
+    file: "raft/consensus/StableStorage.ts",
     find: "hardState: { currentTerm, votedFor },",
     replace: "hardState: { currentTerm: votedFor === null ? currentTerm : state.currentTerm, votedFor },"
   },
   {
     name: "a vote is told before it is on disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
-    file: "consensus/Election.ts",
+    file: "raft/consensus/Election.ts",
     find: 'StableStorage.sendWhenTermAndVoteAreDurable(\n    voted,\n    from,\n    { _tag: "RequestVoteReply", term: voted.currentTerm, granted },\n    context.emit\n  )',
     replace:
       'context.emit({ _tag: "SendNow", to: from, message: { _tag: "RequestVoteReply", term: voted.currentTerm, granted } })'
@@ -62,7 +62,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "a candidate asks for votes before its own is on disk",
     claim: "a candidate votes for itself, and a vote is persistent (paper, 5.2 and figure 2)",
-    file: "consensus/Election.ts",
+    file: "raft/consensus/Election.ts",
     find: 'role._tag === "Candidate" && role.votes.has(state.self) && !role.votes.has(peer)',
     replace: 'role._tag === "Candidate" && !role.votes.has(peer)'
   },
@@ -70,7 +70,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a vote for a shorter log",
     seed: 4,
     claim: "of two logs that end in the same term the longer is more up-to-date (paper, 5.4.1)",
-    file: "consensus/RaftLog.ts",
+    file: "raft/consensus/RaftLog.ts",
     find: "(other.lastLogTerm === log.lastTerm && other.lastLogIndex >= log.lastIndex)",
     replace: "other.lastLogTerm === log.lastTerm"
   },
@@ -78,7 +78,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a vote for a longer log of an older term",
     seed: 740,
     claim: "the log with the later last term is more up-to-date (paper, 5.4.1)",
-    file: "consensus/RaftLog.ts",
+    file: "raft/consensus/RaftLog.ts",
     find: "other.lastLogTerm > log.lastTerm ||",
     replace: "other.lastLogTerm > log.lastTerm || other.lastLogIndex > log.lastIndex ||",
     // An isolated leader gathers entries that are never committed, and its log is then the longest.
@@ -87,7 +87,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "pre-votes are kept as votes",
     claim: "a pre-vote is not a vote (thesis, 9.6)",
-    file: "consensus/Election.ts",
+    file: "raft/consensus/Election.ts",
     find: "votes: new Map(),",
     replace:
       'votes: new Map(state.role._tag === "PreCandidate" ? [...state.role.votes].filter(([id]) => id !== state.self) : []),'
@@ -96,7 +96,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a late pre-vote is counted as a vote",
     seed: 5,
     claim: "a pre-vote is not a vote (thesis, 9.6)",
-    file: "consensus/Election.ts",
+    file: "raft/consensus/Election.ts",
     find: 'if (role._tag !== "PreCandidate" || message.requestedTerm',
     replace:
       'if (role._tag === "Candidate") return countVote(state, from, message.granted, context)\n' +
@@ -106,7 +106,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a stale reply is believed after a term change",
     seed: 39,
     claim: "a reply is compared with the term in which it was asked for (paper, 5.1)",
-    file: "consensus/Transition.ts",
+    file: "raft/consensus/Transition.ts",
     find: "    rejectStale(state, from, message, context.emit)\n    return undefined",
     replace:
       "    rejectStale(state, from, message, context.emit)\n" +
@@ -116,7 +116,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a deposed leader is obeyed",
     seed: 69,
     claim: "a request with a stale term number is rejected (paper, 5.1)",
-    file: "consensus/Transition.ts",
+    file: "raft/consensus/Transition.ts",
     find: "  if (message.term < state.currentTerm) {",
     replace:
       '  if (message._tag === "AppendEntries" && message.term < state.currentTerm && state.role._tag !== "Leader") return state\n' +
@@ -125,7 +125,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "half of an even cluster is a majority",
     claim: "two majorities overlap (paper, 5.2 and 5.4.3)",
-    file: "consensus/Quorum.ts",
+    file: "raft/consensus/Quorum.ts",
     find: "Math.floor(size / 2) + 1",
     replace: "Math.ceil(size / 2)"
   },
@@ -134,7 +134,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "entries are acknowledged before they are on disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
-    file: "consensus/LogMatching.ts",
+    file: "raft/consensus/LogMatching.ts",
     find: "StableStorage.sendAfter(state, state.durability.lastTicket, to, accepted(verifiedIndex), emit)",
     replace: 'emit({ _tag: "SendNow", to, message: accepted(verifiedIndex) })'
   },
@@ -142,7 +142,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a leader counts itself before its own disk has the entry",
     seed: 6,
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
-    file: "consensus/Quorum.ts",
+    file: "raft/consensus/Quorum.ts",
     find: "voter === state.self ? state.durability.durableIndex",
     replace: "voter === state.self ? state.log.lastIndex"
   },
@@ -150,7 +150,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a stale append cuts the log",
     seed: 4,
     claim: "only entries that conflict are removed (paper, 5.3 and figure 2)",
-    file: "consensus/LogMatching.ts",
+    file: "raft/consensus/LogMatching.ts",
     find: "if (firstNew === undefined) return state",
     replace:
       "const end = blocks.length === 0 ? state.log.lastIndex : LogEntry.lastIndex(blocks[blocks.length - 1]!)\n" +
@@ -161,7 +161,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "the term of the previous entry is not looked at",
     seed: 24,
     claim: "the consistency check compares index and term (paper, 5.3)",
-    file: "consensus/LogMatching.ts",
+    file: "raft/consensus/LogMatching.ts",
     find: "if (term === message.prevLogTerm) return undefined",
     replace: "if (term !== undefined) return undefined"
   },
@@ -169,7 +169,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a conflicting entry is not removed",
     seed: 16,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
-    file: "consensus/LogMatching.ts",
+    file: "raft/consensus/LogMatching.ts",
     find: "firstNew <= state.log.lastIndex ? firstNew : undefined",
     replace: "undefined"
   },
@@ -177,14 +177,14 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "what a truncation took away still counts as durable",
     seed: 18,
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
-    file: "consensus/StableStorage.ts",
+    file: "raft/consensus/StableStorage.ts",
     find: "LogIndex.min(state.durability.durableIndex, LogIndex.plus(truncateFrom, -1))",
     replace: "state.durability.durableIndex"
   },
   {
     name: "a write that was overtaken by a truncation counts",
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
-    file: "consensus/StableStorage.ts",
+    file: "raft/consensus/StableStorage.ts",
     find: "event.ticket >= durability.truncationTicket",
     replace: "true",
     aim: Aims.all(Aims.usurped, Aims.busy, Aims.slowDisks),
@@ -196,7 +196,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "an entry of an old term is committed by counting",
     seed: 4,
     claim: "only entries of the leader's own term are committed by counting (paper, 5.4.2 and figure 8)",
-    file: "consensus/Quorum.ts",
+    file: "raft/consensus/Quorum.ts",
     find: " || RaftLog.termAt(state.log, held) !== state.currentTerm",
     replace: ""
   },
@@ -204,7 +204,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a commit index is believed beyond what was verified",
     seed: 52,
     claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
-    file: "consensus/Quorum.ts",
+    file: "raft/consensus/Quorum.ts",
     find: "LogIndex.min(leaderCommit, verifiedIndex)",
     replace: "LogIndex.min(leaderCommit, state.log.lastIndex)"
   },
@@ -212,7 +212,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a notice of the commit index is believed beyond what was verified",
     test: "core/test/rules/log-matching",
     claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
-    file: "consensus/LogMatching.ts",
+    file: "raft/consensus/LogMatching.ts",
     find: "Quorum.followLeaderCommit(following, message.leaderCommit, following.role.verifiedIndex)",
     replace: "Quorum.followLeaderCommit(following, message.leaderCommit, following.log.lastIndex)",
     unseen: "notices are sent to peers that have acknowledged everything"
@@ -221,7 +221,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a new leader assumes that all peers have its log",
     seed: 2,
     claim: "matchIndex is initialized to 0 (paper, figure 2)",
-    file: "consensus/Progress.ts",
+    file: "raft/consensus/Progress.ts",
     find: "matchIndex: LogIndex.zero,\n  nextIndex: options.nextIndex,",
     replace: "matchIndex: LogIndex.plus(options.nextIndex, -1),\n  nextIndex: options.nextIndex,"
   },
@@ -229,7 +229,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a leader that is refused does not back off",
     seed: 2,
     claim: "after a rejection the leader decrements nextIndex and retries (paper, 5.3)",
-    file: "consensus/Progress.ts",
+    file: "raft/consensus/Progress.ts",
     find: "nextIndex: LogIndex.max(nextIndex, LogIndex.plus(progress.matchIndex, 1)),",
     replace: "nextIndex: progress.nextIndex,"
   },
@@ -237,7 +237,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a new leader appends no no-op",
     seed: 2,
     claim: "each leader commits a blank no-op entry at the start of its term (paper, 8)",
-    file: "consensus/Replication.ts",
+    file: "raft/consensus/Replication.ts",
     find: 'return appendToLog(leading, [{ kind: "NoOp", payload: new Uint8Array(0) }], context)',
     replace: "return leading"
   },
@@ -245,7 +245,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "time in the log goes back with the leader's clock",
     seed: 23,
     claim: "the timestamps of entries never decrease (docs/ARCHITECTURE.md)",
-    file: "consensus/Timestamps.ts",
+    file: "raft/consensus/Timestamps.ts",
     find: "RaftLog.lastTimestampMillis(state.log),",
     replace: "0,"
   },
@@ -255,7 +255,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a leader reads without asking a quorum",
     seed: 7,
     claim: "a leader exchanges heartbeats with a majority before it answers a read (paper, 8)",
-    file: "consensus/ReadIndex.ts",
+    file: "raft/consensus/ReadIndex.ts",
     find: "read.round !== undefined && read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace: "read.round !== undefined",
     aim: Aims.all(Aims.unnoticed, Aims.busy)
@@ -264,7 +264,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a read is confirmed by an older round",
     seed: 24,
     claim: "the round of heartbeats begins after the read has come (thesis, 6.4)",
-    file: "consensus/ReadIndex.ts",
+    file: "raft/consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace: "read.round - 1 <= roundConfirmedByQuorum(state, role, askerOf(read))",
     aim: Aims.all(Aims.frozen, Aims.busy)
@@ -274,7 +274,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     seed: 24,
     claim:
       "a question was sent after its own reads had come, but maybe before others (docs/decisions/linearizable-reads.md)",
-    file: "consensus/ReadIndex.ts",
+    file: "raft/consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace:
       "read.round <= roundConfirmedByQuorum(state, role, role.reads.map(askerOf).find((asker) => asker !== undefined))",
@@ -284,7 +284,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a new leader reads before its first commit",
     seed: 134,
     claim: "a leader must know which entries are committed, at the start of its term it may not (paper, 8)",
-    file: "consensus/ReadIndex.ts",
+    file: "raft/consensus/ReadIndex.ts",
     find: "state.commitIndex < role.termStartIndex || ",
     replace: ""
   },
@@ -292,7 +292,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "the refusal of an old term's append answers a round of that term",
     test: "core/test/rules/read-index",
     claim: "a leader must check whether it has been deposed before it answers a read (paper, 8)",
-    file: "consensus/Transition.ts",
+    file: "raft/consensus/Transition.ts",
     find: '    case "AppendEntries":\n    case "InstallSnapshot":\n      return StableStorage.sendWhenTermAndVoteAreDurable(',
     replace:
       '    case "AppendEntries":\n' +
@@ -308,7 +308,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a follower reads its own state without asking the leader",
     seed: 7,
     claim: "read-only operations return no stale data (paper, 8)",
-    file: "consensus/ReadIndex.ts",
+    file: "raft/consensus/ReadIndex.ts",
     find: "  const request: ReadRequest = { requestId",
     replace:
       '  if (role.leader !== null) {\n    context.emit({ _tag: "ReadsConfirmed", readIds, readIndex: state.commitIndex })\n    return state\n  }\n' +
@@ -318,7 +318,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "reads are forgotten when the leader steps down",
     test: "core/test/rules/read-index",
     claim: "every call ends (AGENTS.md, rules)",
-    file: "consensus/ReadIndex.ts",
+    file: "raft/consensus/ReadIndex.ts",
     find: 'if (readIds.length > 0) emit({ _tag: "ReadsRefused", readIds })',
     replace: "",
     unseen: "a read that is forgotten ends with its timeout, as others do"

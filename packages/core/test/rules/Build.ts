@@ -1,10 +1,10 @@
 /** Short constructors for messages, snapshots and memberships, in addition to those of the scripts. */
-import * as LogEntry from "../../src/internal/model/LogEntry.ts"
-import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import * as Membership from "../../src/internal/model/Membership.ts"
-import type * as RaftMessage from "../../src/internal/model/RaftMessage.ts"
-import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
-import type { Term } from "../../src/internal/model/Term.ts"
+import * as LogEntry from "../../src/internal/raft/model/LogEntry.ts"
+import type { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
+import * as Membership from "../../src/internal/raft/model/Membership.ts"
+import type * as RaftMessage from "../../src/internal/raft/model/RaftMessage.ts"
+import type { SnapshotMeta } from "../../src/internal/raft/model/Snapshot.ts"
+import type { Term } from "../../src/internal/raft/model/Term.ts"
 import { blocks, id, membership, type Place } from "../scripted/Build.ts"
 
 export * from "../scripted/Build.ts"

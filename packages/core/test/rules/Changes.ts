@@ -1,5 +1,5 @@
 /** Membership changes, and leaders that can accept them. */
-import type { MembershipChange } from "../../src/internal/model/Membership.ts"
+import type { MembershipChange } from "../../src/internal/raft/model/Membership.ts"
 import * as Build from "./Build.ts"
 import { type Given, leader, type Subject } from "./Harness.ts"
 

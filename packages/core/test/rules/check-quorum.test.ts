@@ -1,6 +1,6 @@
 /** CheckQuorum: a leader steps down if no quorum answers (thesis, section 6.2). */
 import { describe, expect, it } from "vitest"
-import * as StepDown from "../../src/internal/consensus/StepDown.ts"
+import * as StepDown from "../../src/internal/raft/consensus/StepDown.ts"
 import * as Build from "./Build.ts"
 import { follower, leader, type Subject } from "./Harness.ts"
 

@@ -1,17 +1,17 @@
 /** How a cluster gets its identity, and which nodes may connect, as pure rules without nodes. */
 import * as Build from "./Build.ts"
 import { follower, leader, term } from "./Harness.ts"
-import * as ClusterCreation from "../../src/internal/consensus/ClusterCreation.ts"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
-import * as Membership from "../../src/internal/model/Membership.ts"
-import { NodeId } from "../../src/internal/model/NodeId.ts"
-import * as Term from "../../src/internal/model/Term.ts"
+import * as ClusterCreation from "../../src/internal/raft/consensus/ClusterCreation.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
+import * as Membership from "../../src/internal/raft/model/Membership.ts"
+import { NodeId } from "../../src/internal/raft/model/NodeId.ts"
+import * as Term from "../../src/internal/raft/model/Term.ts"
 import {
   clusterIdOf,
   type Introduction,
   type StoredIdentity,
   StoreId
-} from "../../src/internal/model/ClusterIdentity.ts"
+} from "../../src/internal/raft/model/ClusterIdentity.ts"
 import { assert, describe, it } from "@effect/vitest"
 
 const [n1, n2, n3, n4] = ["n1", "n2", "n3", "n4"].map((id) => NodeId.make(id)) as [

@@ -3,8 +3,8 @@
  * commit index, so a restarted node need not wait for a leader.
  */
 import { describe, expect, it } from "vitest"
-import * as NodeState from "../../src/internal/consensus/NodeState.ts"
-import * as Snapshotting from "../../src/internal/consensus/Snapshotting.ts"
+import * as NodeState from "../../src/internal/raft/consensus/NodeState.ts"
+import * as Snapshotting from "../../src/internal/raft/consensus/Snapshotting.ts"
 import * as Build from "./Build.ts"
 import { follower, followerOf, index, leader, term } from "./Harness.ts"
 

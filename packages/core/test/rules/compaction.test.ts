@@ -3,11 +3,11 @@
  * followers that are slightly behind.
  */
 import { describe, expect, it } from "vitest"
-import type { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
-import * as Compaction from "../../src/internal/consensus/Compaction.ts"
-import * as Progress from "../../src/internal/consensus/Progress.ts"
-import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
-import * as LogEntry from "../../src/internal/model/LogEntry.ts"
+import type { ResolvedConfig } from "../../src/internal/raft/model/ResolvedConfig.ts"
+import * as Compaction from "../../src/internal/raft/consensus/Compaction.ts"
+import * as Progress from "../../src/internal/raft/consensus/Progress.ts"
+import * as RaftLog from "../../src/internal/raft/consensus/RaftLog.ts"
+import * as LogEntry from "../../src/internal/raft/model/LogEntry.ts"
 import * as Build from "./Build.ts"
 import { index, leader, type Subject, term } from "./Harness.ts"
 

@@ -2,8 +2,8 @@
  * Elections (paper, sections 5.1, 5.2 and 5.4.1; leader stickiness, thesis, section 4.2.3).
  */
 import { describe, expect, it } from "vitest"
-import { ClusterId } from "../../src/internal/model/ClusterIdentity.ts"
-import * as NodeState from "../../src/internal/consensus/NodeState.ts"
+import { ClusterId } from "../../src/internal/raft/model/ClusterIdentity.ts"
+import * as NodeState from "../../src/internal/raft/consensus/NodeState.ts"
 import * as Build from "./Build.ts"
 import { candidate, follower, followerOf, index, leader, preCandidate, term } from "./Harness.ts"
 

@@ -3,7 +3,7 @@
  * valid.
  */
 import { describe, expect, it } from "vitest"
-import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
+import { ResolvedConfig } from "../../src/internal/raft/model/ResolvedConfig.ts"
 import * as Build from "./Build.ts"
 import type { Given, Subject } from "./Harness.ts"
 import { follower, followerOf, leader } from "./Harness.ts"

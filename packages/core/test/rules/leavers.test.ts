@@ -3,7 +3,7 @@
  * 4.2).
  */
 import { describe, expect, it } from "vitest"
-import type { AppendEntries } from "../../src/internal/model/RaftMessage.ts"
+import type { AppendEntries } from "../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "./Build.ts"
 import { add, acknowledgedBy, demote, move, remove, replace, settled } from "./Changes.ts"
 import { follower, followerOf, index } from "./Harness.ts"

@@ -3,7 +3,7 @@
  * (thesis, section 6.3), and not because a leader's clock was set.
  */
 import { describe, expect, it } from "vitest"
-import * as LogEntry from "../../src/internal/model/LogEntry.ts"
+import * as LogEntry from "../../src/internal/raft/model/LogEntry.ts"
 import * as Build from "./Build.ts"
 import { follower, index, leader, type Subject, term } from "./Harness.ts"
 

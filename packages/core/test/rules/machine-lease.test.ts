@@ -1,6 +1,6 @@
 /** When a lease in the state of a state machine ends, by the times of the entries. */
 import { describe, expect, it } from "vitest"
-import { hasLeaseEnded } from "../../src/internal/model/ApplyMeta.ts"
+import { hasLeaseEnded } from "../../src/internal/machines/model/ApplyMeta.ts"
 
 const lease = { renewedMillis: 5_000, ttlMillis: 10_000 }
 

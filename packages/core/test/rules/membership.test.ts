@@ -3,7 +3,7 @@
  * thesis, chapter 4).
  */
 import { describe, expect, it } from "vitest"
-import type { MembershipChange } from "../../src/internal/model/Membership.ts"
+import type { MembershipChange } from "../../src/internal/raft/model/Membership.ts"
 import * as Build from "./Build.ts"
 import { add, acknowledgedBy, demote, move, promote, remove, replace, settled } from "./Changes.ts"
 import { candidate, followerOf, leader } from "./Harness.ts"

@@ -1,9 +1,9 @@
 /** A node's own snapshots replace the beginning of its log (paper, section 7), also if the node crashes in between. */
 import { describe, expect, it } from "vitest"
-import * as Compaction from "../../src/internal/consensus/Compaction.ts"
-import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
-import * as LogEntry from "../../src/internal/model/LogEntry.ts"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
+import * as Compaction from "../../src/internal/raft/consensus/Compaction.ts"
+import * as RaftLog from "../../src/internal/raft/consensus/RaftLog.ts"
+import * as LogEntry from "../../src/internal/raft/model/LogEntry.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
 import * as Build from "./Build.ts"
 import { follower, followerOf, index, term } from "./Harness.ts"
 import { at, committed, noWindow } from "./Snapshots.ts"

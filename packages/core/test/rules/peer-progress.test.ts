@@ -1,8 +1,8 @@
 /** A leader's progress table of its peers, which is immutable. */
 import { describe, expect, it } from "@effect/vitest"
-import { ProgressMap } from "../../src/internal/consensus/Progress.ts"
-import * as Progress from "../../src/internal/consensus/Progress.ts"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
+import { ProgressMap } from "../../src/internal/raft/consensus/Progress.ts"
+import * as Progress from "../../src/internal/raft/consensus/Progress.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
 import * as Build from "./Build.ts"
 
 const at = (index: number) =>

@@ -1,6 +1,6 @@
 /** What a leader sends to a peer that needs entries that the log no longer has (paper, section 7). */
 import { describe, expect, it } from "vitest"
-import * as Snapshotting from "../../src/internal/consensus/Snapshotting.ts"
+import * as Snapshotting from "../../src/internal/raft/consensus/Snapshotting.ts"
 import * as Build from "./Build.ts"
 import type { Subject } from "./Harness.ts"
 import { follower, leader } from "./Harness.ts"

@@ -1,9 +1,9 @@
 /** Majorities, compared with a naive search (paper, sections 5.2 and 6). */
 import { describe, expect, it } from "vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import * as Quorum from "../../src/internal/consensus/Quorum.ts"
-import * as Membership from "../../src/internal/model/Membership.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as Quorum from "../../src/internal/raft/consensus/Quorum.ts"
+import * as Membership from "../../src/internal/raft/model/Membership.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import * as Build from "./Build.ts"
 import { Rng } from "./Rng.ts"
 

@@ -1,7 +1,7 @@
 /** The log in memory, compared with a plain array after random operations. */
 import { describe, expect, it } from "vitest"
-import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
-import * as LogEntry from "../../src/internal/model/LogEntry.ts"
+import * as RaftLog from "../../src/internal/raft/consensus/RaftLog.ts"
+import * as LogEntry from "../../src/internal/raft/model/LogEntry.ts"
 import * as Build from "./Build.ts"
 import { Rng } from "./Rng.ts"
 import { index, term } from "./Harness.ts"

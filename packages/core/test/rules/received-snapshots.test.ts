@@ -1,6 +1,6 @@
 /** What a follower does with the snapshots of a leader (paper, figure 13), and with its log. */
 import { describe, expect, it } from "vitest"
-import * as Snapshotting from "../../src/internal/consensus/Snapshotting.ts"
+import * as Snapshotting from "../../src/internal/raft/consensus/Snapshotting.ts"
 import * as Build from "./Build.ts"
 import type { Subject } from "./Harness.ts"
 import { candidate, follower, followerOf, leader } from "./Harness.ts"

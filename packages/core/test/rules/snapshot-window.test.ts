@@ -2,8 +2,8 @@
  * How far a leader sends a snapshot ahead of the peer's answers.
  */
 import { describe, expect, it } from "vitest"
-import type { TransferProgress } from "../../src/internal/consensus/Snapshotting.ts"
-import * as SnapshotSender from "../../src/internal/snapshots/SnapshotSender.ts"
+import type { TransferProgress } from "../../src/internal/raft/consensus/Snapshotting.ts"
+import * as SnapshotSender from "../../src/internal/raft/snapshots/SnapshotSender.ts"
 
 const terms: SnapshotSender.WindowOptions = { sizeBytes: 10_000, chunkBytes: 100, stallTimeoutMillis: 500 }
 

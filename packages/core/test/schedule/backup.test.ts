@@ -5,7 +5,7 @@ import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Backup from "../../src/Backup.ts"
-import { encodeItem, makeItem } from "../../src/internal/schedule/Item.ts"
+import { encodeItem, makeItem } from "../../src/internal/machines/schedule/Item.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
 import { Orders } from "./Orders.ts"
 

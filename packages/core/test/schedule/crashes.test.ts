@@ -3,7 +3,7 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import { crashError } from "../../src/internal/schedule/ScheduleRules.ts"
+import { crashError } from "../../src/internal/machines/schedule/ScheduleRules.ts"
 import { PermanentFailure } from "../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "./Tasks.ts"
 

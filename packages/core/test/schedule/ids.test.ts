@@ -1,8 +1,8 @@
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import type { ApplyMeta } from "../../src/internal/model/ApplyMeta.ts"
-import { Planner } from "../../src/internal/schedule/Planner.ts"
-import { ScheduleTable } from "../../src/internal/schedule/ScheduleTable.ts"
+import type { ApplyMeta } from "../../src/internal/machines/model/ApplyMeta.ts"
+import { Planner } from "../../src/internal/machines/schedule/Planner.ts"
+import { ScheduleTable } from "../../src/internal/machines/schedule/ScheduleTable.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 
 class Orders extends StateMachine.Service<Orders>()("test/Orders", {

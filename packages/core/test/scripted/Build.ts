@@ -4,8 +4,8 @@
  * A log is written as the list of its entries' terms, as in the figures of the paper: `[1, 1, 2]` has three entries.
  * The content of an entry is derived from its index and term, so equal entries are equal in all logs.
  */
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
+import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import type { Membership } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"

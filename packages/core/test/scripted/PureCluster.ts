@@ -3,14 +3,14 @@
  * itself: the test selects which message arrives next, which timer fires, which disk finishes a write and which node
  * loses its power. So a script can describe a case step by step, and a seed can try unusual orders.
  */
-import * as Election from "@effect-raft/core/internal/consensus/Election"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
-import * as Replication from "@effect-raft/core/internal/consensus/Replication"
-import * as Snapshotting from "@effect-raft/core/internal/consensus/Snapshotting"
-import { emptyState } from "@effect-raft/core/internal/ports/RaftStorage"
-import type { Event } from "@effect-raft/core/internal/consensus/Event"
-import type { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+import * as Election from "@effect-raft/core/internal/raft/consensus/Election"
+import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
+import type * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"
+import * as Replication from "@effect-raft/core/internal/raft/consensus/Replication"
+import * as Snapshotting from "@effect-raft/core/internal/raft/consensus/Snapshotting"
+import { emptyState } from "@effect-raft/core/internal/raft/ports/RaftStorage"
+import type { Event } from "@effect-raft/core/internal/raft/consensus/Event"
+import type { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import type * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"

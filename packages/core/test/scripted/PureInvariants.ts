@@ -2,10 +2,10 @@
  * The properties that must hold after every step of a script: those of the simulator, and the requirements for disks and
  * reads, which only a script can observe exactly. The checks do not use the rules that they check.
  */
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import type * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
-import type { Action, Persist } from "@effect-raft/core/internal/consensus/Action"
-import type { RoleState } from "@effect-raft/core/internal/consensus/NodeState"
+import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
+import type * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"
+import type { Action, Persist } from "@effect-raft/core/internal/raft/consensus/Action"
+import type { RoleState } from "@effect-raft/core/internal/raft/consensus/NodeState"
 import type { Member, Membership } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"

@@ -12,7 +12,7 @@
  * `packages/core/test/scripts` has the scripts of the tests; its README lists the commands.
  */
 import type { StoredState } from "@effect-raft/core/RaftStorage"
-import { otherVoters, replicationTargets } from "@effect-raft/core/internal/consensus/NodeState"
+import { otherVoters, replicationTargets } from "@effect-raft/core/internal/raft/consensus/NodeState"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Build from "./Build.ts"

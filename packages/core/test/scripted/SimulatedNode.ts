@@ -4,24 +4,24 @@
  * It does what the actor does with fibers: it writes in the order of the tickets, sends some messages only after a
  * write is durable, and loses everything else in a crash.
  */
-import * as Configurations from "@effect-raft/core/internal/consensus/Configurations"
-import * as FirstElection from "@effect-raft/core/internal/consensus/FirstElection"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import * as Replication from "@effect-raft/core/internal/consensus/Replication"
-import * as Snapshotting from "@effect-raft/core/internal/consensus/Snapshotting"
-import * as Transition from "@effect-raft/core/internal/consensus/Transition"
+import * as Configurations from "@effect-raft/core/internal/raft/consensus/Configurations"
+import * as FirstElection from "@effect-raft/core/internal/raft/consensus/FirstElection"
+import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
+import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
+import * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"
+import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
+import * as Replication from "@effect-raft/core/internal/raft/consensus/Replication"
+import * as Snapshotting from "@effect-raft/core/internal/raft/consensus/Snapshotting"
+import * as Transition from "@effect-raft/core/internal/raft/consensus/Transition"
 import type {
   Action,
   KeepSnapshotChunk,
   Persist,
   SendWhenDurable
-} from "@effect-raft/core/internal/consensus/Action"
-import { applyBatch } from "@effect-raft/core/internal/ports/RaftStorage"
-import type { Event } from "@effect-raft/core/internal/consensus/Event"
-import type { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+} from "@effect-raft/core/internal/raft/consensus/Action"
+import { applyBatch } from "@effect-raft/core/internal/raft/ports/RaftStorage"
+import type { Event } from "@effect-raft/core/internal/raft/consensus/Event"
+import type { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { Membership } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"

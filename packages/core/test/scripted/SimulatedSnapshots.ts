@@ -5,8 +5,8 @@
  * A snapshot is the list of the terms of all entries that it covers, as JSON. So a test can compare the snapshot from
  * which a machine is restored with the committed entries.
  */
-import type { InstallSnapshot } from "@effect-raft/core/internal/model/RaftMessage"
-import type { SnapshotReceived, SnapshotTaken } from "@effect-raft/core/internal/consensus/Event"
+import type { InstallSnapshot } from "@effect-raft/core/internal/raft/model/RaftMessage"
+import type { SnapshotReceived, SnapshotTaken } from "@effect-raft/core/internal/raft/consensus/Event"
 import type { EntryId, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 

@@ -2,13 +2,13 @@
  * The trace of a script, with one line for each important event, in the words of the paper. `3@2` is the entry at index
  * 3 of term 2.
  */
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import type * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import type { Action, Persist } from "@effect-raft/core/internal/consensus/Action"
-import type { RoleState } from "@effect-raft/core/internal/consensus/NodeState"
-import type { SnapshotReceived, SnapshotTaken } from "@effect-raft/core/internal/consensus/Event"
-import { votingSets } from "@effect-raft/core/internal/model/Membership"
+import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
+import type * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"
+import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
+import type { Action, Persist } from "@effect-raft/core/internal/raft/consensus/Action"
+import type { RoleState } from "@effect-raft/core/internal/raft/consensus/NodeState"
+import type { SnapshotReceived, SnapshotTaken } from "@effect-raft/core/internal/raft/consensus/Event"
+import { votingSets } from "@effect-raft/core/internal/raft/model/Membership"
 import type { EntryBlock, LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import type * as Membership from "@effect-raft/core/Membership"
 import type { MembershipRejection } from "@effect-raft/core/Membership"

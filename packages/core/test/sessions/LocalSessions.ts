@@ -5,15 +5,15 @@
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
-import { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import type { SessionLimits } from "../../src/internal/model/SessionId.ts"
-import { Term } from "../../src/internal/model/Term.ts"
-import { Replicas } from "../../src/internal/replica/Replicas.ts"
-import * as Session from "../../src/internal/sessions/Session.ts"
-import { toSessionAnswer } from "../../src/internal/replica/Replies.ts"
-import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
+import { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
+import type { SessionLimits } from "../../src/internal/raft/model/SessionId.ts"
+import { Term } from "../../src/internal/raft/model/Term.ts"
+import { Replicas } from "../../src/internal/machines/replica/Replicas.ts"
+import * as Session from "../../src/internal/machines/sessions/Session.ts"
+import { toSessionAnswer } from "../../src/internal/machines/replica/Replies.ts"
+import * as SessionRecord from "../../src/internal/machines/sessions/SessionRecord.ts"
 import { decodeCount, encodeText } from "../cluster/Journal.ts"
-import type { Machine } from "../../src/internal/machine/Machine.ts"
+import type { Machine } from "../../src/internal/machines/definition/Machine.ts"
 
 export interface Options {
   readonly limits: SessionLimits

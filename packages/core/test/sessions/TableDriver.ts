@@ -1,12 +1,12 @@
 /** A table of sessions with a machine that only counts, driven entry by entry: `at` is the time in the log. */
-import type { ApplyMeta } from "../../src/internal/model/ApplyMeta.ts"
-import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
-import type { SessionId, SessionLimits } from "../../src/internal/model/SessionId.ts"
-import { Term } from "../../src/internal/model/Term.ts"
-import type { SessionAnswer } from "../../src/internal/sessions/SessionRecord.ts"
-import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
-import { SessionTable } from "../../src/internal/sessions/SessionTable.ts"
+import type { ApplyMeta } from "../../src/internal/machines/model/ApplyMeta.ts"
+import type { LogEntry } from "../../src/internal/raft/model/LogEntry.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
+import type { SessionId, SessionLimits } from "../../src/internal/raft/model/SessionId.ts"
+import { Term } from "../../src/internal/raft/model/Term.ts"
+import type { SessionAnswer } from "../../src/internal/machines/sessions/SessionRecord.ts"
+import * as SessionRecord from "../../src/internal/machines/sessions/SessionRecord.ts"
+import { SessionTable } from "../../src/internal/machines/sessions/SessionTable.ts"
 
 export const limits: SessionLimits = { timeoutMillis: 1_000, maxReplies: 3, maxReplyBytes: 100 }
 

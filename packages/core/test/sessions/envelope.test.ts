@@ -1,7 +1,7 @@
 import { expect, it } from "@effect/vitest"
-import * as Envelope from "../../src/internal/model/Envelope.ts"
-import { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import { Term } from "../../src/internal/model/Term.ts"
+import * as Envelope from "../../src/internal/machines/model/Envelope.ts"
+import { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
+import { Term } from "../../src/internal/raft/model/Term.ts"
 
 const id = { index: LogIndex.make(5), term: Term.make(2) }
 const session = { _tag: "Command", session: id, sequence: 7, acknowledgedBelow: 3 } as const

@@ -2,9 +2,9 @@
 import { expect, it } from "@effect/vitest"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
-import * as Codecs from "../../src/internal/machine/Codecs.ts"
-import * as IdempotencyKey from "../../src/internal/model/IdempotencyKey.ts"
-import { KeyTable } from "../../src/internal/sessions/KeyTable.ts"
+import * as Codecs from "../../src/internal/machines/definition/Codecs.ts"
+import * as IdempotencyKey from "../../src/internal/machines/model/IdempotencyKey.ts"
+import { KeyTable } from "../../src/internal/machines/sessions/KeyTable.ts"
 import { fromReason, QuotaExceeded, type RaftError } from "../../src/RaftError.ts"
 import { metaAt } from "../cluster/Meta.ts"
 

@@ -2,18 +2,18 @@
  * The machine and the sessions beside it, as one snapshot.
  */
 import { assert, describe, it } from "@effect/vitest"
-import { restoreFrom } from "../../src/internal/model/Handler.ts"
-import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
-import * as LogIndex from "../../src/internal/model/LogIndex.ts"
-import * as Membership from "../../src/internal/model/Membership.ts"
-import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
-import { Term } from "../../src/internal/model/Term.ts"
-import { Replicas } from "../../src/internal/replica/Replicas.ts"
-import { toSessionAnswer } from "../../src/internal/replica/Replies.ts"
-import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
+import { restoreFrom } from "../../src/internal/machines/model/Handler.ts"
+import type { LogEntry } from "../../src/internal/raft/model/LogEntry.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
+import * as Membership from "../../src/internal/raft/model/Membership.ts"
+import type { SnapshotMeta } from "../../src/internal/raft/model/Snapshot.ts"
+import { Term } from "../../src/internal/raft/model/Term.ts"
+import { Replicas } from "../../src/internal/machines/replica/Replicas.ts"
+import { toSessionAnswer } from "../../src/internal/machines/replica/Replies.ts"
+import * as SessionRecord from "../../src/internal/machines/sessions/SessionRecord.ts"
 import { append, encodeText, Journal } from "../cluster/Journal.ts"
 import { limits } from "./TableDriver.ts"
-import { intercept } from "../../src/internal/machine/Machine.ts"
+import { intercept } from "../../src/internal/machines/definition/Machine.ts"
 import { standalone } from "../machine/Standalone.ts"
 
 const { machine } = Journal.internals

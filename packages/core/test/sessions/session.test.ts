@@ -19,8 +19,8 @@ import {
   ShuttingDown
 } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as Session from "../../src/internal/sessions/Session.ts"
-import type { SessionRecord } from "../../src/internal/sessions/SessionRecord.ts"
+import * as Session from "../../src/internal/machines/sessions/Session.ts"
+import type { SessionRecord } from "../../src/internal/machines/sessions/SessionRecord.ts"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import { decodeCount, encodeText, Journal } from "../cluster/Journal.ts"
 import * as LocalSessions from "./LocalSessions.ts"

@@ -1,6 +1,6 @@
 /** The replies that all sessions keep are bounded in bytes, and commands are still applied once. */
 import { assert, it } from "@effect/vitest"
-import { maxTableBytes } from "../../src/internal/sessions/SessionTable.ts"
+import { maxTableBytes } from "../../src/internal/machines/sessions/SessionTable.ts"
 import { TableDriver } from "./TableDriver.ts"
 
 const mebibyte = 1024 * 1024

@@ -3,24 +3,24 @@
  * It goes through the machine's codecs, as a log would.
  */
 import * as Backup from "@effect-raft/core/Backup"
-import * as Sender from "@effect-raft/core/internal/model/Sender"
-import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+import * as Sender from "@effect-raft/core/internal/machines/model/Sender"
+import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftStatus } from "@effect-raft/core/internal/model/RaftStatus"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import { ClusterId } from "@effect-raft/core/internal/raft/model/ClusterIdentity"
+import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
+import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import type { RaftStatus } from "@effect-raft/core/internal/machines/model/RaftStatus"
+import type { Term } from "@effect-raft/core/internal/raft/model/Term"
 import {
   type Channel,
   invalidQuery,
   type LocalState,
   tryEager
-} from "@effect-raft/core/internal/calls/Channel"
-import type { Subscription } from "@effect-raft/core/internal/model/Handler"
-import type { LocalChannel } from "@effect-raft/core/internal/server/LocalChannel"
+} from "@effect-raft/core/internal/machines/sessions/Channel"
+import type { Subscription } from "@effect-raft/core/internal/machines/model/Handler"
+import type { LocalChannel } from "@effect-raft/core/internal/service/server/LocalChannel"
 import * as Cause from "effect/Cause"
 import * as Digest from "effect/crypto/Digest"
 import * as Duration from "effect/Duration"
@@ -34,9 +34,9 @@ import { metaAt } from "../../../core/test/cluster/Meta.ts"
 import * as Fixture from "./Fixture.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import * as References from "effect/References"
-import * as Requests from "@effect-raft/core/internal/live/Requests"
+import * as Requests from "@effect-raft/core/internal/machines/live/Requests"
 import { standalone } from "../../../core/test/machine/Standalone.ts"
-import { readAs, withAuthorization } from "@effect-raft/core/internal/layers/AuthorizedChannel"
+import { readAs, withAuthorization } from "@effect-raft/core/internal/service/layers/AuthorizedChannel"
 
 export interface FakeRaft {
   /** The error of every call from now on, if any. */

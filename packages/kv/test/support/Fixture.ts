@@ -9,7 +9,7 @@ import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
 import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
-import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
+import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
 import { standalone } from "../../../core/test/machine/Standalone.ts"
 
 const { internals } = KvMachine

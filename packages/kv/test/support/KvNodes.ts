@@ -1,5 +1,5 @@
 /** A cluster in virtual time with `Kv` on each node. */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as Effect from "effect/Effect"
 import type { Kv } from "../../src/Kv.ts"
 import * as VirtualNodes from "./VirtualNodes.ts"

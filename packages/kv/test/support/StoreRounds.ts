@@ -1,5 +1,5 @@
 /** Random commands, reads, snapshots and restores of the machine, compared with the `StoreModel`. */
-import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
+import { restoreFrom } from "@effect-raft/core/internal/machines/model/Handler"
 import { assert } from "@effect/vitest"
 import { metaAt } from "../../../core/test/cluster/Meta.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"

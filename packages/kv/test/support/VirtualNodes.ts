@@ -1,7 +1,7 @@
 /** A cluster of the key-value machine in virtual time, with remote clients. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
+import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

@@ -1,7 +1,7 @@
 /** Operators' requests over HTTP: they reach the node unchanged, and each error has the outcome. */
 import * as Reason from "@effect-raft/core/RaftError"
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type * as HttpProbe from "../support/HttpProbe.ts"

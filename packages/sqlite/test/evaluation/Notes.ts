@@ -1,5 +1,5 @@
 /** A machine whose handler does what a test tells it, and a cluster that runs it. */
-import type { CheckedEntry } from "@effect-raft/core/internal/calls/Proposals"
+import type { CheckedEntry } from "@effect-raft/core/internal/raft/calls/Proposals"
 import type { EvaluationMeta } from "@effect-raft/core/StateMachine"
 import { EntryResult, SessionRecord } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"

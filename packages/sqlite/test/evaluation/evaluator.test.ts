@@ -1,5 +1,5 @@
 /** Only the leader runs a handler, and what that did takes effect once, on the state that it has seen. */
-import * as MigrationHistory from "@effect-raft/core/internal/replica/MigrationHistory"
+import * as MigrationHistory from "@effect-raft/core/internal/machines/database/MigrationHistory"
 import { CommittedCommands, EvaluatedCommand, LogIndex, RaftLog, Term } from "@effect-raft/core/unstable"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,5 +1,5 @@
-import * as LiveQueries from "@effect-raft/core/internal/live/LiveQueries"
-import { AppliedState } from "@effect-raft/core/internal/model/AppliedState"
+import * as LiveQueries from "@effect-raft/core/internal/machines/live/LiveQueries"
+import { AppliedState } from "@effect-raft/core/internal/machines/model/AppliedState"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"

@@ -1,6 +1,6 @@
 /** Who can reach the methods behind `effect-raft sql`. */
 import * as Caller from "@effect-raft/core/Caller"
-import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
+import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"

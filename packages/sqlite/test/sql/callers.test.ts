@@ -1,7 +1,7 @@
 /** Who a handler sees and whom `allow` admits: in memory and in SQL, in a node and through `layerClient`. */
 import * as Caller from "@effect-raft/core/Caller"
-import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
-import * as Envelope from "@effect-raft/core/internal/model/Envelope"
+import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
+import * as Envelope from "@effect-raft/core/internal/machines/model/Envelope"
 import {
   type ClientAnswer,
   type ClientRequest,

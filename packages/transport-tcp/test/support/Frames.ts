@@ -1,6 +1,6 @@
 /** Encodes messages to bytes, and decodes such bytes in chunks. */
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { fingerprint } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
 import { FrameReader, MalformedFrame } from "../../src/internal/frames/FrameReader.ts"
 import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"

@@ -1,6 +1,6 @@
 /** A node that accepts every client and never answers, and listeners for the clients of such nodes. */
 import type { RaftClientService, ServerHandshake } from "@effect-raft/core/RaftClientTransport"
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as Effect from "effect/Effect"
 

@@ -2,7 +2,7 @@
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import type { TlsFiles } from "../../src/internal/tls/Credentials.ts"
 import * as Effect from "effect/Effect"

@@ -3,7 +3,7 @@
  * the state of the receiver, so that it does not reject them too early.
  *
  * An outsider does not send a newer configuration that contains both itself and the receiver: a node must accept that,
- * because others may have joined while it was unreachable (see `consensus/MessageCheck`).
+ * because others may have joined while it was unreachable (see `raft/consensus/MessageCheck`).
  */
 import { Configurations, LogEntry, Membership, type NodeState } from "@effect-raft/core/unstable"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"

@@ -1,0 +1,93 @@
+/**
+ * Compares the digests that members have computed after the same entry.
+ *
+ * A member that has started is *unchecked* until its state is found to be the cluster's. Its digests cannot stop a checked
+ * member: two nodes that have replayed the log with the same edited handler would otherwise outvote the last correct one.
+ * No handler runs when a database is replayed, so there an unchecked majority is right, also against a checked member.
+ */
+import * as Quorum from "../../raft/consensus/Quorum.ts"
+import * as Membership from "../../raft/model/Membership.ts"
+import type { NodeId } from "../../raft/model/NodeId.ts"
+import type { MachineDigests } from "../../raft/model/StateDigest.ts"
+
+/** The digests of a peer. */
+export interface Report {
+  readonly digests: MachineDigests
+  readonly isChecked: boolean
+}
+
+export interface Comparison {
+  readonly agreeing: ReadonlyArray<NodeId>
+  readonly differing: ReadonlyArray<NodeId>
+  /** A machine whose state differs. */
+  readonly machine: string | undefined
+  /** Whether a majority, this node included, has this node's state. */
+  readonly isConfirmed: boolean
+  /** The members that share another state, if they are a majority. */
+  readonly outvotedBy: ReadonlyArray<NodeId> | undefined
+}
+
+/** The first machine with different digests. A machine with a digest only on one side is not compared. */
+export const findDifference = (one: MachineDigests, other: MachineDigests): string | undefined =>
+  one.find(({ digest, machine }) => other.some((each) => each.machine === machine && each.digest !== digest))
+    ?.machine
+
+export const compare = (
+  self: NodeId,
+  own: MachineDigests,
+  reports: ReadonlyMap<NodeId, Report>,
+  membership: Membership.Membership
+): Comparison => {
+  const peersWith = (digests: MachineDigests) =>
+    Array.from(reports.keys()).filter((peer) => !findDifference(digests, reports.get(peer)!.digests))
+  const isMajority = (members: ReadonlyArray<NodeId>) =>
+    Quorum.isWon(Membership.votingSets(membership), new Map(members.map((member) => [member, true])))
+  const agreeing = peersWith(own)
+  const differing = Array.from(reports.keys()).filter((peer) => !agreeing.includes(peer))
+  const outvotedBy = differing
+    .map((peer) => peersWith(reports.get(peer)!.digests).filter((id) => differing.includes(id)))
+    .find(isMajority)
+  const [other] = outvotedBy ?? differing
+  return {
+    agreeing,
+    differing,
+    machine: other && findDifference(own, reports.get(other)!.digests),
+    isConfirmed: isMajority([self, ...agreeing]),
+    outvotedBy
+  }
+}
+
+export const onlyChecked = (reports: ReadonlyMap<NodeId, Report>): ReadonlyMap<NodeId, Report> =>
+  new Map(Array.from(reports).filter(([, { isChecked }]) => isChecked))
+
+/**
+ * Whether an unchecked node has the cluster's state; `undefined` if that is not known yet. `isOver` says that the voters that
+ * have not answered are not waited for. `database` is the name of the machine on disk.
+ */
+export const judgeStart = (
+  self: NodeId,
+  own: MachineDigests,
+  all: ReadonlyMap<NodeId, Report>,
+  membership: Membership.Membership,
+  isOver: boolean,
+  database?: string
+): (Comparison & { readonly isSame: boolean }) | undefined => {
+  const voters = Membership.votingSets(membership).flat()
+  const reports = new Map(Array.from(all).filter(([peer]) => voters.includes(peer)))
+  const comparison = compare(self, own, reports, membership)
+  const { agreeing, differing, isConfirmed, outvotedBy } = comparison
+  const hasChecked = (peers: ReadonlyArray<NodeId>) => peers.some((peer) => reports.get(peer)!.isChecked)
+  const verdict = (isSame: boolean) => ({ ...comparison, isSame })
+
+  if (outvotedBy !== undefined) return verdict(false)
+  if (isConfirmed && hasChecked(agreeing)) return verdict(true)
+  // A majority of unchecked nodes must first hear the others, of which one may be checked.
+  if (!isOver && voters.some((voter) => voter !== self && !reports.has(voter))) return undefined
+  const inMemory = own.filter(({ machine }) => machine !== database)
+  const objecting = isConfirmed
+    ? differing.filter((peer) => findDifference(inMemory, reports.get(peer)!.digests))
+    : differing
+  if (hasChecked(objecting)) return verdict(false)
+  if (isConfirmed) return verdict(true)
+  return reports.size === 0 ? undefined : verdict(differing.length === 0)
+}

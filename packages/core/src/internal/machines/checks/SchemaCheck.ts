@@ -1,0 +1,207 @@
+/**
+ * Checks at startup that the stored data belongs to the node's state machines. A machine whose Schemas were changed without a
+ * new version would fail on old entries, or compute other digests than its peers. A machine that is missing would be left out
+ * of the next snapshot. The store's identity has the signatures with which the node last ran.
+ */
+import * as Effect from "effect/Effect"
+import { InvalidOptions } from "../../../RaftConfig.ts"
+import { IncompatibleSchema, type MigrationChanged } from "../../../RaftError.ts"
+import type { StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
+import * as LogEntry from "../../raft/model/LogEntry.ts"
+import * as MachineId from "../../raft/model/MachineId.ts"
+import * as Signature from "../../raft/model/Signature.ts"
+import type { Section, SnapshotMeta } from "../../raft/model/Snapshot.ts"
+import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import { isUsed, type RecoveredState, type SnapshotStore } from "../../raft/ports/RaftStorage.ts"
+import type { DiskState } from "../database/DiskState.ts"
+import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
+import { toDeletedVersionError } from "../definition/Versions.ts"
+import * as MigrationHistory from "../database/MigrationHistory.ts"
+import * as Restoration from "../replica/Restoration.ts"
+import { Replicas } from "../replica/Replicas.ts"
+import type { Machine } from "../definition/Machine.ts"
+
+export const hasData = (recovered: RecoveredState): boolean =>
+  recovered.snapshot !== undefined || isUsed(recovered)
+
+/** Returns an error if the store has data of a machine that `machines` lacks. */
+export const checkNames = (
+  recovered: RecoveredState,
+  machines: ReadonlyArray<Machine>
+): InvalidOptions | undefined => {
+  const missing = Array.from(storedVersions(recovered).keys()).filter(
+    (id) => !machines.some((machine) => machine.id === id)
+  )
+  return missing.length === 0
+    ? undefined
+    : new InvalidOptions({ option: "directory", detail: describeMissing(recovered, missing, machines) })
+}
+
+/**
+ * Returns an error if the stored data needs a version that was deleted, or whose Schemas have changed, or has had other
+ * migrations. `disk` is `undefined` if all states are in memory.
+ */
+export const check = (
+  recovered: RecoveredState,
+  machines: ReadonlyArray<Machine>,
+  disk: Pick<DiskState, "position"> | undefined
+): IncompatibleSchema | MigrationChanged | undefined => {
+  const stored = storedVersions(recovered)
+  for (const machine of machines) {
+    const version = stored.get(machine.id)
+    const oldest = findOldestVersion(recovered, machine) ?? Infinity
+    if (oldest < machine.firstVersion) return toDeletedVersionError(machine, oldest)
+    if (version === undefined) continue
+    const found =
+      checkSchemas(recovered, machine, version) ??
+      checkMigrations(disk?.position?.meta ?? recovered.snapshot, machine)
+    if (found !== undefined) return found
+  }
+  return undefined
+}
+
+/** Migrations that are only in the log are compared when they are applied (see Migrator). */
+const checkMigrations = (saved: SnapshotMeta | undefined, { migrations, name }: Machine) => {
+  const history = saved?.machines?.find((each) => each.name === name)?.migrations
+  return history && MigrationHistory.findChanged(name, history, migrations?.list ?? [])
+}
+
+/**
+ * Compares an imported state with the schema of the migrations that it is said to have had, until their hashes are recorded.
+ * A restored backup is installed first.
+ */
+export const checkFiles = Effect.fnUntraced(function* (
+  snapshots: SnapshotStore,
+  snapshot: SnapshotMeta | undefined,
+  machines: ReadonlyArray<Machine>,
+  disk: DiskState
+) {
+  const { migrations, name } = machines.find((each) => each.name === disk.machine)!
+  if (migrations === undefined) return
+  const isInDoubt = (section: Section | undefined): section is Section =>
+    section?.name === name &&
+    section.migrations?.imported !== undefined &&
+    section.migrations.hashes.length < section.migrations.imported
+  if (disk.position === undefined && snapshot !== undefined && isInDoubt(snapshot.machines?.at(-1)))
+    yield* Restoration.fromStore(new Replicas(machines, disk), disk, snapshots, snapshot.lastIndex)
+  const meta = disk.position?.meta
+  const section = meta?.machines?.[0]
+  if (!isInDoubt(section)) return
+  const count = section.migrations!.imported!
+  const differences = yield* Effect.try({
+    try: () =>
+      count > migrations.list.length
+        ? [`the machine has only ${migrations.list.length}`]
+        : migrations.compareSchema(disk.files.state, count),
+    catch: (cause) => SnapshotRestorer.failure(meta!.lastIndex, cause)
+  })
+  if (differences.length === 0) return
+  const detail = differences.join("; ")
+  return yield* new IncompatibleSchema({
+    machine: name,
+    version: section.version,
+    detail,
+    importedMigrations: count
+  })
+})
+
+/** The version with which a replay of this machine begins; `undefined` if there is nothing to replay. */
+const findOldestVersion = ({ blocks, snapshot }: RecoveredState, { firstVersion, id, name }: Machine) => {
+  if (firstVersion === 0 || snapshot?.removed?.some((each) => each.name === name) === true) return undefined
+  const section = snapshot?.machines?.find((each) => each.name === name)
+  if (section !== undefined) return section.version
+  for (const block of blocks)
+    for (const { index, kind, machine, payload } of LogEntry.entries(block)) {
+      if (machine !== id || index <= (snapshot?.lastIndex ?? 0)) continue
+      const version = kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0
+      return version === UpgradeEntry.removed ? undefined : version
+    }
+  return undefined
+}
+
+/** The highest version of each machine that the data has. Entries before the snapshot are not applied again. */
+const storedVersions = (recovered: RecoveredState) => {
+  const { blocks, identity, snapshot } = recovered
+  const versions = new Map<MachineId.MachineId, number>()
+  if (!hasData(recovered)) return versions
+  for (const name of identity?.bootstrapMachines ?? []) versions.set(MachineId.fromName(name), 0)
+  for (const { name, version } of snapshot?.machines ?? []) versions.set(MachineId.fromName(name), version)
+  for (const block of blocks)
+    for (const { index, kind, machine, payload } of LogEntry.entries(block)) {
+      if (machine === 0 || index <= (snapshot?.lastIndex ?? 0)) continue
+      const version = kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0
+      versions.set(machine, Math.max(version, versions.get(machine) ?? 0))
+    }
+  for (const { name } of snapshot?.removed ?? []) versions.delete(MachineId.fromName(name))
+  return versions
+}
+
+const describeMissing = (
+  { identity, snapshot }: RecoveredState,
+  missing: ReadonlyArray<MachineId.MachineId>,
+  machines: ReadonlyArray<Machine>
+): string => {
+  const known = [...(identity?.machines ?? []), ...(snapshot?.machines ?? [])].map(({ name }) => name)
+  const names = missing.map(
+    (id) => known.find((name) => MachineId.fromName(name) === id) ?? `with the id ${id}`
+  )
+  return (
+    `it has data of the state machine ${names.join(", ")}, but this node runs ${machines.map(({ name }) => name).join(", ")}. ` +
+    "The data is intact. Use another directory, or add the machine to the node's list. To delete a machine for good, start " +
+    "with it, and run effect-raft machine remove NAME"
+  )
+}
+
+/**
+ * Compares the stored signatures with those of the machine, up to `highestVersion`. A version that the stored data has
+ * not reached may still change, for example after a rollback or a failed migration.
+ */
+const checkSchemas = (
+  { identity, snapshot }: RecoveredState,
+  { name, signatures }: Machine,
+  highestVersion: number
+): IncompatibleSchema | undefined => {
+  const stored = identity?.machines?.find((each) => each.name === name)?.signatures
+  for (const [version, signature] of signatures()
+    .slice(0, highestVersion + 1)
+    .entries()) {
+    const old = stored?.[version]
+    if (!old || !signature) continue
+    const found = Signature.difference(old, signature)
+    if (found === undefined) continue
+    const { after, before, path } = found
+    const detail =
+      before === undefined
+        ? `${path} was added`
+        : after === undefined
+          ? `${path} was removed`
+          : `${path} was ${before}, and is now ${after}`
+    return new IncompatibleSchema({ machine: name, version, detail })
+  }
+  // A store that was restored from a backup has only the snapshot.
+  const section = snapshot?.machines?.find((each) => each.name === name)
+  const signature = section && signatures()[section.version]
+  return !signature ||
+    section.signatureHash === undefined ||
+    section.signatureHash === Signature.hash(signature)
+    ? undefined
+    : new IncompatibleSchema({
+        machine: name,
+        version: section.version,
+        detail: "the snapshot or backup was written with other ones"
+      })
+}
+
+/** The signatures to store. Those of machines and versions that this binary lacks are kept. */
+export const toStore = (
+  stored: NonNullable<StoredIdentity["machines"]>,
+  machines: ReadonlyArray<Machine>
+): NonNullable<StoredIdentity["machines"]> => {
+  const byName = new Map(stored.map(({ name, signatures }) => [name, signatures]))
+  for (const { name, signatures } of machines) {
+    const before = byName.get(name) ?? []
+    const own = signatures().map((signature, version) => signature ?? before[version] ?? null)
+    byName.set(name, [...own, ...before.slice(own.length)])
+  }
+  return Array.from(byName, ([name, signatures]) => ({ name, signatures }))
+}

@@ -1,0 +1,272 @@
+/**
+ * Checks a node's state when it starts, so that an edited handler cannot rewrite history (see
+ * docs/decisions/start-check.md):
+ *
+ * 1. Its replay of the log must reach the digests that it has recorded: at its last stop, or when a majority last
+ *    confirmed them.
+ * 2. When it has caught up, or has tried to for a request timeout, it asks the leader for a `Check` entry, and its
+ *    digests there must be those of its peers.
+ *
+ * A database takes only step 2, against damage and another version of SQLite.
+ *
+ * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left it.
+ */
+import type * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import type * as Latch from "effect/Latch"
+import { HistoryChanged, type RaftErrorReason, StateDiverged } from "../../../RaftError.ts"
+import type { StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
+import { until } from "../../raft/model/Condition.ts"
+import type { EntryId } from "../../raft/model/LogEntry.ts"
+import * as LogIndex from "../../raft/model/LogIndex.ts"
+import * as Membership from "../../raft/model/Membership.ts"
+import type { Captured, RecordedDigests } from "../../raft/model/StateDigest.ts"
+import * as V8Version from "../model/V8Version.ts"
+import type { StorageError, StoreOwner, LogStore } from "../../raft/ports/RaftStorage.ts"
+import * as ConsistencyCheck from "./ConsistencyCheck.ts"
+import * as DigestComparison from "./DigestComparison.ts"
+import type { Replicas } from "../replica/Replicas.ts"
+import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { NodeState } from "../../raft/consensus/NodeState.ts"
+import type { DiskState } from "../database/DiskState.ts"
+import type { HealthMonitor } from "../../raft/trace/Health.ts"
+import type { PendingReads } from "../../raft/calls/Reads.ts"
+
+export interface StartCheck {
+  /** Call it for every entry that is applied or replayed. */
+  readonly onApplied: (entry: EntryId) => void
+  /** Lets the check continue with what `onApplied` has captured. Within a batch, its fiber would see a half-updated node. */
+  readonly onBatchEnd: () => void
+  /** Succeeds when the replay has reached the recorded digests (step 1). */
+  readonly replayed: Effect.Effect<void>
+  readonly run: (peers: Peers) => Effect.Effect<void, HistoryChanged | StateDiverged>
+}
+
+export interface Peers
+  extends
+    Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds">,
+    Pick<ConsistencyCheck.Options, "compareV8" | "database" | "requestCheck"> {
+  /** A linearizable read: succeeds if this node applies everything that is committed within the request timeout. */
+  readonly catchUp: Effect.Effect<void, RaftErrorReason>
+  readonly restoredIndex: () => number
+}
+
+/** What both the check and the recording of digests need of their node. */
+interface CheckedNode {
+  readonly state: () => NodeState
+  readonly disk: DiskState | undefined
+  /** What the node found in its store when it started. */
+  readonly recovered: {
+    readonly snapshotIndex: LogIndex.LogIndex
+    readonly digests: RecordedDigests | undefined
+    /** `None` for a bootstrap member without data; `Accept` if the operator has set `acceptHistory`. */
+    readonly history: "None" | "Check" | "Accept"
+  }
+  /** The check opens this latch when the state has passed. */
+  readonly checked: Latch.Latch
+  readonly health: Pick<HealthMonitor, "isDiverged" | "leaderCommitIndex">
+  /** The version of V8 in this process, if it is known. */
+  readonly v8: string | undefined
+}
+
+interface StartingNode extends CheckedNode {
+  readonly owner: StoreOwner
+  readonly config: ResolvedConfig
+  readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
+  readonly reads: Pick<PendingReads, "lastReadIndex">
+  readonly nowMillis: () => number
+}
+
+interface RecordingNode extends CheckedNode {
+  readonly store: Pick<LogStore, "saveIdentity">
+  readonly supervisor: { readonly stopped: () => RaftErrorReason | undefined }
+}
+
+export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
+  const { config, nowMillis, owner, recovered } = node
+  const filesIndex = node.disk?.index ?? 0
+  /** The index of the saved state from which a machine has started. */
+  const savedIndex = (machine: string) =>
+    Math.max(recovered.snapshotIndex, machine === node.disk?.machine ? filesIndex : 0)
+
+  const recorded = recovered.history === "Accept" ? undefined : recovered.digests
+  const expected = recorded?.digests.filter(({ machine }) => savedIndex(machine) < recorded.index) ?? []
+  /** The states at the recorded index, until the check takes them. As the value of a `Deferred` they would never be freed. */
+  const captured: Array<Captured[number]> = []
+  const reached = Deferred.makeUnsafe<void>()
+  const replayed = Deferred.makeUnsafe<void>()
+
+  const checkReplay = Effect.gen(function* () {
+    if (recorded === undefined || expected.length === 0) return
+    // A leader's snapshot may replace the state before the replay gets there.
+    const skipped = until(node.applied, (applied) => applied >= recorded.index)
+    yield* Effect.raceFirst(Deferred.await(reached), skipped)
+    const machine = DigestComparison.findDifference(
+      yield* ConsistencyCheck.compute(captured.splice(0), nowMillis),
+      expected
+    )
+    if (machine === undefined) return
+    const fromIndex = LogIndex.LogIndex.make(savedIndex(machine) + 1)
+    const v8 = V8Version.findDifference(node.v8, [recorded.v8])
+    return yield* new HistoryChanged({
+      machine,
+      fromIndex,
+      toIndex: recorded.index,
+      others: [],
+      isOutvoted: false,
+      v8
+    })
+  })
+
+  const isOnlyVoter = () => {
+    const voters = Membership.votingSets(node.state().membership).flat()
+    return voters.length > 0 && voters.every((voter) => voter === owner.nodeId)
+  }
+
+  const isOver = (round: ConsistencyCheck.Round) =>
+    ConsistencyCheck.isOver(round, nowMillis(), config.electionTimeoutMillis)
+
+  const judge = (round: ConsistencyCheck.Round, database: string | undefined) => {
+    const { digests, index, reports } = round
+    const { membership } = node.state()
+    const verdict = DigestComparison.judgeStart(
+      owner.nodeId,
+      digests,
+      reports,
+      membership,
+      isOver(round),
+      database
+    )
+    return verdict === undefined ? [] : [{ ...verdict, index }]
+  }
+
+  const checkPeers = Effect.fnUntraced(function* (peers: Peers) {
+    while (!isOnlyVoter() && !(yield* Effect.isSuccess(peers.catchUp))) {
+      // On a node that keeps lagging every read times out, but it tells how far the log was committed.
+      if (node.reads.lastReadIndex !== undefined) break
+      yield* Effect.sleep(config.heartbeatIntervalMillis)
+    }
+    // An earlier round would not cover all the entries that this node has missed.
+    const missedIndex = Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
+    const rounds = () => SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > missedIndex)
+    const findVerdict = () =>
+      rounds()
+        .flatMap((round) => judge(round, peers.database))
+        .at(0)
+    // Each request costs every member a digest. The last one is not lost while its entry may be in this node's backlog.
+    let backlogIndex = 0
+    while (!isOnlyVoter() && findVerdict() === undefined) {
+      const isDue = replicas.clock.index >= backlogIndex && !peers.isComputing() && rounds().every(isOver)
+      if (isDue) peers.requestCheck()
+      const judged = until(peers.rounds, () => findVerdict() !== undefined)
+      yield* Effect.timeoutOption(judged, config.electionTimeoutMillis)
+      if (isDue) backlogIndex = node.health.leaderCommitIndex()
+    }
+    const verdict = findVerdict()
+    const isOutvoted = verdict?.outvotedBy !== undefined
+    if (verdict === undefined || verdict.isSame) return
+    const machine = verdict.machine!
+    const others = verdict.outvotedBy ?? verdict.differing
+    if (machine === peers.database)
+      return yield* new StateDiverged({ machine, index: verdict.index, others, database: { isOutvoted } })
+    if (recovered.history === "Accept" && !isOutvoted) return
+    const sameIndex = Math.max(savedIndex(machine), peers.restoredIndex())
+    return yield* new HistoryChanged({
+      machine,
+      fromIndex: LogIndex.LogIndex.make(sameIndex + 1),
+      toIndex: verdict.index,
+      others,
+      isOutvoted,
+      v8: peers.compareV8(others)
+    })
+  })
+
+  return {
+    onApplied: ({ index }) => {
+      if (index !== recorded?.index || expected.length === 0) return
+      const names = expected.map(({ machine }) => machine)
+      captured.push(...replicas.digest(names))
+    },
+    onBatchEnd: () => {
+      if (captured.length > 0) Deferred.doneUnsafe(reached, Effect.void)
+    },
+    replayed: Deferred.await(replayed),
+    run: Effect.fnUntraced(function* (peers) {
+      yield* checkReplay
+      // The latch opens before `replayed` lets the start end, so that a single node is ready at once.
+      if (isOnlyVoter()) yield* node.checked.open
+      yield* Deferred.succeed(replayed, undefined)
+      if (!node.checked.isOpen()) yield* checkPeers(peers)
+      yield* node.checked.open
+    })
+  }
+}
+
+/** How long a stopping node may take to record its digests. Supervisors commonly wait 30 seconds. */
+const stopTimeout = "10 seconds"
+
+/**
+ * Records digests for the next start: those that are passed to the returned function, and the last state when `scope` closes.
+ * By then the node's fibers must have ended, and its store must still be open.
+ */
+export const startRecording = Effect.fnUntraced(function* (
+  node: RecordingNode,
+  replicas: Replicas,
+  scope: Scope.Scope,
+  parts: {
+    readonly identity: () => StoredIdentity
+    /** Commits a state on disk. */
+    readonly commit: Effect.Effect<void, StorageError>
+  }
+) {
+  const { recovered, v8 } = node
+  const records = yield* Queue.sliding<RecordedDigests | undefined, Cause.Done>(1)
+  let recordedIndex = recovered.digests?.index ?? 0
+
+  const warn = ({ message }: { readonly message: string }) =>
+    Effect.logWarning(`The next start cannot check the last entries against this run: ${message}`)
+
+  const save = (digests: RecordedDigests | undefined) => {
+    const { digests: _, ...identity } = parts.identity()
+    const accepted = recovered.history === "Accept" && { hasAcceptedHistory: true }
+    return Effect.catch(
+      node.store.saveIdentity({ ...identity, ...(digests && { digests }), ...accepted }),
+      warn
+    )
+  }
+  const record = (digests: RecordedDigests | undefined): void => {
+    recordedIndex = digests?.index ?? 0
+    Queue.offerUnsafe(records, digests && { ...digests, ...(v8 !== undefined && { v8 }) })
+  }
+  const recorder = yield* Effect.forkIn(Stream.runForEach(Stream.fromQueue(records), save), scope)
+
+  // A signal interrupts the fiber that runs this finalizer, so it must stay uninterruptible. The timeout has its own fiber.
+  const recordLast = Effect.gen(function* () {
+    const { index, term } = replicas.clock
+    // The next start replays only the durable log. And during a replay, a state on disk is ahead of the others.
+    const isReplayable = index <= node.state().durability.durableIndex && index >= (node.disk?.index ?? 0)
+    // The record of a state that no majority shares would make the next start refuse the correct binary.
+    if (node.checked.isOpen() && !node.health.isDiverged && isReplayable) {
+      yield* Effect.catch(parts.commit, warn)
+      if (index > Math.max(recordedIndex, node.state().snapshot?.lastIndex ?? 0)) {
+        const state = yield* Effect.try(() => replicas.digest())
+        // No heartbeat waits any more, so no step counts as slow: the pauses would use up the timeout.
+        record({ index, term, digests: yield* ConsistencyCheck.compute(state, () => 0) })
+      }
+    }
+    yield* Queue.end(records)
+    yield* Fiber.join(recorder)
+  }).pipe(Effect.timeout(stopTimeout), Effect.catch(warn))
+
+  yield* Scope.addFinalizerExit(scope, (exit) =>
+    node.supervisor.stopped()?._tag === "ShuttingDown" && !Exit.hasDies(exit) ? recordLast : Effect.void
+  )
+  return record
+})

@@ -1,0 +1,321 @@
+/**
+ * Evaluates a batch of commands on the leader: runs their handlers one after the other, makes an entry of what each has done,
+ * and undoes it all. This is synchronous, so nothing else sees the state in between.
+ */
+import * as Formatter from "effect/Formatter"
+import * as Predicate from "effect/Predicate"
+import { fromReason, messageOf, QuotaExceeded } from "../../../RaftError.ts"
+import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
+import * as Authorization from "../definition/Authorization.ts"
+import type { Machine } from "../definition/Machine.ts"
+import type { ReplayCheck } from "../definition/ReplayCheck.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
+import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
+import type { Envelope } from "../model/Envelope.ts"
+import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from "../model/Handler.ts"
+import { toCall } from "../model/IdempotencyKey.ts"
+import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import * as Sender from "../model/Sender.ts"
+import type { SessionCommand } from "../model/SessionHeader.ts"
+import type { StateName } from "../../raft/model/Snapshot.ts"
+import * as StateDigest from "../../raft/model/StateDigest.ts"
+import * as TimeSlice from "../../raft/model/TimeSlice.ts"
+import { Planner } from "../schedule/Planner.ts"
+import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
+import type { SessionTable } from "../sessions/SessionTable.ts"
+import { type Candidate, decideWhetherToRun, type Tables } from "../sessions/Verdict.ts"
+import {
+  encode,
+  type EvaluatedCommand,
+  noBytes,
+  overLimitTag,
+  parseEntry,
+  stepBytes
+} from "./EvaluatedCommand.ts"
+import * as Limits from "./Limits.ts"
+import { PlannedSchedule } from "./PlannedSchedule.ts"
+import { toId } from "../sessions/KeyStore.ts"
+import type { KeyTable } from "../sessions/KeyTable.ts"
+
+/** What an evaluation reads of a replica. */
+export interface EvaluatedReplica {
+  readonly machine: Machine
+  readonly schedule: ScheduleTable
+  readonly sessions: Pick<SessionTable, "findAnswer">
+  readonly keys: Pick<KeyTable, "findReply">
+  readonly view: () => AppliedState
+  readonly replayCheck: ReplayCheck | undefined
+  readonly isFull: () => boolean
+  readonly stateName: () => StateName | undefined
+}
+
+export interface Options {
+  readonly replica: EvaluatedReplica
+  readonly config: ResolvedConfig
+  readonly nowMillis: () => number
+  readonly randomNumber: () => number
+  /** Warns about a slow handler. */
+  readonly checkDuration: (name: string, beganMillis: number, endMillis: number) => void
+}
+
+/** A batch ends at this size of its entries, or when its time slice is over. */
+const maxBatchBytes = 1024 * 1024
+const maxDetailLength = 4_000
+
+interface Batch {
+  readonly clock: ApplyMeta
+  readonly planner: Planner
+  /** Read once for the batch, because it takes a system call. Earlier commands add at most a time slice. */
+  readonly beganCpuMillis: number
+  /** The name of the state after its commands so far. */
+  stateName: StateName
+}
+
+/** What a handler has done. */
+type Effects = Omit<EvaluatedCommand, "after" | "before" | "timestampMillis">
+
+const noEffects: Effects = {
+  _tag: "",
+  outcome: "Success",
+  errorTag: "",
+  detail: "",
+  reply: noBytes,
+  writes: noBytes,
+  steps: []
+}
+
+/** Returns a function that makes the entries for the first proposals, at least for one. It throws only a fault of this node. */
+export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }: Options) => {
+  const { machine } = replica
+  const evaluation = machine.evaluation!
+  const maxBytes = Limits.maxPartBytes(config)
+  const maxMillis = Limits.maxMillis(config)
+  const overruns = new Limits.Overruns()
+  const cpuMillis = () => evaluation.cpuMillis?.() ?? nowMillis()
+  let changes = 0
+  /** What this node has granted of the operators' reserve since it last evaluated below the quota. */
+  let reserveUsedBytes = 0
+
+  /** Returns a function that takes the growth of the running command from the reserve, and throws if it does not fit. */
+  const openReserve = ({ caller }: Envelope, planner: Planner) => {
+    const at = replica.view().current
+    const { usedBytes } = machine
+    if (usedBytes === undefined || caller?.mayUseReserve !== true) return undefined
+    if (Authorization.admit(machine, at, caller) instanceof Error) return undefined
+    const beforeBytes = usedBytes(at.state)
+    return () => {
+      const grownBytes = Math.max(0, usedBytes(at.state) - beforeBytes + planner.addedBytes)
+      if (reserveUsedBytes + grownBytes > Limits.reserveBytes) throw new QuotaExceeded({ resource: "disk" })
+      reserveUsedBytes += grownBytes
+    }
+  }
+
+  /** A term has one leader, so the name is new. A restored backup may have any term, so the count continues after its own. */
+  const nameNextState = ({ clock, stateName }: Batch): StateName => {
+    changes = Math.max(changes, stateName[1]) + 1
+    return [clock.term, changes]
+  }
+
+  /** No caller gets the reply of a scheduled command, so the nodes log its error. */
+  const toEffects = ({ kind }: CheckedEntry, result: CommandResult, steps: Effects["steps"]): Effects => {
+    const { isError, tag, value } = result
+    const reply = kind === "Schedule" ? noBytes : encodeReply(machine, result)
+    const bytes = steps.reduce((sum, step) => sum + stepBytes(step), reply.byteLength)
+    if (bytes > maxBytes)
+      throw new LimitExceeded(
+        `the reply of ${tag} and what it schedules take ${bytes} bytes; at most ${maxBytes} are allowed. Read large results with a query`
+      )
+    if (!isError) return { ...noEffects, _tag: tag, reply, steps }
+    const detail = kind === "Schedule" ? Formatter.format(value).slice(0, maxDetailLength) : ""
+    return { ...noEffects, _tag: tag, outcome: "Error", errorTag: nameError(value), detail, reply }
+  }
+
+  /** A scheduled command gets a second attempt: a garbage collection may have taken its time, and no caller would repeat it. */
+  const mayTryAgain = (proposal: CheckedEntry): boolean =>
+    overruns.count(identify(proposal)) < (proposal.kind === "Schedule" ? 2 : 1)
+
+  const runHandler = (
+    proposal: CheckedEntry,
+    envelope: Envelope,
+    batch: Batch,
+    isOverdue: () => boolean,
+    onBegin: () => void
+  ): Effects => {
+    const { clock, planner } = batch
+    const { state, version } = replica.view().current
+    const meta = toMeta(proposal, batch, replica.isFull())
+    const { overQuota, timestampMillis } = meta
+    if (overQuota === undefined) reserveUsedBytes = 0
+    let tag = "(undecodable)"
+    let effects!: Effects
+    planner.begin(clock, overQuota === "Allow")
+    try {
+      const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue }
+      const writes = evaluation.capture(state, context, () => {
+        onBegin()
+        const command = takeDecoded(proposal) ?? machine.replicated.command.decodeBody(envelope)
+        tag = command._tag
+        if (overruns.size > 0 && !mayTryAgain(proposal))
+          throw new LimitExceeded(
+            `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
+          )
+        const mayGrow = overQuota !== "Refuse" || machine.definition.commands[tag]?.freesSpace === true
+        const useReserve = mayGrow ? undefined : openReserve(envelope, planner)
+        const { result } = machine.runHandler(
+          state,
+          command,
+          useReserve ? { ...meta, overQuota: "Allow" } : meta
+        )
+        if (!mayGrow && !result.isError) {
+          if (useReserve !== undefined) useReserve()
+          else if (planner.addedBytes > 0) throw new QuotaExceeded({ resource: "disk" })
+        }
+        effects = toEffects(proposal, result, result.isError ? [] : planner.steps.slice())
+        return !result.isError
+      })
+      planner.end(effects.outcome === "Success")
+      return writes === undefined ? effects : { ...effects, writes }
+    } catch (cause) {
+      planner.end(false)
+      if (cause instanceof QuotaExceeded)
+        return toEffects(proposal, { tag, version, isError: true, value: fromReason(cause) }, [])
+      if (!(cause instanceof CommandDefect)) throw cause
+      const detail = messageOf(cause).slice(0, maxDetailLength)
+      return {
+        ...noEffects,
+        _tag: tag,
+        outcome: "Defect",
+        errorTag: cause.isOverLimit ? overLimitTag : "",
+        detail,
+        cause
+      }
+    }
+  }
+
+  /** Returns `undefined` for a command that a later batch should evaluate again. */
+  const evaluate = (
+    proposal: CheckedEntry,
+    envelope: Envelope,
+    batch: Batch
+  ): EvaluatedCommand | undefined => {
+    let beganMillis = 0
+    // After the preparation of the state, which is slow for a large schema.
+    const onBegin = () => void (beganMillis = nowMillis())
+    const isOverdue = () =>
+      nowMillis() - beganMillis > maxMillis &&
+      cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * maxMillis
+    const effects = runHandler(proposal, envelope, batch, isOverdue, onBegin)
+    const endMillis = nowMillis()
+    checkDuration("a command", beganMillis, endMillis)
+    if (effects.outcome === "Defect" && isOverdue()) {
+      overruns.add(identify(proposal), endMillis)
+      if (mayTryAgain(proposal)) return undefined
+    }
+    const before = batch.stateName
+    if (effects.writes.byteLength > 0 || effects.steps.length > 0) batch.stateName = nameNextState(batch)
+    return { before, after: batch.stateName, timestampMillis: batch.clock.timestampMillis, ...effects }
+  }
+
+  return (proposals: ReadonlyArray<CheckedEntry>, clock: LogClock): ReadonlyArray<CheckedEntry> => {
+    const { state, version } = replica.view().current
+    const schedule = new PlannedSchedule(replica.schedule)
+    const batch: Batch = {
+      clock: { ...clock, machineVersion: version },
+      planner: new Planner(machine, schedule),
+      beganCpuMillis: cpuMillis(),
+      stateName: replica.stateName()!
+    }
+    const willRun = makePrediction(replica, schedule, batch.clock)
+    const entries: Array<CheckedEntry> = []
+    if (overruns.size > 0) overruns.forgetOld(nowMillis())
+    evaluation.evaluate(state, () => {
+      const isOver = TimeSlice.begin(nowMillis)
+      let batchBytes = 0
+      for (const proposal of proposals) {
+        const candidate = parseEntry(proposal)!
+        const command = willRun(candidate) ? evaluate(proposal, candidate, batch) : undefined
+        const payload = encode(proposal.payload, candidate.body, command)
+        entries.push({ kind: proposal.kind, machine: machine.id, payload, decoded: { command } })
+        batchBytes += payload.byteLength
+        if (batchBytes >= maxBatchBytes || isOver()) return
+      }
+    })
+    return entries
+  }
+}
+
+/**
+ * Predicts the verdicts of a batch's commands, in their order. If one that does not run were evaluated, all after it in the batch
+ * would be stale. The log decides, so a wrong prediction only costs another evaluation.
+ */
+const makePrediction = (
+  { keys, sessions }: EvaluatedReplica,
+  schedule: PlannedSchedule,
+  clock: ApplyMeta
+) => {
+  /** The sequence numbers and idempotency keys of the commands so far, which the replica's tables do not have yet. */
+  const seen = new Set<string>()
+  const tables: Tables = {
+    schedule,
+    keys,
+    sessions: {
+      findAnswer: (session, at) => {
+        const answer = sessions.findAnswer(session, at)
+        // The acknowledgements in this batch may make room.
+        return answer?._tag === "Full" ? undefined : answer
+      }
+    },
+    isStale: (command) => toRetryIds(command).some((id) => seen.has(id))
+  }
+  return (command: Candidate): boolean => {
+    if (decideWhetherToRun(tables, command, clock)._tag !== "Run") return false
+    if (command.timerId !== undefined) schedule.remove(schedule.get(command.timerId)!)
+    for (const id of toRetryIds(command)) seen.add(id)
+    return true
+  }
+}
+
+const toRetryIds = ({ caller, key, session }: Envelope): ReadonlyArray<string> => [
+  ...(session === undefined ? [] : [toSessionKey(session)]),
+  ...(key === undefined ? [] : [toId(toCall(key, caller))])
+]
+
+const toMeta = ({ kind }: CheckedEntry, { clock, planner }: Batch, isFull: boolean): EvaluationMeta => {
+  const { termStartMillis, timestampMillis, uptimeMillis } = clock
+  const meta = {
+    timestampMillis,
+    termStartMillis,
+    uptimeMillis,
+    caller: kind === "Schedule" ? Sender.timer : Sender.anonymousOperator,
+    schedule: planner.schedule,
+    cancel: planner.cancel
+  }
+  return isFull ? { ...meta, overQuota: kind === "Schedule" ? "Allow" : "Refuse" } : meta
+}
+
+/** A handler may modify its payload, so a second evaluation decodes it again. */
+const takeDecoded = ({ decoded }: CheckedEntry): Tagged | undefined => {
+  const command = decoded?.command
+  if (decoded !== undefined) decoded.command = undefined
+  return command as Tagged | undefined
+}
+
+const encodeReply = (machine: Machine, result: CommandResult): Uint8Array => {
+  try {
+    return machine.encodeReply(result)
+  } catch (cause) {
+    throw new Error(`the reply of ${result.tag} does not match the schema: ${messageOf(cause)}`, { cause })
+  }
+}
+
+const nameError = (error: unknown): string =>
+  Predicate.hasProperty(error, "_tag") ? String(error._tag).slice(0, 100) : "Error"
+
+const toSessionKey = ({ sequence, session }: SessionCommand): string => `${session.index}/${sequence}`
+
+/** What all attempts of a call have in common. */
+const identify = (entry: CheckedEntry): string => {
+  const { session } = parseEntry(entry)!
+  const { payload } = entry
+  return session ? toSessionKey(session) : `${payload.byteLength} bytes ${StateDigest.ofBytes(payload)}`
+}

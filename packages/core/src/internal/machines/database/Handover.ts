@@ -1,0 +1,142 @@
+/**
+ * Moves the leadership to a release that understands a command, when the leader's own cannot decode it exactly.
+ *
+ * A voter that has forwarded the command has decoded it. For the command of a client or a learner, the leader asks the voters
+ * of other releases with a *probe*: it forwards the command to them, in its own term. They cannot lead that term, so a probe
+ * never takes effect. In both cases the command is refused, and its caller sends it again.
+ */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Queue from "effect/Queue"
+import { NotLeader, type RaftErrorReason } from "../../../RaftError.ts"
+import type { AdminCalls } from "../../raft/calls/AdminCalls.ts"
+import type { ForwardingNode, Proposal } from "../../raft/calls/Proposals.ts"
+import * as NodeState from "../../raft/consensus/NodeState.ts"
+import type { Machine } from "../definition/Machine.ts"
+import * as Membership from "../../raft/model/Membership.ts"
+import type { NodeId } from "../../raft/model/NodeId.ts"
+import type { ForwardProposal } from "../../raft/model/RaftMessage.ts"
+import type { Term } from "../../raft/model/Term.ts"
+import * as Envelope from "../model/Envelope.ts"
+import type { Releases } from "./Releases.ts"
+
+/** Returns the checked proposal, or why it is refused. `from` is the node that has forwarded it. */
+export type Check = (proposal: Proposal, from?: NodeId) => Proposal | RaftErrorReason
+
+interface Handover {
+  /** The given `check`, which also refuses the commands that need another release. */
+  readonly check: Check
+  /** `undefined` if the message is no probe. A `NotLeader` that names the sender says that this node can take over. */
+  readonly answerProbe: (from: NodeId, message: ForwardProposal) => RaftErrorReason | undefined
+  readonly run: (
+    calls: Pick<ForwardingNode, "forward"> & Pick<AdminCalls, "transferLeadership">
+  ) => Effect.Effect<never>
+}
+
+interface Refused {
+  readonly term: Term
+  readonly proposal: Proposal
+  /** The voter that has forwarded it. */
+  readonly voter: NodeId | undefined
+}
+
+/** The others are dropped, because their callers send them again. */
+const maxRefused = 8
+/** After this time without a handover, the next one begins at once. */
+const backoffResetMillis = 60_000
+
+export const make = Effect.fnUntraced(function* (options: {
+  readonly machine: Machine
+  readonly releases: Releases
+  readonly check: Check
+  readonly state: () => NodeState.NodeState
+  readonly nowMillis: () => number
+  readonly isHealthy: () => boolean
+}): Effect.fn.Return<Handover> {
+  const { machine, nowMillis, releases, state } = options
+  const { config, self } = state()
+  const refused = yield* Queue.sliding<Refused>(maxRefused)
+  const isVoter = (nodeId: NodeId) => Membership.isVoter(state().membership, nodeId)
+  const leads = (term: Term) => state().role._tag === "Leader" && state().currentTerm === term
+
+  const checkExact: Check = (proposal, from) => {
+    const checked = options.check(proposal)
+    if (proposal.machine !== machine.id || ("_tag" in checked && checked._tag !== "InvalidCommand"))
+      return checked
+    const bytes = Envelope.findCommand(proposal)
+    return (bytes && releases.checkExact(machine, "command", bytes, from)) ?? checked
+  }
+
+  const check: Check = (proposal, from) => {
+    const checked = checkExact(proposal, from)
+    if (!("_tag" in checked) || checked._tag !== "ApiMismatch") return checked
+    const term = state().currentTerm
+    if (!leads(term)) return new NotLeader({ leader: NodeState.leaderOf(state()) })
+    const voter =
+      from !== undefined && isVoter(from) && releases.withOtherApi().includes(from) ? from : undefined
+    // A copy, because the bytes are a part of a connection's buffer.
+    Queue.offerUnsafe(refused, {
+      term,
+      voter,
+      proposal: { ...proposal, payload: Uint8Array.from(proposal.payload) }
+    })
+    return voter === undefined ? checked : new NotLeader({ leader: voter, isTransferring: true })
+  }
+
+  const answerProbe: Handover["answerProbe"] = (from, { kind, machine: id, payload, term }) => {
+    if (term !== state().currentTerm || from !== NodeState.leaderOf(state())) return undefined
+    const checked = checkExact({ kind, machine: id, payload }, from)
+    return "_tag" in checked ? checked : new NotLeader({ leader: options.isHealthy() ? from : null })
+  }
+
+  /** The first voter that can run one of the commands. */
+  const findVoter = (forward: ForwardingNode["forward"], commands: ReadonlyArray<Refused>) => {
+    const sender = commands.findLast(({ voter }) => voter !== undefined)?.voter
+    if (sender !== undefined) return Effect.succeedSome(sender)
+    const probe = (voter: NodeId, { proposal, term }: Refused) =>
+      forward(voter, term, proposal).pipe(
+        Effect.filterOrFail(
+          (outcome) =>
+            outcome._tag === "Failed" && outcome.reason._tag === "NotLeader" && outcome.reason.leader === self
+        ),
+        Effect.as(voter)
+      )
+    const probes = releases
+      .withOtherApi()
+      .filter(isVoter)
+      .flatMap((voter) => commands.map((command) => probe(voter, command)))
+    return probes.length === 0
+      ? Effect.succeedNone
+      : Effect.raceAll(probes).pipe(Effect.timeout(config.electionTimeoutMillis), Effect.option)
+  }
+
+  /**
+   * Each of two releases may have a command that the other lacks. The backoff comes before the transfer, so that each leader
+   * serves its own callers first. It stays well below the request timeout of those who wait.
+   */
+  const toBackoffMillis = (handovers: number): number =>
+    Math.min(config.requestTimeoutMillis / 4, (config.electionTimeoutMillis / 2) * (2 ** handovers - 1))
+
+  const run: Handover["run"] = Effect.fnUntraced(function* ({ forward, transferLeadership }) {
+    let handovers = 0
+    let lastMillis = -Infinity
+    while (true) {
+      const commands = (yield* Queue.takeAll(refused)).filter(({ term }) => leads(term))
+      const voter = Option.getOrUndefined(yield* findVoter(forward, commands))
+      if (voter === undefined) {
+        // Limits the probes for commands that no release understands.
+        yield* Effect.sleep(config.heartbeatIntervalMillis)
+        continue
+      }
+      if (nowMillis() - lastMillis > backoffResetMillis) handovers = 0
+      yield* Effect.sleep(toBackoffMillis(handovers))
+      if (!leads(commands[0]!.term) || !releases.withOtherApi().includes(voter)) continue
+      handovers += 1
+      lastMillis = nowMillis()
+      yield* Effect.logInfo(`Hands over to ${voter}, because a command of ${machine.name} needs its release`)
+      yield* Effect.catch(transferLeadership(voter), ({ message }) => Effect.logWarning(message))
+    }
+  })
+
+  return { check, answerProbe, run }
+})

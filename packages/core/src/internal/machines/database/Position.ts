@@ -1,0 +1,29 @@
+/**
+ * What a state on disk stores with each commit, so that the node can continue from it: all that a snapshot of this machine
+ * alone has, except the bytes of the state.
+ */
+import * as Schema from "effect/Schema"
+import * as BinaryCodec from "../../../BinaryCodec.ts"
+import { StoreId } from "../../raft/model/ClusterIdentity.ts"
+import { SnapshotMeta } from "../../raft/model/Snapshot.ts"
+
+export interface Position {
+  /** It has one section. */
+  readonly meta: SnapshotMeta
+  /** The encoded sessions and schedule. */
+  readonly tables: Uint8Array
+}
+
+/** With the store whose log it refers to. */
+interface Stored extends Position {
+  readonly storeId: StoreId
+}
+
+/** The metadata is JSON, as in snapshots, so that a later release can add fields. */
+export const codec: BinaryCodec.BinaryCodec<Stored> = BinaryCodec.fromSchema(
+  Schema.Struct({
+    storeId: StoreId,
+    meta: Schema.fromJsonString(Schema.toCodecJson(SnapshotMeta)),
+    tables: Schema.Uint8Array
+  })
+)

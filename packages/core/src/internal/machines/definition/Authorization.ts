@@ -1,0 +1,116 @@
+/** Decides what a caller may do, by the `allow` rules and the roles in a state machine's definition. */
+import type { Caller } from "../../../Caller.ts"
+import * as CertificateRole from "../../../CertificateRole.ts"
+import { AccessDenied, Forbidden, StorageFailure, type VersionNotActive } from "../../../RaftError.ts"
+import { anonymousOperator, type Sender } from "../model/Sender.ts"
+import { sessionCall, type Tagged } from "../model/Handler.ts"
+import type { AppliedState, StateAt } from "../model/AppliedState.ts"
+import { StorageError } from "../../raft/ports/RaftStorage.ts"
+import { isBuiltIn, type Machine } from "./Machine.ts"
+import * as Versions from "./Versions.ts"
+
+const deny = ({ id }: Caller, detail: string) =>
+  new AccessDenied({ kind: id === null ? "Unauthenticated" : "PermissionDenied", detail })
+
+export const notAnOperator = (caller: Caller): AccessDenied => deny(caller, "only an operator may do this")
+
+/** Why the client that has forwarded a web user may not do so. */
+const checkForwarding = (
+  machine: Machine,
+  at: Omit<StateAt<unknown>, "index">,
+  { via }: Sender
+): AccessDenied | undefined => {
+  if (via === undefined || !(admit(machine, at, via) instanceof Error)) return undefined
+  const detail = "only a client that passes allow.operate may call on behalf of a web user"
+  return new AccessDenied({ kind: "PermissionDenied", detail })
+}
+
+/**
+ * Returns the caller as a handler gets it, or why it may not use a method, or without one, operate. The rules are those of the
+ * state's version. `method` is a function, so that an operator's call need not be decoded.
+ */
+export const admit = (
+  machine: Machine,
+  at: Omit<StateAt<unknown>, "index">,
+  sender: Sender,
+  method?: () => Tagged | undefined
+): Caller | AccessDenied | VersionNotActive => {
+  const { state, version } = at
+  const { allow, commands, queries, streams } = (
+    version === machine.version ? machine : Versions.at(machine, version)
+  ).definition
+  const { id, kind } = sender
+  // Without the role, which the log does not have: a rule decides alike before and after replication.
+  const caller: Caller = { kind: kind === "web" ? "web" : "client", id }
+  const operates = kind !== "web" && (allow === undefined || allow.operate(state, caller))
+  if (operates === true) return id === null ? anonymousOperator : { kind: "operator", id }
+
+  const notForwarded = checkForwarding(machine, at, sender)
+  if (notForwarded !== undefined) return notForwarded
+  const asked = method?.()
+  if (asked === undefined) return operates || notAnOperator(caller)
+  if (asked === sessionCall) {
+    const verdict = allow?.session?.(state, caller) ?? operates
+    return verdict === true ? caller : verdict || deny(caller, "allow.session does not admit this client")
+  }
+  const call = Versions.callAt(machine, version, asked)
+  // The rule of another version would not understand the payload.
+  if (call === undefined)
+    return (
+      Versions.checkActive(machine, version, asked) ??
+      deny(caller, "the method has changed; upgrade the client")
+    )
+  const { _tag: tag, "~caller": _, ...payload } = call
+  const rule = (commands[tag] ?? queries?.[tag] ?? streams?.[tag])?.allow
+  if (rule === undefined)
+    return operates || deny(caller, `${tag} has no allow, so only an operator may call it`)
+  const verdict = rule(state, payload, caller)
+  return verdict === true ? caller : verdict || deny(caller, `${tag} is not allowed for this caller`)
+}
+
+/** Like {@link admit}, but throws the denial. No `sender` is the node's own process. */
+export const admitOrThrow = (
+  machine: Machine,
+  at: StateAt<unknown>,
+  sender: Sender | undefined,
+  call: Tagged | undefined
+): Caller => {
+  const admitted = sender === undefined ? anonymousOperator : admit(machine, at, sender, () => call)
+  if (admitted instanceof Error) throw admitted
+  return admitted
+}
+
+/** Why a certificate's role does not suffice for a query. */
+export const checkQueryRole = (role: CertificateRole.CertificateRole, query: Tagged): Forbidden | undefined =>
+  isBuiltIn(query._tag) && !CertificateRole.includes(role, "operator")
+    ? new Forbidden({ role, needed: "operator" })
+    : undefined
+
+/**
+ * Why a caller may not propose a command or a `sessionCall`. It keeps denied commands out of the
+ * log; `runHandler` checks again. `call` is evaluated only if it is needed.
+ *
+ * A retry with a known idempotency key skips the method's rule, because its first call may have revoked the permission.
+ */
+export const checkProposal = (
+  machine: Machine,
+  applied: AppliedState,
+  caller: Sender,
+  call: () => Tagged,
+  isRetry?: () => boolean
+): AccessDenied | Forbidden | StorageFailure | VersionNotActive | undefined => {
+  const { role } = caller
+  if (role !== undefined) {
+    const needed = Versions.findCommand(machine, call()._tag)?.role ?? "writer"
+    if (!CertificateRole.includes(role, needed)) return new Forbidden({ role, needed })
+  }
+  try {
+    const admitted = admit(machine, applied.current, caller, call)
+    if (!(admitted instanceof Error)) return undefined
+    return isRetry?.() === true ? checkForwarding(machine, applied.current, caller) : admitted
+  } catch (cause) {
+    // The rules and the keys of a machine on disk read its files, which may be damaged. The node stops then.
+    if (cause instanceof StorageError) return new StorageFailure({ detail: cause.message })
+    throw cause
+  }
+}

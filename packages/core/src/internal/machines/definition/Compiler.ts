@@ -1,0 +1,260 @@
+/**
+ * Compiles the definition of one version of a state machine to a `Machine`.
+ *
+ * A reply begins with a byte that says whether the success or the error of the command follows. Only the caller knows the
+ * command and therefore the Schema, so a reply stays encoded until it reaches the method.
+ */
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as SchemaIssue from "effect/SchemaIssue"
+import { fromReason, QuotaExceeded, VersionNotActive } from "../../../RaftError.ts"
+import type { HandlerMeta } from "../model/ApplyMeta.ts"
+import * as MachineId from "../../raft/model/MachineId.ts"
+import * as SchemaSignature from "../state/SchemaSignature.ts"
+import * as Variants from "./Variants.ts"
+import { lastHandler } from "../model/Handler.ts"
+import type * as Signature from "../../raft/model/Signature.ts"
+import * as Authorization from "./Authorization.ts"
+import * as Codecs from "./Codecs.ts"
+import {
+  type AnyDefinition,
+  type AnySchemas,
+  type WrittenDefinition,
+  isBuiltIn,
+  isSchema,
+  type Machine,
+  stateQuery,
+  withoutBuiltIns
+} from "./Machine.ts"
+import * as Crons from "../model/Crons.ts"
+import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
+import * as Inheritance from "./Inheritance.ts"
+import * as JsonFormat from "./JsonFormat.ts"
+import * as Api from "./Api.ts"
+import * as Results from "./Results.ts"
+
+export const compile = (name: string, written: WrittenDefinition): Machine => {
+  const unchecked = Inheritance.resolve(name, written)
+  checkDefinition(name, unchecked)
+  const definition = Results.checked(name, unchecked)
+  const { allow, commands, jobs = {}, queries = {}, streams = {} } = definition
+  const previous = definition.previous?.internals.machine
+  const version = previous === undefined ? (definition.version ?? 0) : previous.version + 1
+  const firstVersion = previous?.firstVersion ?? version
+  const variants = {
+    command: Variants.next(previous?.variants.command, version, commands),
+    job: Variants.next(previous?.variants.job, version, jobs),
+    query: Variants.next(previous?.variants.query, version, { ...queries, [stateQuery]: {} }),
+    stream: Variants.next(previous?.variants.stream, version, streams)
+  }
+  const versions = { first: firstVersion, last: version }
+  const format =
+    isSchema(definition.state) || definition.state.onDisk === undefined ? Codecs.binary : JsonFormat.lenient
+  const codecs = {
+    command: Codecs.ofMethods(name, "command", versions, variants.command, format),
+    job: Codecs.ofMethods(name, "job", versions, variants.job, format),
+    query: Codecs.ofMethods(name, "query", versions, variants.query, format),
+    stream: Codecs.ofMethods(name, "stream", versions, variants.stream, format)
+  }
+  const makeReplicated = (kind: "command" | "job", methods: Readonly<Record<string, AnySchemas>>) =>
+    previous === undefined
+      ? codecs[kind]
+      : Codecs.ofMethods(
+          name,
+          kind,
+          { first: version, last: version },
+          Variants.next(undefined, version, methods),
+          format
+        )
+  const replicated = { command: makeReplicated("command", commands), job: makeReplicated("job", jobs) }
+  const replies = new Map(
+    Array.from(variants.command, ([tag, { schemas }]) => [tag, Codecs.ofExit(schemas, format)])
+  )
+  const answers = new Map(
+    [...variants.query, ...variants.stream].map(([tag, { schemas }]) => [
+      tag,
+      Codecs.ofAnswer(schemas, format)
+    ])
+  )
+  const copiers = new Map(
+    Object.entries(queries).map(([tag, schemas]) => [
+      tag,
+      Codecs.makeAnswerCopier(schemas, answers.get(tag)!)
+    ])
+  )
+
+  const validators = new Map(
+    Object.entries<AnySchemas>({ ...withoutBuiltIns(commands), ...jobs }).map(([tag, schemas]) => {
+      // Compiled at first use, because most commands are never scheduled.
+      const schema = Schema.suspend(() => Schema.toType(Codecs.payloadOf(schemas)))
+      const checkLimits = Codecs.makeLimitCheck(schemas)
+      const validate = (payload: unknown) => {
+        checkLimits?.(payload)
+        return Schema.decodeUnknownResult(schema)(payload)
+      }
+      return [tag, validate]
+    })
+  )
+
+  const handlers = new Map(
+    Object.entries(commands).map(([tag, command]) => [
+      tag,
+      Results.prepareHandler(tag, command, definition.state)
+    ])
+  )
+
+  const runHandler: Machine["runHandler"] = (state, command, ofEntry) => {
+    if (Codecs.isNewer(command)) throw new VersionNotActive({ needed: command.since, current: version })
+    const { _tag: tag, "~caller": sender, ...payload } = command
+    const caller = sender && Authorization.admit(machine, { state, version }, sender, () => command)
+    if (caller instanceof Error)
+      return { state, result: { tag, version, isError: true, value: fromReason(caller) } }
+    const meta = caller === undefined || caller === ofEntry.caller ? ofEntry : { ...ofEntry, caller }
+    const { apply, checkOutcome } = handlers.get(tag)!
+    lastHandler.machine = name
+    lastHandler.name = tag
+    try {
+      const given = meta.overQuota === "Refuse" ? admitOverQuota(definition, tag, meta) : meta
+      const outcome = checkOutcome(state, apply(state, payload, given))
+      return outcome.error === undefined
+        ? { state: outcome.state, result: { tag, version, isError: false, value: outcome.success } }
+        : { state, result: { tag, version, isError: true, value: outcome.error } }
+    } catch (cause) {
+      if (!(cause instanceof QuotaExceeded)) throw cause
+      return { state, result: { tag, version, isError: true, value: fromReason(cause) } }
+    }
+  }
+
+  const runQuery: Machine["runQuery"] = (state, { _tag: tag, ...payload }, meta) => {
+    lastHandler.machine = name
+    lastHandler.name = tag
+    return queries[tag]!.read(state, payload, meta)
+  }
+
+  const openStream: Machine["openStream"] = (state, { _tag: tag, ...payload }, askedTag, onReady, meta) => {
+    const cursor = streams[tag]!.open(state, payload, onReady, meta)
+    const { encode } = answers.get(askedTag)!
+    return {
+      next: () => {
+        lastHandler.machine = name
+        lastHandler.name = tag
+        const item = cursor.next()
+        return item === undefined ? undefined : encode(item)
+      },
+      close: () => cursor.close()
+    }
+  }
+
+  /** Unlike a call, a scheduled item gets no constructor defaults, because those may differ between nodes. */
+  const encodeItem: Machine["encodeItem"] = (tag, payload) => {
+    const validate = validators.get(tag)
+    if (validate === undefined)
+      throw new Error(
+        `${name} has no such command or job; expected one of: ${[...validators.keys()].join(", ")}`
+      )
+    const valid = validate(payload)
+    if (Result.isFailure(valid)) throw new Error(formatIssue(valid.failure.issue))
+    const isJob = Object.hasOwn(jobs, tag)
+    const codec = isJob ? replicated.job : replicated.command
+    const bytes = codec.encode({ ...valid.success, _tag: tag })
+    // Every node would stop at a command that it cannot decode.
+    codec.decode(bytes)
+    return { isJob, bytes }
+  }
+
+  const payloadMaker: Machine["payloadMaker"] = (tag) => {
+    const schemas = { ...commands, ...queries, ...streams }[tag]!
+    const schema = Codecs.payloadOf(schemas)
+    // A Struct without fields keeps every key, and `_tag` or `~caller` would replace the method or its caller.
+    if (Object.keys(schema.fields).length === 0) return () => ({})
+    const checkLimits = Codecs.makeLimitCheck(schemas)
+    return (payload = {}) => {
+      // The node checks again, but encoding such a value is as costly as decoding it.
+      checkLimits?.(payload)
+      try {
+        return schema.make(payload as never)
+      } catch (thrown) {
+        // Effect's own message names neither the field nor what it expected.
+        const issue = (thrown as Error).cause
+        throw SchemaIssue.isIssue(issue) ? new Error(`${tag}: ${formatIssue(issue)}`) : thrown
+      }
+    }
+  }
+
+  const structure = isSchema(definition.state) ? undefined : definition.state
+  const onDisk = structure?.onDisk
+  const restrictsOperators = allow !== undefined || previous?.restrictsOperators === true
+  const needsCaller = restrictsOperators || Object.keys(commands).some(isBuiltIn)
+  const hasRoles = Object.values(commands).some(({ role }) => role !== undefined)
+  let signatures: ReadonlyArray<Signature.Signature | null> | undefined
+  const machine: Machine = {
+    name,
+    id: MachineId.fromName(name),
+    definition,
+    hasGuard: needsCaller || hasRoles || previous?.hasGuard === true,
+    restrictsOperators,
+    needsCaller,
+    crons: Crons.compile(name, unchecked.crons ?? {}, encodeItem),
+    runHandler,
+    runQuery,
+    openStream,
+    ...codecs,
+    api: onDisk && Api.make(name, versions, variants),
+    replicated,
+    payloadMaker,
+    encodeReply: (result) => replies.get(result.tag)!.encode(result),
+    decodeReply: (tag, bytes) => replies.get(tag)!.decode(bytes),
+    encodeAnswer: (tag, value) => answers.get(tag)!.encode(value),
+    copyAnswer: (tag, value) => copiers.get(tag)!(value),
+    decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
+    encodeItem,
+    nameItem: (isJob, bytes) => Codecs.nameIn(variants[isJob ? "job" : "command"], bytes),
+    version,
+    previous,
+    firstVersion,
+    unchecked,
+    variants,
+    signatures: () =>
+      (signatures ??= [
+        ...(previous?.signatures() ?? Array.from({ length: version }, () => null)),
+        onDisk?.evaluation === undefined ? toSignature(definition) : diskSignature
+      ]),
+    kind: onDisk?.evaluation === undefined ? "Memory" : "Disk",
+    hasSchema: structure === undefined,
+    hasMemoryQuota: hasMemoryQuota(definition),
+    onDisk,
+    migrations: onDisk?.migrations,
+    evaluation: onDisk?.evaluation,
+    usedBytes: onDisk?.usedBytes,
+    scrub: onDisk?.scrub,
+    table: onDisk?.evaluation && onDisk.table,
+    validate: structure?.validate,
+    interceptors: []
+  }
+  return machine
+}
+
+const hasMemoryQuota = ({ state }: AnyDefinition): boolean =>
+  isSchema(state) || (state.onDisk === undefined && state.hasOwnQuota !== true)
+
+/** Returns the `meta` for a command while the alarm is raised, or throws. Only a state on disk can tell whether it has grown. */
+const admitOverQuota = (definition: AnyDefinition, command: string, meta: HandlerMeta): HandlerMeta => {
+  if (definition.commands[command]!.freesSpace === true) return { ...meta, overQuota: "Allow" }
+  if (hasMemoryQuota(definition)) throw new QuotaExceeded({ resource: "memory" })
+  return meta
+}
+
+/** Each release of a state on disk may have other Schemas. It only must not be taken for a state in memory. */
+const diskSignature: Signature.Signature = { state: "a state on disk" }
+
+/** Queries and streams are not replicated, so they may change within a version. */
+const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.Signature =>
+  [
+    ...Object.entries(commands).map(([tag, schemas]) =>
+      Variants.toCommandSignature(`commands.${tag}`, schemas)
+    ),
+    ...Object.entries(jobs).map(([tag, schemas]) => Variants.toSignature(`jobs.${tag}`, schemas))
+  ].reduce(
+    (signature, method) => Object.assign(signature, method),
+    isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
+  )

@@ -1,0 +1,574 @@
+/**
+ * The types of a state machine's definition. A command or query has its schemas and its handler in one place, and the
+ * handler's types are inferred from the schemas.
+ */
+import type * as Cron from "effect/Cron"
+import type * as Effect from "effect/Effect"
+import type * as Schema from "effect/Schema"
+import type * as Stream from "effect/Stream"
+import type { Caller } from "../../../Caller.ts"
+import type { CertificateRole } from "../../../CertificateRole.ts"
+import type { OnDisk } from "../model/OnDisk.ts"
+import type { AccessDenied, RaftError } from "../../../RaftError.ts"
+import type { CommandMeta, EvaluationMeta, QueryMeta } from "../model/ApplyMeta.ts"
+import type { SnapshotOrigin } from "../model/Handler.ts"
+import type { Restoration } from "../../raft/model/Snapshot.ts"
+import type { JobOptions } from "./JobPolicy.ts"
+import type { BinaryCodec } from "../../../BinaryCodec.ts"
+
+/** A schema without services, because handlers and codecs are synchronous. */
+export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
+
+// --- the state ----------------------------------------------------------------------------------------
+
+/**
+ * A state in a mutable data structure, instead of an immutable value with a Schema. Its handlers must not throw, except a
+ * `CommandDefect` or `QuotaExceeded` before they have changed anything: after any other exception the state is unknown, and every node stops.
+ * So does a handler that returns a Promise. After any other invalid result its changes stay, and the command fails with `isApplied`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Structure<State> {
+  /**
+   * Returns the state in chunks. Must be cheap to call, and later commands must not change the chunks, even if they are
+   * consumed later. They are consumed at most once.
+   */
+  readonly snapshot: (state: State) => Iterable<Uint8Array>
+  /** Begins to decode a snapshot that was taken after the log entry at `index`, with this `version` of the machine. */
+  readonly restore: (origin: SnapshotOrigin) => StructureRestoration<State>
+  /**
+   * Begins a digest of the state, which nodes compare to detect divergence. The returned function does a few
+   * milliseconds of work per call, and returns a natural number at the end. Later commands must not change the result.
+   * Default: the digest of a snapshot, which is right only if equal states have equal snapshots.
+   */
+  readonly digest?: (state: State) => () => number | undefined
+  /**
+   * Lets a live query skip commands. Calls `read`, which runs the query or `allow`. Later it calls `onChange` when anything
+   * that was read may change, also by a restore in place, unless `read` has thrown or the returned function was called.
+   * `onChange` does not use the state. Default: every command without an error may change every answer.
+   */
+  readonly trackReads?: (state: State, read: () => void, onChange: () => void) => () => void
+  /**
+   * Not for applications: `@effect-raft/sqlite` sets it to keep the state in files, and its type may change in any release.
+   * For a state on disk, use `SqlMachine`.
+   */
+  readonly onDisk?: OnDisk<State>
+  /** The handlers count the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply. Default: `false`. */
+  readonly hasOwnQuota?: boolean
+  /**
+   * What must not change within a version, besides the Schemas of the commands: for example the format of its snapshots. A
+   * node whose data was written with another one fails to start with `IncompatibleSchema`.
+   */
+  readonly signature?: string
+  /** Runs before a node starts. If it throws, for example because a library is missing, the node fails with `InvalidOptions`. */
+  readonly validate?: () => void
+}
+
+/**
+ * Decodes a snapshot while the current state stays in use. It may be abandoned at any time.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface StructureRestoration<State> extends Pick<Restoration, "add"> {
+  /**
+   * Returns the state that replaces `current`, and hands its open cursors over to it. Throws, and leaves `current`
+   * unchanged, if the snapshot is invalid.
+   */
+  readonly finish: (current: State) => State
+}
+
+/**
+ * The position of one subscriber in a stream of a state machine. The node pulls from it while the subscriber has room,
+ * which provides backpressure.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Cursor<Item> {
+  /**
+   * The next item, or `undefined` if there is none now. Called after `open`, after each item, after each `onReady`, and
+   * every 10 seconds, so that an idle stream can report progress. Must be fast. If it throws, the stream fails with
+   * `InvalidQuery` and that message.
+   */
+  readonly next: () => Item | undefined
+  /** The stream has ended. Called once; nothing is called after it. */
+  readonly close: () => void
+}
+
+// oxlint-disable-next-line typescript/no-explicit-any -- `snapshot` takes a state, so no other structure is a Structure<unknown>
+export type AnyStructure = Structure<any>
+
+export type StateOf<S> = S extends PlainSchema ? S["Type"] : S extends Structure<infer State> ? State : never
+
+/** A value; for a {@link Structure} a function, because every node needs its own. */
+export type InitialOf<S> = S extends PlainSchema ? S["Type"] : () => StateOf<S>
+
+// --- versions -----------------------------------------------------------------------------------------
+
+/** An earlier version of a state machine: its class. */
+export interface Previous {
+  readonly "~types": {
+    readonly state: unknown
+    readonly command: unknown
+    readonly methods: unknown
+    readonly job: unknown
+  }
+}
+
+type Tags<Item> = Item extends { readonly _tag: infer Tag extends string } ? Tag : never
+type OwnMethods<P extends Previous> = Omit<P["~types"]["methods"], "state">
+type QueryNames<Methods> = {
+  [K in keyof Methods]: Methods[K] extends { readonly changes: unknown } ? K : never
+}[keyof Methods]
+
+/**
+ * The methods, commands or jobs that a version inherits from the class `P`, if it replaces or drops those with these
+ * `Names`. Like {@link Commands}, it is for a constructor that wraps `Service`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Inherited<
+  P,
+  Kind extends "methods" | "command" | "job",
+  Names extends PropertyKey
+> = P extends Previous
+  ? Kind extends "methods"
+    ? Omit<P["~types"]["methods"], Names | "state">
+    : Exclude<Extract<P["~types"][Kind], { readonly _tag: string }>, { readonly _tag: Names }>
+  : Kind extends "methods"
+    ? unknown
+    : never
+
+/**
+ * The names that `without` accepts in the version after the class `P`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Droppable<P> = P extends Previous ? keyof OwnMethods<P> | "allow" : never
+
+/** The Schema or Structure of a version: its own `S`, or one like that of the previous version. */
+export type Form<S, P> = [S] extends [undefined]
+  ? P extends { readonly "~types": { readonly state: infer State; readonly methods: infer Methods } }
+    ? "state" extends keyof Methods
+      ? Schema.Codec<State, unknown> &
+          ([State] extends [Record<string, unknown>]
+            ? { readonly fields: Record<Keys<State>, unknown> }
+            : unknown)
+      : Structure<State>
+    : never
+  : S
+
+type Keys<Union> = Union extends unknown ? keyof Union : never
+
+/** The compiler prints the name of this type, which tells the user what to do. */
+type DefineForNewStateOrListInWithout<Names extends PropertyKey> = { readonly [K in Names]: unknown }
+
+type Redefined<Kind extends string, Names extends PropertyKey> = [Names] extends [never]
+  ? unknown
+  : { readonly [K in Kind]: DefineForNewStateOrListInWithout<Names> }
+
+interface Migration<From, To> {
+  /**
+   * Converts the previous version's state when the group switches to this version, and until then for reads that only
+   * this version has. Must be deterministic, and must not modify its argument; the result may share parts with it. The
+   * open cursors of a Structure continue only if it shares what they use. Optional without a new `state`.
+   */
+  readonly migrate: (previous: From) => To
+}
+
+/** Where the state of a version comes from. The handlers of the previous version do not fit a new one. */
+export type Origin<S, P, Without> = [P] extends [Previous]
+  ? [S] extends [undefined]
+    ? Partial<Migration<P["~types"]["state"], P["~types"]["state"]>>
+    : Migration<P["~types"]["state"], StateOf<S>> &
+        Redefined<"commands", Exclude<Tags<P["~types"]["command"]>, Without>> &
+        Redefined<"queries", Exclude<QueryNames<OwnMethods<P>>, Without>> &
+        Redefined<
+          "streams",
+          Exclude<keyof OwnMethods<P>, Tags<P["~types"]["command"]> | QueryNames<OwnMethods<P>> | Without>
+        >
+  : {
+      readonly state: unknown
+      /**
+       * The number of this version, if the classes of the earlier ones were deleted. A new cluster begins with it, and a node
+       * refuses older data and backups. Default: 0.
+       */
+      readonly version?: number
+      /** Only in the first version. For a Structure a function, because every node needs its own. */
+      readonly initial: InitialOf<S>
+    }
+
+// --- the types of a command or query ------------------------------------------------------------------
+
+/** A `Schema.Struct`, with its checks. */
+export type AnyStruct = Schema.Top & { readonly fields: Schema.Struct.Fields }
+
+/** The schema with the name `K`, or `unknown` if it was left out. */
+export type At<Schemas, K> = K extends keyof Schemas ? Schemas[K] : unknown
+export type Payload<P> = unknown extends P
+  ? {}
+  : P extends AnyStruct
+    ? P["Type"]
+    : P extends Schema.Struct.Fields
+      ? Schema.Struct.Type<P>
+      : {}
+export type Success<S> = unknown extends S ? void : S extends Schema.Top ? S["Type"] : void
+export type Failure<S> = unknown extends S ? never : S extends Schema.Top ? S["Type"] : never
+
+/**
+ * The result of `apply`: the next state and the reply, or an error, which leaves the state unchanged.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ApplyResult<State, A, E> =
+  | ([A] extends [void]
+      ? { readonly state: State; readonly success?: A; readonly error?: undefined }
+      : { readonly state: State; readonly success: A; readonly error?: undefined })
+  | { readonly error: [E] extends [never] ? UndeclaredError : E; readonly state?: undefined }
+
+/** No value has this type. The compiler prints it, which tells the user what to do. */
+type UndeclaredError = { readonly "the command declares no error: add its Schema as error": never }
+
+/**
+ * The result of `read`: the answer, or an error.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ReadResult<A, E> = A | ([E] extends [never] ? never : { readonly error: E })
+
+/** The compiler does not look for excess properties in a result, so a misspelled field after a spread would pass. */
+export type KnownFields<S, Result> = S extends { readonly fields: infer Fields }
+  ? {
+      readonly state?:
+        | {
+            readonly [
+              K in Exclude<FieldsOf<Result>, keyof Fields | keyof StateOf<S>>
+            ]?: "a field that the state lacks"
+          }
+        | undefined
+    }
+  : unknown
+
+type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof State : never
+
+// The definition is inferred from one record for each kind of schema, and one for the handlers.
+
+/**
+ * The `commands` of a definition, for a constructor that wraps `Service`, as that of `@effect-raft/sqlite` does. Handlers
+ * get a `State`. The compiler infers the other parameters, each a record by the names of
+ * the commands: the payloads, the Schemas of successes and errors, what the handlers return, and the names
+ * themselves. `Item` is what the handlers can schedule besides these commands.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Commands<
+  State,
+  P,
+  A,
+  E,
+  Out,
+  Names extends string,
+  Item extends { readonly _tag: string },
+  Kind extends "Memory" | "Disk" = "Memory",
+  ReadState = State
+> = Record<Names, unknown> &
+  Payloads<P> &
+  Successes<A> &
+  Errors<E> &
+  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>, Kind, ReadState>
+
+interface MetaByKind<Item extends { readonly _tag: string }> {
+  readonly Memory: CommandMeta<Item>
+  readonly Disk: EvaluationMeta<Item>
+}
+
+/**
+ * Like {@link Commands}, for the `jobs` of a definition.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Jobs<Names extends string, P> = Record<Names, JobOptions> & Payloads<P>
+
+/**
+ * Each of these commands or jobs as a value with its payload. The compiler infers names and payloads before it checks any handler,
+ * so a command can schedule itself.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Items<Names extends string, P> = {
+  readonly [K in Names]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
+}[Names]
+
+/**
+ * The `crons` of a definition, by names of your choice. `Item` has the machine's commands and jobs.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Crons<Item extends { readonly _tag: string }> = Readonly<Record<string, CronOf<Item>>>
+
+type CronOf<Item extends { readonly _tag: string }> = Item extends unknown
+  ? {
+      /** When it is due, such as `Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")`. Without a time zone, in UTC. */
+      readonly cron: Cron.Cron
+      /** The command or job. */
+      readonly run: Item["_tag"]
+    } & ({} extends Omit<Item, "_tag">
+      ? { readonly payload?: Omit<Item, "_tag"> }
+      : { readonly payload: Omit<Item, "_tag"> })
+  : never
+
+/**
+ * Like {@link Commands}, for the `queries` of a definition.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memory"> = Payloads<P> &
+  Successes<A> &
+  Errors<E> &
+  Readers<State, P, A, Out, Kind>
+
+/**
+ * The success of the method `K`, by the parameter `A` of {@link Commands} or {@link Queries}.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type SuccessAt<A, K> = Success<At<A, K>>
+
+/**
+ * The error of the method `K`, by the parameter `E`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ErrorAt<E, K> = Failure<At<E, K>>
+
+export type Payloads<P> = {
+  readonly [K in keyof P]: { readonly payload?: P[K] & (Schema.Struct.Fields | AnyStruct) }
+}
+export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
+type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
+type Appliers<State, P, A, Out, Meta, Kind, ReadState> = {
+  readonly [K in keyof Out]: {
+    readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
+    /** The role that a client's certificate needs for this command. Default: that of the previous version, or `writer`. */
+    readonly role?: CertificateRole
+    /**
+     * The command also runs while the machine is over its quota, when others fail with `QuotaExceeded`. In memory, it may
+     * change only in a new version. Default: `false`.
+     */
+    readonly freesSpace?: boolean
+    /** Without it, only operators may call this method. */
+    readonly allow?: NoInfer<Allow<ReadState, Payload<At<P, K>>>>
+    readonly apply: (state: State, payload: Payload<At<P, K>>, meta: Meta) => Out[K]
+  }
+}
+type Readers<State, P, A, Out, Kind> = {
+  readonly [K in keyof Out]: {
+    readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
+    /** Without it, only operators may call this method. */
+    readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
+    readonly read: (state: State, payload: Payload<At<P, K>>, meta: QueryMeta) => Out[K]
+  }
+}
+export type Openers<State, P, A, Out> = {
+  readonly [K in keyof Out]: {
+    readonly codecs?: CodecsAt<P, A, K>
+    /** Without it, only operators may call this method. */
+    readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
+    /**
+     * Throws if the payload is invalid. Call `onReady`, also from a handler, when `next` may have an item again. A client
+     * that resumes may be ahead of this node: then the cursor has no item until the node has caught up.
+     */
+    readonly open: (state: State, payload: Payload<At<P, K>>, onReady: () => void, meta: QueryMeta) => Out[K]
+  }
+}
+
+/**
+ * Whether a web user, or a client that is no operator, may call a method. Only `true` admits; an `AccessDenied` gives the
+ * reason. An exception denies access. It must be deterministic, and must not change the state.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Allow<State, Payload> = (state: State, payload: Payload, caller: Caller) => boolean | AccessDenied
+
+/**
+ * The rules for the clients at a node's ports, with results as in {@link Allow}. They are never asked about a web user.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface MachineAllow<State> {
+  /**
+   * Whether a client is an operator. An operator skips the methods' `allow`, and may forward web users and use `state()`, backups,
+   * membership, leadership and the dashboard, within the role of its certificate.
+   */
+  readonly operate: (state: State, caller: Caller) => boolean | AccessDenied
+  /** Whether another client may have a session, which it needs for commands with `exactlyOnce`. Default: no. */
+  readonly session?: (state: State, caller: Caller) => boolean | AccessDenied
+}
+
+type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K>>>>
+
+/**
+ * The commands of a definition as values. The compiler infers it; write `CommandOf<typeof Machine>`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type CommandUnion<Out, P> = {
+  readonly [K in keyof Out]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
+}[keyof Out]
+
+type Simplify<T> = { [K in keyof T]: T[K] } & {}
+
+/**
+ * Replace the codecs that are derived from the Schemas of a method. Their format must never change. `payload.decode` gets
+ * a client's bytes unchecked, so it must validate them, and bound the depth of values and the digits of numbers.
+ */
+export interface MethodCodecs<P, A> {
+  readonly payload?: BinaryCodec<P>
+  readonly success?: BinaryCodec<A>
+}
+
+// --- the methods --------------------------------------------------------------------------------------
+
+/**
+ * How recent the state must be that a query sees.
+ *
+ * - "linearizable": it has all writes that were acknowledged on any node before the query began. Costs a round trip to a
+ *   quorum, but no disk write (thesis, section 6.4).
+ * - "lease": the same if clocks differ by at most `maxClockDriftPercent`, but a leader with a lease needs no round trip.
+ *   Without `leaseReads`, on a follower and for remote clients it is "linearizable".
+ * - "stale": whatever this node has applied. Costs nothing.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Consistency = "linearizable" | "lease" | "stale"
+
+/**
+ * The second argument of a query.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface QueryOptions {
+  /** Default: "linearizable". */
+  readonly consistency?: Consistency | undefined
+}
+
+/**
+ * The second argument of a command.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface CommandOptions {
+  /**
+   * A fencing token of `Leadership.run`. The command is applied only if no other leader was elected since. Otherwise it
+   * fails with `StaleToken`.
+   */
+  readonly token?: number | undefined
+  /**
+   * Overrides the option of the node or client. `false` suits an idempotent, urgent command such as a heartbeat, which
+   * then does not wait behind the other commands of the session. Ignored with a `token`.
+   */
+  readonly exactlyOnce?: boolean | undefined
+  /**
+   * For ten minutes, a call by the same caller with this key gets the first one's success or error, and is not applied.
+   * 1 to 255 printable ASCII characters; an anonymous caller's must be a random UUID. Fails with `IdempotencyKeyReused`
+   * for another command or payload, and with `Overloaded` if the caller has too many keys.
+   */
+  readonly idempotencyKey?: string | undefined
+}
+
+/**
+ * The second argument of a stream.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface StreamOptions<Item> {
+  /**
+   * Whether an item says that this node lacks what was asked for. A remote client then tries the other nodes, and emits
+   * the item only if none of them does better.
+   */
+  readonly isMiss?: ((item: Item) => boolean) | undefined
+}
+
+/** Fields with a constructor default can be left out. The caller computes them, so they may be random. */
+type Input<P> = unknown extends P
+  ? {}
+  : P extends AnyStruct
+    ? P["~type.make.in"]
+    : P extends Schema.Struct.Fields
+      ? Schema.Struct.MakeIn<P>
+      : {}
+
+type Method<P, A, E, Options> =
+  {} extends Input<P>
+    ? (payload?: Input<P>, options?: Options) => Effect.Effect<A, E | RaftError>
+    : (payload: Input<P>, options?: Options) => Effect.Effect<A, E | RaftError>
+
+type Followed<P, A, E> = {
+  /**
+   * A linearizable answer, also after a reconnect, and then each new one of that node. Answers that are replaced quickly may
+   * be left out, and the query's `error` ends the stream. A remote client continues at another node; in a node, the stream fails when the node stops
+   * or is not up to date (see `RaftNode.outdated`).
+   */
+  readonly changes: {} extends Input<P>
+    ? (payload?: Input<P>) => Stream.Stream<A, E | RaftError>
+    : (payload: Input<P>) => Stream.Stream<A, E | RaftError>
+}
+
+/**
+ * A remote client that loses its node calls `payload` again and continues at another one. So it must say where to
+ * resume; then no item is lost or repeated, unless an operator such as `Stream.buffer` reads ahead of the consumer.
+ */
+type StreamMethod<P, A> = (payload: () => Input<P>, options?: StreamOptions<A>) => Stream.Stream<A, RaftError>
+
+// The names come from the handlers: a method that has nothing but a handler is missing in the records of schemas.
+
+/**
+ * The methods for the commands of a definition. The compiler infers it, and names it in declaration files.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type CommandMethods<Out, P, A, E> = {
+  readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, CommandOptions>
+}
+
+/**
+ * The methods for the queries of a definition.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type QueryMethods<Out, P, A, E> = {
+  readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, QueryOptions> &
+    Followed<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>>
+}
+
+/**
+ * The methods for the streams of a definition.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type StreamMethods<Out, P, A> = {
+  readonly [K in keyof Out]: StreamMethod<At<P, K>, Success<At<A, K>>>
+}

@@ -1,0 +1,100 @@
+/** A feature is a contract with its handlers: a part of a machine's definition that can be written in a file of its own. */
+import * as Record from "effect/Record"
+import type { CertificateRole } from "../../../CertificateRole.ts"
+import type { Contract, Failure, Methods, Payload, Success } from "../../../Contract.ts"
+import type { QueryMeta } from "../model/ApplyMeta.ts"
+import { cronsKey } from "../model/CronsKey.ts"
+import type { Allow, Crons, ReadResult } from "./Definition.ts"
+import type { JobOptions } from "./JobPolicy.ts"
+
+type Commands<C> = Methods<C, "commands">
+type Queries<C> = Methods<C, "queries">
+type Jobs<C> = Methods<C, "jobs">
+
+type Tagged<All> = All extends unknown
+  ? { [K in keyof All & string]: { readonly _tag: K } & Payload<All[K]> }[keyof All & string]
+  : never
+
+/** The commands and jobs of the contracts in the union `C`, as values. */
+export type Item<C> = Extract<Tagged<Commands<C> | Jobs<C>>, { readonly _tag: string }>
+
+/** The names of the commands that need no more than the payload of `Job` and its last error. */
+type FailureCommand<All, Job> = All extends unknown
+  ? {
+      [K in keyof All]: Payload<Job> & { readonly error: string } extends Payload<All[K]> ? K : never
+    }[keyof All]
+  : never
+
+/** `Results` has the result of `apply` for each command, and `Others` is the union of the contracts in `schedules`. */
+export type Handlers<C, Others, State, ReadState, Meta, Results> = {
+  readonly [K in keyof Commands<C>]: {
+    readonly allow: Allow<ReadState, Payload<Commands<C>[K]>>
+    readonly apply: (state: State, payload: Payload<Commands<C>[K]>, meta: Meta) => Results[K & keyof Results]
+    readonly role?: CertificateRole
+    readonly freesSpace?: boolean
+  }
+} & {
+  readonly [K in keyof Queries<C>]: {
+    readonly allow: Allow<ReadState, Payload<Queries<C>[K]>>
+    readonly read: (
+      state: ReadState,
+      payload: Payload<Queries<C>[K]>,
+      meta: QueryMeta
+    ) => ReadResult<Success<Queries<C>[K]>, Failure<Queries<C>[K]>>
+  }
+} & {
+  readonly [K in keyof Jobs<C>]?: Omit<JobOptions, "onFailure"> & {
+    readonly onFailure?: FailureCommand<Commands<C | Others>, Jobs<C>[K]>
+  }
+}
+
+export interface Options<C, Others extends ReadonlyArray<Contract>> {
+  /** The contracts of other features of the machine, whose commands and jobs `meta.schedule`, `onFailure` and `crons` may name. */
+  readonly schedules?: Others
+  /** As in `Service`. The machine has the crons of its features and those of its class; their names must differ. */
+  readonly crons?: NoInfer<Crons<Item<C | Others[number]>>>
+}
+
+/**
+ * The result of `implement`, to be spread into the definition of a machine. The compiler infers it, and names it in declaration
+ * files. The results of the handlers are checked already, so here they have a type that fits everywhere.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Feature<C, State, ReadState = State> {
+  readonly commands: {
+    readonly [K in keyof Methods<C, "commands">]: Methods<C, "commands">[K] & {
+      readonly apply: (state: State) => never
+    }
+  }
+  readonly queries: {
+    readonly [K in keyof Methods<C, "queries">]: Methods<C, "queries">[K] & {
+      readonly read: (state: ReadState) => never
+    }
+  }
+  readonly jobs: Methods<C, "jobs">
+}
+
+export { cronsKey }
+
+/** Node runs TypeScript without checking its types, so this repeats what they require. */
+export const make = (contract: Contract, handlers: object, crons: object | undefined): object => {
+  const names = Object.keys({ ...contract.commands, ...contract.queries, ...contract.jobs })
+  const unknown = Object.keys(handlers).find((name) => !names.includes(name))
+  if (unknown !== undefined)
+    throw new Error(`implement: the contract has no "${unknown}"; expected one of: ${names.join(", ")}`)
+  const join = (kind: keyof Contract, required: ReadonlyArray<string>) =>
+    Record.map(contract[kind] ?? {}, (schemas, name) => {
+      const handler = (handlers as Record<string, Record<string, unknown>>)[name]
+      const missing = required.find((field) => typeof handler?.[field] !== "function")
+      if (missing !== undefined) throw new Error(`implement: "${name}" needs the function ${missing}`)
+      return { ...schemas, ...handler }
+    })
+  return {
+    commands: join("commands", ["apply", "allow"]),
+    queries: join("queries", ["read", "allow"]),
+    jobs: join("jobs", []),
+    ...(crons !== undefined && { [cronsKey]: crons })
+  }
+}

@@ -1,0 +1,44 @@
+/** The list of migrations in the definition of a state on disk. */
+import type { Migration } from "../model/OnDisk.ts"
+import type { MigrationBatch } from "../../raft/model/RaftMessage.ts"
+
+/** The metadata of every snapshot has a hash for each migration. */
+const maxMigrations = 2_000
+/** The pending migrations of a release are one message and one entry. */
+export const maxBatchBytes = 512 * 1024
+const maxNameLength = 100
+
+/** Such as "migration 3 (0002_prices)". */
+export const describeMigration = ({
+  name,
+  position
+}: {
+  readonly name: string | null | undefined
+  readonly position: number
+}): string => (typeof name === "string" ? `migration ${position} (${name})` : `migration ${position}`)
+
+/** Such as "migrations 3 to 5". */
+export const describeBatch = ({ migrations, position }: MigrationBatch): string =>
+  migrations.length === 1
+    ? describeMigration({ name: migrations[0]!.name, position })
+    : `migrations ${position} to ${position + migrations.length - 1}`
+
+/** The size of a migration in an entry. */
+export const measureBytes = (migration: Migration): number =>
+  new TextEncoder().encode(JSON.stringify(migration)).byteLength
+
+/** Throws if the list exceeds a limit. */
+export const checkMigrations = (machine: string, list: ReadonlyArray<Migration>): void => {
+  if (list.length > maxMigrations)
+    throw new Error(`${machine} has ${list.length} migrations; at most ${maxMigrations} are allowed`)
+  for (const [at, { name, sql }] of list.entries()) {
+    const where = `${machine}: ${describeMigration({ name, position: at + 1 })}`
+    const bytes = measureBytes({ name, sql })
+    if (bytes > maxBatchBytes)
+      throw new Error(
+        `${where} takes ${bytes} bytes; at most ${maxBatchBytes} are allowed. Split it, or load data with commands`
+      )
+    if (name !== undefined && name.length > maxNameLength)
+      throw new Error(`${where} has a name of more than ${maxNameLength} characters; shorten it`)
+  }
+}

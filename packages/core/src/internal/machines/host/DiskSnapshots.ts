@@ -1,0 +1,192 @@
+/**
+ * The snapshots of a node that has a state on disk (see database/DiskState): commits, marks and copies.
+ */
+import * as Bytes from "effect/Bytes"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import type { Copy } from "../model/OnDisk.ts"
+import * as RaftLog from "../../raft/consensus/RaftLog.ts"
+import * as LogIndex from "../../raft/model/LogIndex.ts"
+import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
+import type { SnapshotReader, SnapshotStore, StorageError } from "../../raft/ports/RaftStorage.ts"
+import * as BackupCheck from "../database/BackupCheck.ts"
+import { bytesOf, type DiskState } from "../database/DiskState.ts"
+import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
+import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { NodeState } from "../../raft/consensus/NodeState.ts"
+import type { Applier } from "../../raft/node/Applier.ts"
+import type { Replicas, ReplicasSnapshot } from "../replica/Replicas.ts"
+
+/** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
+const commitMillis = 100
+
+/** A restart replays fewer entries than this quickly, so their commit waits for more, for up to `maxIntervals`. */
+const fewEntries = 100
+const maxIntervals = 10
+
+/** Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they write at most 2.5 MB/s. */
+const tableBytesPerCommit = 256 * 1024
+
+/** While a copy is sent, the log may grow to this multiple of `snapshotTrailingBytes`. */
+const heldLogFactor = 4
+
+export interface DiskSnapshots {
+  /** Makes the state on disk durable, and then writes the snapshot of the machines in memory. */
+  readonly writer: (meta: SnapshotMeta) => ReturnType<SnapshotStore["writer"]>
+  /** A snapshot of all machines after the same entry: the last applied or a later one. */
+  readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
+  /**
+   * A snapshot of all machines for a peer, which then needs the entries after it. The peer may ask for any offset, so
+   * the machines in memory are encoded in advance.
+   */
+  readonly copyForPeer: Effect.Effect<SnapshotReader, StorageError, Scope.Scope>
+  /** Whether the log must not be compacted now, because a peer would need the next copy as soon as it has this one. */
+  readonly isLogHeld: () => boolean
+  /** Commits what is applied, when the log is durable up to there. */
+  readonly commit: Effect.Effect<void, StorageError>
+  /** Call it after every turn: wakes a commit that waits for the log to be durable. */
+  readonly onTurn: () => void
+  /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
+  readonly run: Effect.Effect<never, StorageError>
+}
+
+/** What commits and copies need of their node. */
+interface CommittingNode {
+  readonly replicas: Replicas
+  readonly config: ResolvedConfig
+  readonly state: () => NodeState
+  /** Opens when the state has passed the start check. */
+  readonly checked: Latch.Latch
+  readonly health: { readonly isDiverged: boolean }
+}
+
+export const make = (
+  node: CommittingNode,
+  disk: DiskState,
+  applier: Applier,
+  describe: (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta
+): DiskSnapshots => {
+  const { replicas } = node
+  const replica = replicas.onDisk!
+  const backupCheck = BackupCheck.make(disk.machine)
+  let copiesForPeers = 0
+  const persisted = Latch.makeUnsafe(false)
+  /** Held for a commit, and from the commit of a copy until later ones no longer affect that copy. */
+  const committing = Semaphore.makeUnsafe(1)
+  /** The files make one copy at a time, and commits must not be held while it waits for another. */
+  const copying = Semaphore.makeUnsafe(1)
+
+  /**
+   * An entry is applied when a quorum has it, which may be before this node's own fsync. If the files were committed beyond
+   * the durable log, a power failure would leave no entries with which the other machines could reach their position.
+   */
+  const awaitDurableLog: Effect.Effect<void> = Effect.suspend(() => {
+    if (node.state().durability.durableIndex >= applier.appliedIndex()) return Effect.void
+    persisted.closeUnsafe()
+    return Effect.andThen(persisted.await, awaitDurableLog)
+  })
+
+  const position = () => {
+    const { configurations, log } = node.state()
+    const index = applier.appliedIndex()
+    // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer known.
+    const isKnown = index >= log.base.index && Snapshotter.hasMembershipAt(configurations, index)
+    return isKnown && index > disk.index ? replicas.position(describe) : undefined
+  }
+
+  /** Commits, and runs `then` before the next entry is applied. */
+  const commitThen = <A>(then: () => A) =>
+    disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(position)), Effect.map(then)))
+  const commit = committing.withPermit(commitThen(() => undefined))
+
+  const commitLater = Effect.gen(function* () {
+    yield* applier.appliedBeyond(replica.lifecycle() === "Absent" ? applier.appliedIndex() : disk.index)
+    const tableBytes = disk.position?.tables.byteLength ?? 0
+    yield* Effect.sleep(commitMillis * Math.max(1, tableBytes / tableBytesPerCommit))
+    for (let waited = 1; waited < maxIntervals && applier.appliedIndex() - disk.index < fewEntries; waited++)
+      yield* Effect.sleep(commitMillis)
+    yield* commit
+  })
+
+  /** Captures the machines in memory and the files at the same index. */
+  const captureAll = Effect.gen(function* () {
+    // After a restart the machines in memory first catch up with the files.
+    const first = Math.max(1, disk.index, node.state().log.base.index)
+    yield* applier.appliedBeyond(first - 1)
+    let isHeld = false
+    const release = Effect.suspend(() => {
+      if (!isHeld) return Effect.void
+      isHeld = false
+      return Effect.asVoid(committing.release(1))
+    })
+    return yield* Effect.gen(function* () {
+      yield* Effect.uninterruptibleMask((restore) =>
+        Effect.map(restore(committing.take(1)), () => (isHeld = true))
+      )
+      const taken = yield* commitThen(replicas.snapshot)
+      const snapshot: MachineSnapshot = { meta: describe(taken), chunks: taken.chunks }
+      const hasFiles = taken.machines.at(-1)?.name === replica.machine.name
+      return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }
+    }).pipe(Effect.ensuring(release))
+  }).pipe((effect) => copying.withPermit(effect))
+
+  const copyForPeer = Effect.gen(function* () {
+    yield* Effect.acquireRelease(
+      Effect.sync(() => copiesForPeers++),
+      () => Effect.sync(() => copiesForPeers--)
+    )
+    // The copy needs a commit. This peer may be the only one with which the state could be checked, so the wait is limited.
+    if (!node.checked.isOpen() && applier.appliedIndex() > disk.index)
+      yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
+    const { files, snapshot } = yield* captureAll
+    // The peer will side with this node, because it gets its state. Two copies of a damaged one would outvote the healthy node.
+    const finding = node.health.isDiverged && files.checkIntegrity ? yield* files.checkIntegrity : undefined
+    if (finding !== undefined)
+      return yield* disk.reportDamage(
+        `the database differs from that of another node, and its check reports "${finding}"`
+      )
+    return toReader(snapshot.meta, yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks), files)
+  })
+
+  return {
+    writer: (meta) => Effect.andThen(commit, disk.markWriter(meta)),
+    backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
+      meta: snapshot.meta,
+      chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
+    })),
+    copyForPeer,
+    commit,
+    isLogHeld: () => {
+      if (copiesForPeers === 0) return false
+      const { config, log } = node.state()
+      const logBytes = RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), log.lastIndex)
+      return logBytes < heldLogFactor * config.snapshotTrailingBytes
+    },
+    onTurn: () => void persisted.openUnsafe(),
+    run: Effect.raceAllFirst([
+      node.checked.whenOpen(Effect.forever(commitLater)),
+      disk.failure,
+      backupCheck.run
+    ])
+  }
+}
+
+type Files = Pick<Copy, "checkIntegrity" | "read" | "sizeBytes">
+
+const noFiles: Files = { sizeBytes: 0, read: () => Effect.succeed(new Uint8Array()) }
+
+/** Reads the chunks, followed by the copy of the files. */
+const toReader = (meta: SnapshotMeta, chunks: ReadonlyArray<Uint8Array>, files: Files): SnapshotReader => {
+  const head = Bytes.concat(chunks)
+  return {
+    meta,
+    sizeBytes: head.byteLength + files.sizeBytes,
+    read: (offset, maxBytes) =>
+      offset < head.byteLength || files.sizeBytes === 0
+        ? Effect.succeed(head.subarray(offset, offset + maxBytes))
+        : files.read(offset - head.byteLength, maxBytes)
+  }
+}

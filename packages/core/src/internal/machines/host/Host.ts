@@ -1,0 +1,116 @@
+/**
+ * What the parts above Raft share: a Raft node, and the state machines that it hosts.
+ */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as MutableRef from "effect/MutableRef"
+import * as Scope from "effect/Scope"
+import * as Monotonic from "../../../Monotonic.ts"
+import type { RaftLog } from "../../raft/consensus/RaftLog.ts"
+import * as KeptAnswers from "../live/KeptAnswers.ts"
+import * as LogIndex from "../../raft/model/LogIndex.ts"
+import type { ArchiveStatus } from "../model/RaftStatus.ts"
+import * as Signature from "../../raft/model/Signature.ts"
+import type { RecordedDigests } from "../../raft/model/StateDigest.ts"
+import * as V8Version from "../model/V8Version.ts"
+import * as Raft from "../../raft/Raft.ts"
+import * as Recovery from "../../raft/node/Recovery.ts"
+import type { Supervisor } from "../../raft/node/Supervisor.ts"
+import * as EngineCheck from "../database/EngineCheck.ts"
+import * as Releases from "../database/Releases.ts"
+import * as Admission from "../replica/Admission.ts"
+import * as MigrationGate from "../replica/MigrationGate.ts"
+import * as Replica from "../replica/Replica.ts"
+import { Replicas } from "../replica/Replicas.ts"
+import * as SlowSteps from "../replica/SlowSteps.ts"
+import * as SupportedVersion from "../replica/SupportedVersion.ts"
+import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
+import * as MachineRecovery from "./MachineRecovery.ts"
+
+/** The options of a node. The caller has checked all ids. */
+export interface Options
+  extends Omit<Raft.Options, "location" | "machines" | "prepared" | "store">, MachineRecovery.Options {
+  readonly release?: string | undefined
+  readonly attributes: Readonly<Record<string, string>>
+}
+
+/** The archiver of a node (see ArchiveSource). Its functions run in the node's fibers, and must not throw. */
+export interface ArchiveObserver {
+  /** Called after each batch, before a snapshot can remove its entries, and before a caller gets its reply and may stop the node. */
+  readonly onApplied: (log: RaftLog, appliedIndex: LogIndex.LogIndex) => void
+  readonly onConfirmed: (digests: RecordedDigests) => void
+  /** At `index`, a member had a different state than the majority. */
+  readonly onOutvoted: (index: number) => void
+  readonly status: () => ArchiveStatus
+}
+
+export type Host = Effect.Success<ReturnType<typeof make>>
+
+/** Recovers the state machines and their node from the store. Run it in the Scope of the supervisor. */
+export const make = Effect.fnUntraced(function* (options: Options, supervisor: Supervisor) {
+  const { address, attributes, clusterName, config, groupId, machines, nodeId } = options
+  const clock = yield* Clock.Clock
+  const store = yield* Recovery.openStore({ clusterName, groupId, nodeId })
+  const { digests, disk, history, prepared } = yield* MachineRecovery.prepare(store, options)
+  const slowSteps = SlowSteps.make({
+    electionTimeoutMillis: config.electionTimeoutMillis,
+    nowMillis: () => Monotonic.millisOf(clock),
+    warn: (message) => supervisor.runFork(Effect.logWarning(message))
+  })
+  const keptAnswers = KeptAnswers.make(config.maxLiveQueryBytes, supervisor.runFork)
+  const replicas = yield* Effect.try({
+    try: () =>
+      new Replicas(
+        machines.map((machine) => SlowSteps.timed(machine, slowSteps.time)),
+        disk,
+        (machine, files) => Replica.make(machine, files, keptAnswers)
+      ),
+    catch: (cause) => SnapshotRestorer.failure(disk?.position?.meta.lastIndex ?? LogIndex.zero, cause)
+  })
+  const lastScope = yield* Scope.fork(supervisor.scope)
+
+  const v8 = V8Version.read()
+  const engine = machines.find(({ kind }) => kind === "Disk")?.evaluation?.engine()
+  const release = Releases.toAttributes(machines, options.release)
+  const introduction = {
+    location: [address ?? "an unknown address", ...Object.values(attributes)].join(", "),
+    machines: machines.map(({ name, signatures }) => ({
+      name,
+      signatureHashes: signatures().map((signature) => signature && Signature.hash(signature))
+    })),
+    attributes: {
+      ...attributes,
+      ...release,
+      ...SupportedVersion.toAttributes(machines, config),
+      ...(v8 !== undefined && { [V8Version.attribute]: v8 }),
+      ...EngineCheck.attributesOf(engine)
+    }
+  }
+  const raft = yield* Raft.make({ ...options, ...introduction, store, prepared }, supervisor)
+  const { node, peers } = raft
+  const { state } = node
+  const { attributesOf } = peers.endpoint
+  const { bootstrapMachines = [], storeId } = node.recovered.identity
+  if (disk !== undefined) disk.storeId = storeId
+  const admission = Admission.make({ bootstrapMachines, state, attributesOf })
+
+  return {
+    ...node,
+    raft,
+    replicas,
+    /** The state on disk; absent if all states are in memory. */
+    disk,
+    /** What the node found in its store when it started. */
+    recovered: { ...node.recovered, digests, history },
+    v8,
+    engine,
+    slowSteps,
+    admission,
+    migrationGate: MigrationGate.make(node, replicas, admission),
+    releases: Releases.make({ own: release, state, connected: peers.connected, attributesOf }),
+    /** Empty without an archive. */
+    archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
+    /** Closes after the node's fibers and connections, and before its store. */
+    lastScope
+  }
+})

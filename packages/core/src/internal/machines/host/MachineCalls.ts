@@ -1,0 +1,192 @@
+/**
+ * The path of a proposal before it reaches Raft. It is checked, it waits until its machine exists and has its migrations, and
+ * if that machine is a database, the evaluator runs its handler and proposes what that has written.
+ */
+import * as Effect from "effect/Effect"
+import { CommandFailed, MachineNotActive, NotLeader, type RaftErrorReason } from "../../../RaftError.ts"
+import type { Application } from "../../raft/Application.ts"
+import * as PendingCalls from "../../raft/calls/PendingCalls.ts"
+import type { CheckedEntry, ForwardingNode, Outcome } from "../../raft/calls/Proposals.ts"
+import * as NodeState from "../../raft/consensus/NodeState.ts"
+import * as Evaluator from "../database/Evaluator.ts"
+import type { NodeId } from "../../raft/model/NodeId.ts"
+import type { ForwardProposal } from "../../raft/model/RaftMessage.ts"
+import { toPayload } from "../model/UpgradeEntry.ts"
+import type { Offer } from "../../raft/node/Calls.ts"
+import * as ProposalSpans from "./ProposalSpans.ts"
+import * as Handover from "../database/Handover.ts"
+import * as ProposalCheck from "../replica/ProposalCheck.ts"
+import { encodeApplied } from "../replica/Replies.ts"
+import type { Host } from "./Host.ts"
+
+export interface MachineCalls
+  extends
+    Pick<ForwardingNode, "forward" | "propose">,
+    Required<Pick<Application, "onStop" | "proposeForwarded">> {
+  /** Proposes entries in one turn, and reports the outcome of each, by its position, as soon as it is known. */
+  readonly proposeAll: (
+    entries: ReadonlyArray<CheckedEntry>,
+    report: (position: number, outcome: Outcome) => void
+  ) => Effect.Effect<void>
+  /** Validates and decodes a proposal. Call it before `propose`. */
+  readonly check: Handover.Check
+  /** Answers a leader that only asks whether this node understands a command (see `Handover`). `false` for a real command. */
+  readonly answerProbe: (from: NodeId, message: ForwardProposal) => boolean
+  readonly onStepDown: () => void
+}
+
+export const make = Effect.fnUntraced(function* (node: Host) {
+  const { admission, config, migrationGate: gate, nowMillis, proposals, replicas, supervisor } = node
+  const { applier, calls, peers } = node.raft
+  const { admin, forwarder, submit } = calls
+  const replicaOf = ({ machine }: CheckedEntry) => replicas.get(machine!)!
+  const withSpan = yield* ProposalSpans.make({
+    nameOf: (entry) => replicaOf(entry).machine.name,
+    ...node.owner
+  })
+
+  /** Why the machine of an entry does not exist. Only the leader knows whether all members have it. */
+  const checkMachine = ({ kind, machine: id }: CheckedEntry): RaftErrorReason | undefined => {
+    const replica = replicas.get(id!)
+    if (replica === undefined) return undefined
+    const { lifecycle, machine } = replica
+    if (replica === gate.pending && needsHandlers(kind)) return gate.refusal()
+    if (lifecycle() === "Present") return undefined
+    if (lifecycle() === "Removed")
+      return new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] })
+    const state = node.state()
+    if (!admission.isWaiting(replica)) return undefined
+    // An entry that is not applied yet may have created the machine.
+    if (state.role._tag !== "Leader" || applier.appliedIndex() < state.role.termStartIndex)
+      return new NotLeader({ leader: state.role._tag === "Leader" ? null : NodeState.leaderOf(state) })
+    const lacking = admission.lacking(machine)
+    if (lacking.length > 0) return new MachineNotActive({ machine: machine.name, isRemoved: false, lacking })
+    // `afterCreation` has failed, and this entry would create the machine at version 0.
+    return machine.firstVersion > 0 && kind !== "Upgrade" ? new NotLeader({ leader: null }) : undefined
+  }
+
+  const offerToActor: Offer = (proposal) => checkMachine(proposal) ?? calls.offerToActor(proposal)
+
+  const evaluated = replicas.all.find(({ machine }) => machine.kind === "Disk")
+  const evaluator =
+    evaluated &&
+    (yield* Evaluator.make({
+      ...node,
+      replica: evaluated,
+      checkDuration: node.slowSteps.check,
+      appliedClock: () => replicas.clock,
+      appliedBeyond: applier.appliedBeyond,
+      submit: (entry) => submit(entry, "Applied", offerToActor)
+    }))
+
+  /** A command of a state on disk goes to the evaluator, which submits what its handler has done. */
+  const offer: Offer =
+    evaluator === undefined
+      ? offerToActor
+      : (proposal) =>
+          evaluator.accepts(proposal)
+            ? (checkMachine(proposal) ?? evaluator.offer(proposal))
+            : offerToActor(proposal)
+
+  /** The first calls of a machine wait for its migrations, or if its earlier versions were deleted, for an `Upgrade`. */
+  const afterCreation = <A, E>(entry: CheckedEntry | undefined, call: () => Effect.Effect<A, E>) =>
+    Effect.suspend(() => {
+      const replica = entry && replicaOf(entry)
+      // If the wait fails, the call is refused too.
+      if (replica !== undefined && replica === gate.pending && needsHandlers(entry!.kind))
+        return Effect.flatMap(Effect.result(gate.wait), call)
+      if (
+        replica?.lifecycle() !== "Absent" ||
+        replica.machine.firstVersion === 0 ||
+        entry!.kind === "Upgrade"
+      )
+        return call()
+      const { firstVersion, id } = replica.machine
+      const creation = submit(
+        { kind: "Upgrade", machine: id, payload: toPayload(firstVersion) },
+        "Applied",
+        offer
+      )
+      // If the creation fails, the call is refused too.
+      return Effect.flatMap(Effect.result(proposals.await(creation)), call)
+    })
+
+  const propose: MachineCalls["propose"] = (entry, caller, until = "Applied") =>
+    withSpan(
+      afterCreation(entry, () => proposals.await(submit(entry, until, offer))),
+      entry,
+      caller
+    )
+
+  const proposeAll: MachineCalls["proposeAll"] = (entries, report) =>
+    afterCreation(entries[0], () =>
+      proposals.awaitEach(
+        entries.map((entry) => submit(entry, "Applied", offer)),
+        report
+      )
+    )
+
+  const checkProposal = ProposalCheck.make(node.owner.nodeId, config, replicas)
+  const released = replicas.listed.find(({ machine }) => machine.api !== undefined)
+  const handover =
+    released &&
+    (yield* Handover.make({
+      machine: released.machine,
+      releases: node.releases,
+      check: checkProposal,
+      state: node.state,
+      nowMillis,
+      isHealthy: () => node.health.current().state === "Healthy"
+    }))
+  const check = handover?.check ?? checkProposal
+  if (handover !== undefined)
+    yield* supervisor.fork(
+      "handover",
+      handover.run({ forward: forwarder.forward, transferLeadership: admin.transferLeadership })
+    )
+  if (evaluator !== undefined) {
+    const timeouts = { timeoutMillis: config.requestTimeoutMillis, nowMillis, calls: [evaluator.timeouts] }
+    yield* supervisor.fork("evaluator", evaluator.run)
+    yield* supervisor.fork("evaluatorTimeouts", PendingCalls.runTimeouts(timeouts))
+  }
+
+  const machineCalls: MachineCalls = {
+    propose,
+    proposeAll,
+    check,
+    forward: (leader, term, proposal) =>
+      Effect.map(forwarder.forward(leader, term, proposal), (outcome) => {
+        if (outcome._tag !== "Failed" || outcome.reason._tag !== "MachineNotActive") return outcome
+        // A leader that lacks the machine knows only its id.
+        const { isRemoved, lacking } = outcome.reason
+        return {
+          ...outcome,
+          reason: new MachineNotActive({ machine: replicaOf(proposal).machine.name, isRemoved, lacking })
+        }
+      }),
+    proposeForwarded: (proposal, from, caller) => {
+      const checked = check(proposal, from)
+      if ("_tag" in checked) return Effect.fail(checked)
+      return Effect.flatMap(propose(checked, caller), (applied) => {
+        const reply = encodeApplied(replicaOf(checked).machine, applied)
+        return reply instanceof CommandFailed ? Effect.fail(reply) : Effect.succeed({ ...applied, reply })
+      })
+    },
+    answerProbe: (from, message) => {
+      const reason = handover?.answerProbe(from, message)
+      if (reason === undefined) return false
+      const { requestId, term } = message
+      peers.send(from, { _tag: "ForwardReply", term, requestId, outcome: { _tag: "Failed", reason } })
+      return true
+    },
+    onStepDown: () => evaluator?.onStepDown(),
+    onStop: (reason) => {
+      evaluator?.failAll(reason)
+      gate.failAll(reason)
+    }
+  }
+  return machineCalls
+})
+
+const needsHandlers = (kind: CheckedEntry["kind"]): boolean =>
+  kind === "Command" || kind === "Session" || kind === "Schedule"

@@ -1,0 +1,47 @@
+/**
+ * The state machines of a node as Raft's `Application`: each member of that port leads from here to the part that has it.
+ */
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import type { Application } from "../../raft/Application.ts"
+import * as MessageCheck from "../../raft/consensus/MessageCheck.ts"
+import * as Migrator from "./Migrator.ts"
+import * as StateChecks from "./StateChecks.ts"
+import * as EngineCheck from "../database/EngineCheck.ts"
+import type { Host } from "./Host.ts"
+import * as MachineApplier from "./MachineApplier.ts"
+import * as MachineCalls from "./MachineCalls.ts"
+import * as MachineSnapshots from "./MachineSnapshots.ts"
+
+export const make = Effect.fnUntraced(function* (node: Host) {
+  const calls = yield* MachineCalls.make(node)
+  const snapshots = yield* MachineSnapshots.make(node)
+  const { onDisk } = snapshots
+  const checks = yield* StateChecks.make(node, onDisk)
+  const { tookEffect, ...applier } = MachineApplier.make(node, checks, onDisk)
+  const migrationRequests = yield* Migrator.makeRequests
+  const checkEngines = EngineCheck.make(node.engine, node.raft.peers.endpoint)
+
+  const application: Application = {
+    ...applier,
+    snapshot: snapshots.snapshot,
+    snapshotHints: snapshots.snapshotHints,
+    copyForPeer: onDisk?.copyForPeer,
+    proposeForwarded: calls.proposeForwarded,
+    onTurn: (turn) => {
+      if (turn.before.role._tag === "Leader" && turn.after.role._tag !== "Leader") calls.onStepDown()
+      onDisk?.onTurn()
+      const warnings = checkEngines(turn)
+      if (warnings !== undefined) node.supervisor.runFork(warnings)
+    },
+    onMessage: (from, message) => {
+      if (message._tag === "ForwardProposal") return calls.answerProbe(from, message)
+      if (message._tag === "ForwardReply" || !MessageCheck.isMember(node.state(), from)) return false
+      if (message._tag === "RequestMigration") Queue.offerUnsafe(migrationRequests, message)
+      else checks.onMessage(from, message)
+      return true
+    },
+    onStop: calls.onStop
+  }
+  return { application, calls, snapshots, checks, migrationRequests, tookEffect }
+})

@@ -1,0 +1,165 @@
+/**
+ * Has the cluster apply the migrations that this binary lists and the state lacks, all in one entry.
+ *
+ * The node sends them to the leader, which proposes them even if its own binary is older. Only members can send that
+ * message. It has no reply: the node sees the outcome when it applies the entry, and asks again until then.
+ */
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import { MigrationFailed } from "../../../RaftError.ts"
+import * as NodeState from "../../raft/consensus/NodeState.ts"
+import { describeBatch, describeMigration, maxBatchBytes } from "../definition/MigrationList.ts"
+import { until } from "../../raft/model/Condition.ts"
+import * as ErrorText from "../../raft/model/ErrorText.ts"
+import type { MigrationBatch, RequestMigration } from "../../raft/model/RaftMessage.ts"
+import * as EngineCheck from "../database/EngineCheck.ts"
+import * as MigrationHistory from "../database/MigrationHistory.ts"
+import type { Replica } from "../replica/Replica.ts"
+import type { Host } from "./Host.ts"
+import type { ProposingNode } from "../../raft/calls/Proposals.ts"
+
+/** The requests that this node has got as the leader. One that is dropped is sent again. */
+export type Requests = Queue.Queue<RequestMigration>
+
+export const makeRequests: Effect.Effect<Requests> = Queue.sliding<RequestMigration>(16)
+
+/** Proposes one request at a time, so that the requests of several nodes make one entry. */
+export const serve = Effect.fnUntraced(function* (
+  calls: ProposingNode,
+  replica: Replica,
+  requests: Requests
+) {
+  const { machine, migrations } = replica
+  const own = new Set(MigrationHistory.hashList(machine.migrations!.list))
+  while (true) {
+    const { batch, machine: id } = yield* Queue.take(requests)
+    if (id !== machine.id || MigrationHistory.isSettled(migrations(), batch)) continue
+    const earlier = migrations().failures
+    // If the proposal fails, its sender asks again.
+    yield* Effect.result(calls.propose(MigrationHistory.toEntry(machine, batch)))
+    // The failure of one of this binary's own migrations stops the node, which logs it.
+    const unreported = migrations().failures.filter(
+      (failure) => !earlier.includes(failure) && !own.has(failure.hash)
+    )
+    for (const failure of unreported)
+      yield* Effect.logWarning(
+        ErrorText.escape(
+          `${machine.name}: ${describeMigration(failure)} has failed, and changed nothing: ${failure.error}`
+        )
+      )
+  }
+})
+
+/** Names this node's engine in the log whenever it becomes the leader after one with a different engine. Its evaluator waits for that. */
+export const announceEngine = Effect.fnUntraced(function* (
+  node: Host,
+  calls: ProposingNode,
+  replica: Replica
+) {
+  let checkedTerm = 0
+  while (true) {
+    yield* until(node.status, ({ role, term }) => role === "Leader" && term > checkedTerm)
+    const { currentTerm } = node.state()
+    yield* until(node.applied, (applied) => applied > 0 && node.replicas.clock.term >= currentTerm)
+    if (replica.lifecycle() === "Removed" || !replica.replayCheck!.differsFrom()) checkedTerm = currentTerm
+    else if (!(yield* Effect.isSuccess(calls.propose(MigrationHistory.toEntry(replica.machine, "None")))))
+      yield* Effect.sleep(node.config.heartbeatIntervalMillis)
+  }
+})
+
+/** Whether the database is still being created: it has at most a part of its first list, and no command has written to it since. */
+const isNew = ({ migrations, stateName }: Replica): boolean =>
+  migrations().hashes.length === 0 || (migrations().isPartial === true && stateName()?.[0] === 0)
+
+/** Why the cluster will not apply these pending migrations. */
+const findRefusal = (replica: Replica, batch: MigrationBatch): MigrationFailed | undefined => {
+  const { machine, migrations } = replica
+  const failure = MigrationHistory.findFailure(migrations(), batch)
+  if (failure !== undefined)
+    return new MigrationFailed({
+      machine: machine.name,
+      migration: describeMigration(failure),
+      detail: failure.error
+    })
+  if (!batch.isPartial || isNew(replica)) return undefined
+  return new MigrationFailed({
+    machine: machine.name,
+    migration: `migrations ${batch.position} to ${machine.migrations!.list.length}`,
+    detail: `together they exceed the ${maxBatchBytes} bytes of one transaction`,
+    lastThatFits: batch.position + batch.migrations.length - 1
+  })
+}
+
+/** Opens the gate when the state has all migrations of this binary. Fails, which stops the node, if it never will. */
+export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, requests: Requests) {
+  const { calls, peers, statusWatch } = node.raft
+  const { lifecycle, machine, migrations } = replica
+  const { list } = machine.migrations!
+  const hashes = MigrationHistory.hashList(list)
+  const countApplied = () => migrations().hashes.length
+  const findChanged = () => MigrationHistory.findChanged(machine.name, migrations(), list, hashes)
+  const isDecided = () =>
+    lifecycle() === "Removed" || countApplied() >= list.length || findChanged() !== undefined
+  const startIndex = node.state().commitIndex
+  let loggedPosition: number | undefined
+
+  const request = Effect.fnUntraced(function* (batch: MigrationBatch) {
+    const state = node.state()
+    const leader = NodeState.leaderOf(state)
+    if (leader === null) return
+    // Those voters would stop at the entry, and might take the quorum with them.
+    const mismatch = EngineCheck.checkVoters(
+      machine,
+      state,
+      peers.endpoint.attributesOf,
+      describeBatch(batch)
+    )
+    if (mismatch !== undefined && !isNew(replica)) return yield* mismatch
+    // A new cluster gets its whole list, which is no news.
+    if (batch.position !== loggedPosition && node.recovered.history !== "None")
+      yield* Effect.logInfo(`${machine.name}: waiting for ${describeBatch(batch)}`)
+    loggedPosition = batch.position
+    const message = {
+      _tag: "RequestMigration",
+      term: state.currentTerm,
+      machine: machine.id,
+      batch
+    } as const
+    if (leader === state.self) yield* Queue.offer(requests, message)
+    else peers.send(leader, message)
+  })
+
+  const requestOrFail = Effect.fnUntraced(function* (batch: MigrationBatch) {
+    const history = migrations()
+    const refusal = findRefusal(replica, batch)
+    if (refusal === undefined) return yield* request(batch)
+    // Entries that this node has not applied yet may have some of the migrations, or an operator's request for a retry.
+    const isCurrent = yield* Effect.isSuccess(calls.confirmRead({ mayUseLease: false }))
+    if (isCurrent && migrations() === history) return yield* refusal
+  })
+
+  const requestAll = Effect.gen(function* () {
+    // The only voter passes its check before it has replayed its log.
+    yield* until(node.applied, (applied) => applied >= startIndex)
+    // A machine that is being added waits for all members. If this node were not ready, the rollout would not reach them.
+    if (node.migrationGate.isAdding()) node.health.isMigrating = false
+    yield* until(node.applied, () => !node.admission.isWaiting(replica))
+    while (!isDecided()) {
+      const history = migrations()
+      const retry = statusWatch.next(node.nowMillis() + node.config.electionTimeoutMillis)
+      yield* requestOrFail(MigrationHistory.toBatch(list, countApplied()))
+      yield* Effect.raceFirst(
+        until(node.applied, () => migrations() !== history),
+        retry
+      )
+    }
+  })
+
+  node.health.isMigrating = true
+  // The log may have the migrations already. Only a request needs the start check.
+  if (!isDecided()) yield* Effect.raceFirst(until(node.applied, isDecided), node.checked.whenOpen(requestAll))
+  const changed = findChanged()
+  if (changed !== undefined) return yield* changed
+  node.health.isMigrating = false
+  node.migrationGate.open()
+})

@@ -1,0 +1,104 @@
+/**
+ * Starts the fibers that check a node's state: when it starts (see StartCheck), and while it runs (see ConsistencyCheck).
+ */
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import type * as Scope from "effect/Scope"
+import * as NodeState from "../../raft/consensus/NodeState.ts"
+import type { NodeId } from "../../raft/model/NodeId.ts"
+import type { RaftMessage } from "../../raft/model/RaftMessage.ts"
+import * as V8Version from "../model/V8Version.ts"
+import type { DiskSnapshots } from "./DiskSnapshots.ts"
+import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
+import type { Host } from "./Host.ts"
+import * as PeerDirectory from "../../raft/peers/PeerDirectory.ts"
+import * as StartCheck from "../checks/StartCheck.ts"
+
+export interface StateChecks extends Pick<StartCheck.StartCheck, "replayed"> {
+  readonly consistencyCheck: ConsistencyCheck.ConsistencyCheck
+  readonly startCheck: StartCheck.StartCheck
+  /** Handles `RequestCheck` and `StateDigest` from a member. */
+  readonly onMessage: (from: NodeId, message: RaftMessage) => void
+  /** Forks the check of the start. */
+  readonly start: (catchUp: StartCheck.Peers["catchUp"]) => Effect.Effect<unknown, never, Scope.Scope>
+}
+
+export const make = Effect.fnUntraced(function* (node: Host, onDisk: DiskSnapshots | undefined) {
+  const { lastScope, replicas } = node
+  const { applier, calls, peers } = node.raft
+  const { fork } = node.supervisor
+  const self = node.owner.nodeId
+  const startCheck = StartCheck.make(node, replicas)
+  const record = yield* StartCheck.startRecording(node, replicas, lastScope, {
+    identity: peers.handshakes.identity,
+    commit: onDisk?.commit ?? Effect.void
+  })
+
+  /** Requests for a `Check` entry. Simultaneous ones share an entry; if that is refused or lost, the node asks again. */
+  const requests = yield* Queue.dropping<void>(1)
+  const requestCheck = (): void => {
+    const leader = NodeState.leaderOf(node.state())
+    if (leader === self) Queue.offerUnsafe(requests, undefined)
+    else if (leader !== null) peers.send(leader, { _tag: "RequestCheck", term: node.state().currentTerm })
+  }
+  const compareV8 = (others: ReadonlyArray<NodeId>) =>
+    V8Version.findDifference(
+      node.v8,
+      others.map((peer) => peers.endpoint.attributesOf(peer)[V8Version.attribute])
+    )
+
+  const database = replicas.all.find(({ machine }) => machine.kind === "Disk")?.machine.name
+  const consistencyCheck = yield* ConsistencyCheck.make({
+    self,
+    intervalMillis: node.config.consistencyCheckIntervalMillis,
+    electionTimeoutMillis: node.config.electionTimeoutMillis,
+    replayedIndex: node.state().commitIndex,
+    nowMillis: node.nowMillis,
+    membership: () => node.state().membership,
+    isChecked: () => node.checked.isOpen(),
+    broadcast: (report) => {
+      const message = { _tag: "StateDigest", term: node.state().currentTerm, ...report } as const
+      for (const peer of PeerDirectory.peers(node.state()).keys()) peers.send(peer, message)
+    },
+    onConfirmed: (digests) => {
+      record(digests)
+      node.archive.current?.onConfirmed(digests)
+    },
+    onOutvoted: (index) => node.archive.current?.onOutvoted(index),
+    setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
+    requestCheck,
+    database,
+    compareV8
+  })
+  yield* fork("consistencyCheck", consistencyCheck.run)
+
+  const propose = Effect.result(calls.propose({ kind: "Check", payload: new Uint8Array() }))
+  yield* fork("checkEntries", Effect.forever(Effect.andThen(Queue.take(requests), propose)))
+
+  const onChecked = Effect.sync(() => {
+    if (node.recovered.history === "Accept") record(undefined)
+    consistencyCheck.onChecked()
+  })
+
+  const checks: StateChecks = {
+    consistencyCheck,
+    startCheck,
+    replayed: startCheck.replayed,
+    onMessage: (from, message) => {
+      if (message._tag === "StateDigest") consistencyCheck.onReport(from, message)
+      else if (message._tag === "RequestCheck") Queue.offerUnsafe(requests, undefined)
+    },
+    start: (catchUp) => {
+      const run = startCheck.run({
+        ...consistencyCheck,
+        catchUp,
+        compareV8,
+        database,
+        requestCheck,
+        restoredIndex: applier.restoredIndex
+      })
+      return fork("startCheck", Effect.andThen(run, onChecked))
+    }
+  }
+  return checks
+})

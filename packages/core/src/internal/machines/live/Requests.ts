@@ -1,0 +1,102 @@
+/** Serves the encoded queries and subscriptions of callers from the applied state, after checking their access. */
+import * as Envelope from "../model/Envelope.ts"
+import * as Sender from "../model/Sender.ts"
+import type { Exit, Subscribe, Subscription, Tagged } from "../model/Handler.ts"
+import * as Authorization from "../definition/Authorization.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
+import type { LiveQueries } from "./LiveQueries.ts"
+import * as RemoteState from "./RemoteState.ts"
+import * as RemoteStreams from "./RemoteStreams.ts"
+import { type Machine, stateQuery } from "../definition/Machine.ts"
+import * as Versions from "../definition/Versions.ts"
+import type { Caller } from "../../../Caller.ts"
+import type { AfterCatchUp } from "./FirstAnswers.ts"
+
+/** Returns the encoded answer. Throws if the query is invalid, and `AccessDenied` or `Forbidden` if the caller may not ask it. */
+export const ask = (
+  machine: Machine,
+  applied: AppliedState,
+  query: Uint8Array,
+  caller?: Caller
+): Uint8Array => {
+  const asked = machine.query.decode(query)
+  const meta = authorize(machine, applied, asked, caller)
+  return asked._tag === stateQuery
+    ? RemoteState.firstItem(applied, machine)
+    : Versions.answer(machine, applied.current, asked, meta)
+}
+
+/** Like {@link ask}, for a method of `machine` itself in this process, which needs no bytes. */
+export const askInProcess = (
+  machine: Machine,
+  applied: AppliedState,
+  query: Uint8Array,
+  caller?: Caller
+): Exit => {
+  const asked = machine.query.decode(query)
+  const meta = authorize(machine, applied, asked, caller)
+  const { current } = applied
+  return current.version === machine.version
+    ? machine.copyAnswer(asked._tag, machine.runQuery(current.state, asked, meta))
+    : machine.decodeAnswer(asked._tag, Versions.answer(machine, current, asked, meta))
+}
+
+const authorize = (
+  machine: Machine,
+  { current }: AppliedState,
+  asked: Tagged,
+  caller: Caller | undefined
+) => {
+  const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
+  if (forbidden !== undefined) throw forbidden
+  return { caller: Authorization.admitOrThrow(machine, current, caller, asked) }
+}
+
+/** Refuses a live query that needs another release, so that its client asks another node. Any other waits for a linearizable read. */
+export const withLiveQueryChecks =
+  (
+    machine: Machine,
+    checkExact: (machine: Machine, kind: "query", bytes: Uint8Array) => Error | undefined,
+    afterCatchUp: AfterCatchUp,
+    open: Subscribe
+  ): Subscribe =>
+  (bytes, onReady) => {
+    const request = RemoteStreams.request.decode(Envelope.parse(bytes).body)
+    if (request._tag !== "Answers") return open(bytes, onReady)
+    const mismatch = machine.api && checkExact(machine, "query", request.query)
+    if (mismatch !== undefined) throw mismatch
+    return afterCatchUp(open(bytes, onReady), onReady)
+  }
+
+/**
+ * Opens a subscription. Throws if its request is invalid.
+ *
+ * After a lost connection a client subscribes again at any node. The request for a stream says which items it has seen. If this
+ * node has not applied those yet, the subscription has no item until it has.
+ */
+export const subscribe = (
+  machine: Machine,
+  applied: AppliedState,
+  liveQueries: LiveQueries,
+  bytes: Uint8Array,
+  onReady: () => void
+): Subscription => {
+  const { body, caller } = Envelope.parse(bytes)
+  const request = RemoteStreams.request.decode(body)
+  if (request._tag === "Answers") return liveQueries.follow(request.query, caller, onReady)
+  const open = (admitted: Caller) =>
+    request._tag === "Stream"
+      ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller: admitted })
+      : RemoteState.openState(applied, machine, request.index, onReady)
+  if (caller === undefined) return open(Sender.anonymousOperator)
+  const method = request._tag === "Stream" ? machine.stream.decode(request.payload) : undefined
+  const check = () => Authorization.admitOrThrow(machine, applied.current, caller, method)
+  const subscription = open(check())
+  return {
+    next: () => {
+      check()
+      return subscription.next()
+    },
+    close: () => subscription.close()
+  }
+}

@@ -1,0 +1,150 @@
+/** The context in which a command is applied, and the expiry of leases by its clock. */
+import type * as DateTime from "effect/DateTime"
+import type * as Duration from "effect/Duration"
+import type { Caller } from "../../../Caller.ts"
+import type { LogIndex } from "../../raft/model/LogIndex.ts"
+import type { Term } from "../../raft/model/Term.ts"
+
+/** The context of a command; the same on every node. */
+export interface ApplyMeta {
+  readonly index: LogIndex
+  readonly term: Term
+
+  /**
+   * The log's time when the leader appended the command, in milliseconds since the epoch. It never decreases. When the
+   * leader's clock is changed, the timestamps approach it gradually (see `raft/consensus/Timestamps`).
+   */
+  readonly timestampMillis: number
+
+  /**
+   * The timestamp of the first entry of `term`. It may be far ahead of the entry before it, because the new leader's
+   * clock may be.
+   */
+  readonly termStartMillis: number
+
+  /**
+   * The clock for leases: how long the group has had a leader, in milliseconds. It advances with `timestampMillis`,
+   * except from the last entry of a term to the first of the next, so no leader's wall clock can make it jump.
+   */
+  readonly uptimeMillis: number
+
+  /** The version of the state machine that the group runs: 0 for the first, and one more for each `previous`. */
+  readonly machineVersion: number
+
+  /**
+   * Only while the machine is over its quota. With "Refuse", a command that makes a state on disk grow must throw
+   * `QuotaExceeded`. A scheduled command gets "Allow", because it would not be repeated, and so does one with `freesSpace`.
+   */
+  readonly overQuota?: "Refuse" | "Allow"
+}
+
+/** The part of {@link ApplyMeta} that all machines of a node share. */
+export type LogClock = Omit<ApplyMeta, "machineVersion" | "overQuota">
+
+/**
+ * The third argument of `meta.schedule`.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ScheduleOptions {
+  /**
+   * The delay after `meta.timestampMillis`, up to 1,000 years. The item never runs earlier by the log's time. What has become
+   * due during an outage runs as soon as there is a leader. A negative delay means now. Default: none.
+   */
+  readonly after?: Duration.Input | undefined
+  /** Instead of `after`: when the item is due. A number is milliseconds since the epoch. A time in the past means now. */
+  readonly at?: DateTime.DateTime | Date | number | undefined
+  /** Names the item for `meta.cancel`, and replaces the item that has this key. At most 1,024 characters. */
+  readonly key?: string | undefined
+  /** `false` keeps operators from cancelling an item without which the machine would not work. If such a timer throws, it is repeated every second. Default: true. */
+  readonly cancellable?: boolean | undefined
+}
+
+/**
+ * The third argument of `apply`. `Item` has the names and payloads of the machine's commands and jobs.
+ *
+ * `schedule` and `cancel` count only if the command succeeds. They throw if an argument is invalid or a payload is larger than
+ * 64 KiB (`CommandFailed`), or if the schedule of a Structure with `hasOwnQuota` has reached 8 MiB (`QuotaExceeded`). So the handler of a
+ * Structure calls them before it changes anything.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface CommandMeta<
+  Item extends { readonly _tag: string } = { readonly _tag: string }
+> extends ApplyMeta {
+  /** Who has sent the command. */
+  readonly caller: Caller
+  /**
+   * Schedules a command of this machine, which runs exactly once with a caller of the kind `timer`, or a job, which runs at least once (see
+   * `layerJobs`). A scheduled command that fails is logged, and not repeated. If it throws, it is kept as failed.
+   */
+  readonly schedule: <const Name extends Item["_tag"]>(
+    name: Name,
+    payload: NoInfer<Omit<Extract<Item, { readonly _tag: Name }>, "_tag">>,
+    options?: ScheduleOptions
+  ) => void
+  /** Removes the item with this key, if there is one. A running job is interrupted. */
+  readonly cancel: (key: string) => void
+}
+
+/**
+ * The third argument of `apply` for a state on disk, as in a `SqlMachine`. The leader runs that handler before the command is in
+ * the log, so there is no index or term yet, and the times are those of the evaluation.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type EvaluationMeta<Item extends { readonly _tag: string } = { readonly _tag: string }> = Omit<
+  CommandMeta<Item>,
+  "index" | "term" | "machineVersion"
+>
+
+/** What the handlers of both kinds of state get. */
+export type HandlerMeta = LeaseTime & Pick<ApplyMeta, "overQuota"> & Partial<QueryMeta>
+
+/**
+ * The last argument of `read` and `open`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface QueryMeta {
+  /** Who asks. A live query that reads it runs once for each caller; otherwise all subscribers share one run. */
+  readonly caller: Caller
+}
+
+/** How long after the start of a term no lease expires, so that clients can find the new leader and renew. */
+const leaseGraceMillis = 2_000
+
+interface Lease {
+  /** The `meta.uptimeMillis` of the command that granted or last renewed it. */
+  readonly renewedMillis: number
+  readonly ttlMillis: number
+}
+
+/** The parts of {@link ApplyMeta} by which leases expire. */
+export type LeaseTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis" | "uptimeMillis">
+
+/** The time until a lease expires if it is not renewed, in milliseconds; 0 if it has expired. See {@link hasLeaseEnded}. */
+export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: LeaseTime): number => {
+  const graceMillis = meta.termStartMillis + Math.min(leaseGraceMillis, ttlMillis / 2) - meta.timestampMillis
+  return Math.max(0, graceMillis, renewedMillis + ttlMillis - meta.uptimeMillis)
+}
+
+/**
+ * Whether a lease in the state of a state machine has ended. `renewedMillis` is the `meta.uptimeMillis` of the command
+ * that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` is that of the command that
+ * is being applied. The result is the same on every node.
+ *
+ * - It does not end early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed, less a
+ *   millisecond of rounding. Wall clocks may be wrong and may jump. Monotonic clocks are assumed to run at most 1 % fast.
+ * - It ends, also while leaders change: each term counts from its first entry to its last, at least half as fast as
+ *   true time. Time without a leader does not count, because clients cannot renew a lease then.
+ * - It does not end in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
+ *
+ * So remove a lease that has ended from the state. At the start of a later term the result for it is `false` again.
+ */
+export const hasLeaseEnded = (lease: Lease, meta: LeaseTime): boolean =>
+  leaseRemainingMillis(lease, meta) === 0

@@ -1,0 +1,68 @@
+/** The idempotency key of a command: what is valid, whom it belongs to, and the digest that detects its reuse for another call. */
+import * as Hex from "effect/encoding/Hex"
+import * as Redacted from "effect/Redacted"
+import type { Caller } from "../../../Caller.ts"
+import * as StateDigest from "../../raft/model/StateDigest.ts"
+
+const encoder = new TextEncoder()
+
+export const keyPattern = /^[ -~]{1,255}$/
+export const expectedKey = "an idempotency key of 1 to 255 printable ASCII characters"
+const randomUuid = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i
+
+export interface IdempotencyKey {
+  readonly key: string
+  /** See {@link digestCall}. */
+  readonly digest: number
+}
+
+export interface KeyedCall extends IdempotencyKey {
+  /** The caller's kind and id. Each owner has its own keys and its own quota. */
+  readonly owner: string
+  readonly isAnonymous: boolean
+}
+
+/**
+ * The digest of a call. `input` has no constructor defaults yet, because a default such as a new id differs for each retry. It
+ * need not be cryptographic: with a collision, a caller only gets an earlier reply of its own.
+ *
+ * `Redacted` values are left out. The digest is in the log and in backups, and would let their readers try millions of passwords.
+ */
+export const digestCall = (machine: string, method: string, input: object = {}): number =>
+  StateDigest.ofBytes(encoder.encode(JSON.stringify([machine, method, toCanonical(input)])))
+
+/** JSON that tells values apart, but does not depend on the order of fields, or on fields that are `undefined`. */
+const toCanonical = (value: unknown): unknown => {
+  if (typeof value !== "object" || value === null) return `${typeof value} ${String(value)}`
+  if (value instanceof Uint8Array) return `bytes ${Hex.encode(value)}`
+  if (value instanceof RegExp) return `pattern ${String(value)}`
+  if (Redacted.isRedacted(value)) return "redacted"
+  if (Array.isArray(value) || value instanceof Map || value instanceof Set)
+    return Array.from(value as Iterable<unknown>, toCanonical)
+  const { toJSON } = value as { readonly toJSON?: () => unknown }
+  const json = typeof toJSON === "function" ? toJSON.call(value) : value
+  if (json !== value) return toCanonical(json)
+  const fields = Object.entries(value).filter(([, field]) => field !== undefined)
+  fields.sort(([a], [b]) => (a < b ? -1 : 1))
+  return Object.fromEntries(fields.map(([name, field]) => [name, toCanonical(field)]))
+}
+
+export const toCall = ({ digest, key }: IdempotencyKey, caller: Caller | undefined): KeyedCall => {
+  const id = caller?.id ?? null
+  return {
+    // A client keeps its keys when it becomes an operator, or stops being one.
+    owner: JSON.stringify([caller?.kind === "web" ? "web" : "client", id]),
+    isAnonymous: id === null,
+    key,
+    digest
+  }
+}
+
+/** Why a key is invalid, or `undefined`. Anonymous callers share their keys, so only one that cannot be guessed is private. */
+export const validate = ({ digest, isAnonymous, key }: KeyedCall): string | undefined => {
+  if (!keyPattern.test(key) || !Number.isSafeInteger(digest) || digest < 0)
+    return `expected ${expectedKey}, and a digest`
+  return isAnonymous && !randomUuid.test(key)
+    ? "the idempotency key of an anonymous caller must be a random UUID (version 4). Use crypto.randomUUID()"
+    : undefined
+}

@@ -1,0 +1,172 @@
+/**
+ * The status of a node and its group, as the node knows it.
+ */
+import * as Schema from "effect/Schema"
+import { ClusterId } from "../../raft/model/ClusterIdentity.ts"
+import { LogIndex } from "../../raft/model/LogIndex.ts"
+import { Membership } from "../../raft/model/Membership.ts"
+import { ClusterName, GroupId, NodeId } from "../../raft/model/NodeId.ts"
+import { Health, Refusals, Role } from "../../raft/model/NodeStatus.ts"
+import { Engine, Paused } from "../../raft/model/Snapshot.ts"
+import { Term } from "../../raft/model/Term.ts"
+
+/** A command or job in the schedule of a state machine. */
+export const ScheduledItem = Schema.Struct({
+  /** For a job, the `id` that its handler gets. */
+  id: Schema.String,
+  machine: Schema.String,
+  name: Schema.String,
+  kind: Schema.Literals(["Command", "Job"]),
+  /**
+   * A job stays "Pending" while it runs. A "Failed" item gets no more attempts unless it is retried. A "Cron" adds a pending
+   * item at each of its times.
+   */
+  state: Schema.Literals(["Pending", "Failed", "Cron"]),
+  paused: Schema.Boolean,
+  /** The expression and the time zone of a cron. */
+  cron: Schema.NullOr(Schema.String),
+  key: Schema.NullOr(Schema.String),
+  /** When it is due, or when it has failed, in milliseconds since the epoch. */
+  dueMillis: Schema.Finite,
+  cancellable: Schema.Boolean,
+  /** The failed attempts of a job, and the message of the last one. */
+  attempts: Schema.Natural,
+  lastError: Schema.NullOr(Schema.String)
+})
+export type ScheduledItem = typeof ScheduledItem.Type
+
+/**
+ * A scheduled item with its payload.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const ScheduledItemDetails = Schema.Struct({
+  ...ScheduledItem.fields,
+  /** `Redacted` values and bytes are replaced by placeholders. `null` if this node's release cannot decode it. */
+  payload: Schema.NullOr(Schema.Record(Schema.String, Schema.Json))
+})
+export type ScheduledItemDetails = typeof ScheduledItemDetails.Type
+
+export const ScheduleStatus = Schema.Struct({
+  count: Schema.Natural,
+  /** The approximate size of all items. */
+  bytes: Schema.Natural,
+  /** For how long `oldestOverdue` has been due by the log's time; 0 if nothing is. It grows if nobody runs the jobs. */
+  overdueMillis: Schema.Natural,
+  oldestOverdue: Schema.NullOr(ScheduledItem),
+  /** How many of `count` get no more attempts unless an operator retries them. */
+  failed: Schema.Natural,
+  /** "All", or the names of the paused commands and jobs, which do not count as overdue. Absent if nothing is paused. */
+  paused: Schema.optionalKey(Paused),
+  /** The jobs whose last attempt has failed, and the one with the most attempts. */
+  failingJobs: Schema.Natural,
+  mostFailed: Schema.NullOr(ScheduledItem)
+})
+export type ScheduleStatus = typeof ScheduleStatus.Type
+
+/** A state machine on one node. */
+export const MachineStatus = Schema.Struct({
+  name: Schema.String,
+  /** For a SQL machine: this node's versions, such as `{ name: "SQLite 3.53.4", runtime: "Node.js 26.10.0" }`. */
+  engine: Schema.optionalKey(Engine),
+  /** `Waiting`: it was added to this node's list, and is created when every member has it. */
+  state: Schema.Literals(["Active", "Waiting", "Removed"]),
+  /** The version that the group runs. Commands that older binaries cannot decode are accepted only when it is high enough. */
+  version: Schema.Natural,
+  /** The oldest version that this node's data needs. Earlier ones can be deleted from the code when no member needs them. */
+  oldestVersion: Schema.Natural,
+  /** Present for a SQL machine. It has no versions, so `version` stays 0. */
+  migrations: Schema.optionalKey(
+    Schema.Struct({
+      /** How many are applied, and the name of the last one if it has one. */
+      applied: Schema.Natural,
+      lastName: Schema.NullOr(Schema.String),
+      /** How many this node's release has. An older release has fewer than `applied`. */
+      listed: Schema.Natural,
+      /** The last eight that have failed since one was applied, oldest first. They run again after `retryMigration`. */
+      failed: Schema.Array(
+        Schema.Struct({
+          position: Schema.Natural,
+          name: Schema.NullOr(Schema.String),
+          error: Schema.NullOr(Schema.String)
+        })
+      )
+    })
+  ),
+  /** Present on the leader while the group stays at `version` because an upgrade has failed. */
+  failedUpgrade: Schema.optionalKey(
+    Schema.Struct({ version: Schema.Natural, error: Schema.NullOr(Schema.String) })
+  ),
+  /**
+   * Present while this node supports a version that the group cannot run yet. The members in `waitingFor` have not
+   * announced it to this node: they are down, or have an older binary or a lower `maxMachineVersion`.
+   */
+  pendingUpgrade: Schema.optionalKey(
+    Schema.Struct({ version: Schema.Natural, waitingFor: Schema.Array(NodeId) })
+  ),
+  /** Present while the leader's heap or disk is over its quota. */
+  isOverQuota: Schema.optionalKey(Schema.Boolean),
+  schedule: ScheduleStatus
+})
+export type MachineStatus = typeof MachineStatus.Type
+
+/**
+ * What a node knows about the archive of its cluster.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const ArchiveStatus = Schema.Struct({
+  /**
+   * The age of the oldest write that cannot be restored from the archive yet; 0 if there is none. `null` unless this node
+   * leads. A new leader counts from its election until it has read where the archive ends. A migration or another change of
+   * the machines counts until a backup has it.
+   */
+  lagMillis: Schema.NullOr(Schema.Natural),
+  /** Why this node cannot use the archive at the moment. */
+  problem: Schema.NullOr(Schema.String)
+})
+export type ArchiveStatus = typeof ArchiveStatus.Type
+
+/** The status of a node. */
+export const RaftStatus = Schema.Struct({
+  clusterName: ClusterName,
+  /** The id of the cluster; `null` while the node belongs to none. */
+  clusterId: Schema.NullOr(ClusterId),
+  /** The bootstrap members that have not answered yet, while the cluster is being created. */
+  missingBootstrapMembers: Schema.Array(NodeId),
+  /** Peers that are not connected because one of the two nodes refuses the other. */
+  refusals: Refusals,
+  groupId: GroupId,
+  nodeId: NodeId,
+  role: Role,
+  term: Term,
+  leader: Schema.NullOr(NodeId),
+  commitIndex: LogIndex,
+  appliedIndex: LogIndex,
+  /** The state machines in this node's list, as of the entries that it has applied. */
+  machines: Schema.Array(MachineStatus),
+  /**
+   * The releases of this node and of the members that are connected to it. `apiHash` stands for the methods and jobs of a SQL
+   * machine, and `label` is the node's option `release`. Nodes with neither are left out.
+   */
+  releases: Schema.optionalKey(
+    Schema.Array(
+      Schema.Struct({
+        nodeId: NodeId,
+        apiHash: Schema.NullOr(Schema.String),
+        label: Schema.NullOr(Schema.String)
+      })
+    )
+  ),
+  lastIndex: LogIndex,
+  health: Health,
+  /** Present if the node runs with an archive. */
+  archive: Schema.optionalKey(ArchiveStatus),
+  /** The latest membership in the log, which is in effect whether it is committed or not. */
+  membership: Membership,
+  /** The target of a leadership transfer, while this leader performs one. */
+  transferTo: Schema.NullOr(NodeId)
+})
+export type RaftStatus = typeof RaftStatus.Type

@@ -1,0 +1,104 @@
+/** Applies the commands of a replica: asks for the verdict, runs the command, and keeps its reply for a retry. */
+import { CommandFailed, EngineMismatch, messageOf } from "../../../RaftError.ts"
+import type { Machine } from "../definition/Machine.ts"
+import type { StateBackend } from "../definition/StateBackend.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { Envelope } from "../model/Envelope.ts"
+import { CommandDefect, type CommandResult, inCommand, MissingReply, type Tagged } from "../model/Handler.ts"
+import { toCall } from "../model/IdempotencyKey.ts"
+import * as LocalCause from "../../raft/model/LocalCause.ts"
+import { StorageError } from "../../raft/ports/RaftStorage.ts"
+import type { Planner } from "../schedule/Planner.ts"
+import * as ScheduleRules from "../schedule/ScheduleRules.ts"
+import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
+import type { EntryResult } from "../sessions/EntryResult.ts"
+import type { KeyTable } from "../sessions/KeyTable.ts"
+import type { SessionTable } from "../sessions/SessionTable.ts"
+import { type Candidate, decideWhetherToRun } from "../sessions/Verdict.ts"
+import { encodeReply } from "./Replies.ts"
+
+/** What commands need of their replica. */
+export interface CommandTarget {
+  readonly machine: Machine
+  readonly schedule: ScheduleTable
+  readonly sessions: SessionTable
+  readonly keys: KeyTable
+  /** Set by the dashboard. Called after each command, whose `tag` is unknown if it could not be decoded. Must not throw. */
+  onCommand:
+    | ((tag: string | undefined, result: CommandResult | CommandFailed, meta: ApplyMeta) => void)
+    | undefined
+  /** Whether the alarm of its quota is raised. */
+  readonly isFull: () => boolean
+}
+
+export const make = (replica: CommandTarget, backend: StateBackend, planner: Planner) => {
+  const { keys, machine, schedule, sessions } = replica
+  const tables = { schedule, sessions, keys, isStale: backend.isStale }
+
+  /** Executes a command, and changes the schedule as its handler has asked if it succeeds. */
+  const applyCommand = (
+    envelope: Envelope,
+    meta: ApplyMeta,
+    decoded: Tagged | undefined,
+    overQuota: "Allow" | "Refuse"
+  ): CommandResult | CommandFailed => {
+    const isFull = replica.isFull()
+    planner.begin(meta, isFull && overQuota === "Allow")
+    let command: Tagged | undefined
+    let result: CommandResult | CommandFailed
+    try {
+      command = backend.decode(envelope, decoded)
+      result = backend.execute(command, isFull ? { ...meta, overQuota } : meta)
+      planner.end(!result.isError)
+    } catch (cause) {
+      const isApplied = cause instanceof MissingReply
+      planner.end(isApplied)
+      if (cause instanceof StorageError || cause instanceof EngineMismatch) throw cause
+      const thrown = command === undefined ? cause : inCommand(machine.name, command._tag, cause)
+      if (!(cause instanceof CommandDefect)) throw thrown
+      result = new CommandFailed({
+        index: meta.index,
+        isApplied,
+        detail: messageOf(cause),
+        ...(cause.isOverLimit && { isOverLimit: true })
+      })
+      LocalCause.attach(result, thrown)
+    }
+    replica.onCommand?.(command?._tag, result, meta)
+    return result
+  }
+
+  /** Applies a command at most once, however often it is in the log under its session, its key or its timer. */
+  const applyOnce = (command: Candidate, meta: ApplyMeta, decoded: Tagged | undefined): EntryResult => {
+    const { caller, key, session, timerId } = command
+    if (session !== undefined) sessions.renew(session, meta)
+    const verdict = decideWhetherToRun(tables, command, meta)
+    if (verdict._tag === "KeyReply" && session !== undefined) {
+      // The session may retry for longer than the key is kept.
+      sessions.recordReply(session, meta, verdict.reply)
+      const { index, term } = meta
+      return {
+        _tag: "SessionAnswer",
+        answer: { _tag: "Applied", index, term, reply: verdict.reply, isRepeated: true }
+      }
+    }
+    if (verdict._tag !== "Run") return verdict
+
+    const result =
+      timerId === undefined
+        ? applyCommand(command, meta, decoded, "Refuse")
+        : ScheduleRules.fire(schedule, timerId, meta, {
+            isEvaluated: machine.kind === "Disk",
+            run: () => applyCommand(command, meta, decoded, "Allow")
+          })
+    if (key !== undefined || session !== undefined) {
+      const reply = result instanceof CommandFailed ? result : encodeReply(machine, meta.index, result)
+      if (key !== undefined) keys.recordReply(toCall(key, caller), meta, reply)
+      if (session !== undefined)
+        return { _tag: "SessionAnswer", answer: sessions.recordReply(session, meta, reply) }
+    }
+    return result instanceof CommandFailed ? result : { _tag: "Executed", result }
+  }
+
+  return applyOnce
+}

@@ -1,0 +1,130 @@
+/**
+ * Creates and upgrades a state machine, like rabbitmq/ra: the leader proposes the highest version that every member
+ * supports according to the attributes that the members exchange when they connect.
+ *
+ * The version changes at one index of the log, by an entry of the kind `Upgrade`, so that every copy behaves the same
+ * from there on. An upgrade to a version that is not newer has no effect, except that it creates the machine. A machine
+ * with which the cluster was created at version 0 needs no such entry.
+ *
+ * A `migrate` function must not fail in the log, so the leader rehearses it (see docs/decisions/machine-version.md).
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Result from "effect/Result"
+import { messageOf } from "../../../RaftError.ts"
+import type { LogClock } from "../model/ApplyMeta.ts"
+import * as SupportedVersion from "./SupportedVersion.ts"
+import { toPayload } from "../model/UpgradeEntry.ts"
+import * as Replica from "./Replica.ts"
+import type { ProposingNode } from "../../raft/calls/Proposals.ts"
+import type { ReadingNode } from "../../raft/calls/Reads.ts"
+import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { Admission } from "./Admission.ts"
+import type { Replicas } from "./Replicas.ts"
+
+interface UpgradingNode extends ProposingNode, ReadingNode {
+  readonly config: ResolvedConfig
+  readonly admission: Admission
+  readonly replicas: Replicas
+}
+
+/** The pause after a failed rehearsal. The next one may succeed, because the state changes. */
+const retryMillis = 60_000
+
+/** Runs until the group has the highest version that this node supports. */
+export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Replica.Replica) {
+  const { lifecycle, machine, version } = replica
+  const supported = SupportedVersion.highest(machine, node.config)
+  const current = () => (node.admission.isWaiting(replica) ? -1 : version())
+  // Peers get an election timeout to connect before the log names them.
+  const quietUntilMillis = node.nowMillis() + node.config.electionTimeoutMillis
+  let loggedWait: string | undefined
+  while (lifecycle() !== "Removed" && current() < supported) {
+    const wait = node.nowMillis() < quietUntilMillis ? undefined : describeWait(node, replica)
+    if (wait !== undefined && wait !== loggedWait) yield* Effect.logInfo(wait)
+    loggedWait = wait
+    // With a timeout, because a peer may restart with a newer binary, which changes nothing in the status.
+    const changed = node.nextStatus(node.nowMillis() + node.config.electionTimeoutMillis)
+    const common = node.admission.commonVersion(machine)
+    const isReady = () =>
+      node.state().role._tag === "Leader" &&
+      lifecycle() !== "Removed" &&
+      common > current() &&
+      common >= machine.firstVersion
+    // The rehearsal needs the state with all entries of earlier terms.
+    if (
+      isReady() &&
+      Result.isSuccess(yield* Effect.result(node.confirmRead({ mayUseLease: false }))) &&
+      isReady()
+    ) {
+      const payload = toPayload(common)
+      const checked = yield* Effect.result(checkUpgrade(node, replica, common))
+      if (Result.isFailure(checked)) {
+        replica.upgradeFailure = { version: common, error: checked.failure }
+        yield* Effect.logError(Replica.describeFailure(replica, replica.upgradeFailure))
+        yield* Effect.sleep(retryMillis)
+        continue
+      }
+      // If the proposal fails, it is tried again, or another node has become the leader.
+      yield* Effect.result(node.propose({ kind: "Upgrade", machine: machine.id, payload }))
+    }
+    yield* changed
+  }
+})
+
+const describeWait = ({ admission }: UpgradingNode, replica: Replica.Replica): string | undefined => {
+  const pending = admission.pendingUpgrade(replica)
+  return (
+    pending &&
+    `Version ${pending.version} of the state machine ${replica.machine.name} waits for ${pending.waitingFor.join(", ")}. ` +
+      "Every member must be up, with a binary that has this version and without a lower maxMachineVersion. " +
+      "Remove a member that will not come back"
+  )
+}
+
+/** Fails with the reason why the upgrade must not be proposed. */
+const checkUpgrade = Effect.fnUntraced(function* (
+  { replicas }: UpgradingNode,
+  replica: Replica.Replica,
+  to: number
+) {
+  // Only the simulator keeps a state with versions in files.
+  const isInFiles = replica === replicas.onDisk && replica.lifecycle() !== "Absent"
+  yield* (isInFiles ? Effect.void : rehearse(replica, replicas.clock, to)).pipe(
+    Effect.andThen(Effect.try(() => replica.checkSchedule(to))),
+    Effect.mapError(({ cause }) => messageOf(cause))
+  )
+})
+
+/**
+ * Upgrades a copy of the state. A `migrate` that throws after its entry is committed would stop every node, and the previous
+ * binary could no longer read the log.
+ */
+const rehearse = Effect.fnUntraced(function* (replica: Replica.Replica, clock: LogClock, to: number) {
+  const taken = yield* Effect.try(() => (replica.lifecycle() === "Absent" ? undefined : replica.snapshot()))
+  const copy = yield* Effect.try(() => Replica.make(replica.machine))
+  if (taken !== undefined) {
+    const restoration = yield* Effect.try(() => copy.restore(taken.section, clock.index))
+    yield* forEachChunk(taken.chunks, (chunk) => {
+      restoration.add(chunk)
+      // A chunk that was encoded in one step is also decoded in one.
+      while (restoration.step?.() === true);
+    })
+    yield* Effect.try(restoration.finish)
+  }
+  const upgraded = yield* Effect.try(() => {
+    copy.upgrade(clock, to)
+    return copy.snapshot()
+  })
+  yield* forEachChunk(upgraded.chunks, constVoid)
+})
+
+const forEachChunk = (bytes: Iterable<Uint8Array>, use: (chunk: Uint8Array) => void) => {
+  const iterator = bytes[Symbol.iterator]()
+  const step = Effect.try(() => {
+    const next = iterator.next()
+    if (next.done !== true) use(next.value)
+    return next.done === true
+  })
+  return Effect.repeat(Effect.tap(step, Effect.yieldNow), { until: (isDone) => isDone })
+}

@@ -1,0 +1,91 @@
+/**
+ * Holds the calls of a state machine until its state has all migrations that this binary lists, because the handlers are
+ * written for that schema. Migrations are never undone, so the gate opens once, and `host/Migrator` does that.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import type * as Latch from "effect/Latch"
+import {
+  MachineNotActive,
+  MigrationPending,
+  NoLeader,
+  Overloaded,
+  type RaftErrorReason
+} from "../../../RaftError.ts"
+import * as NodeState from "../../raft/consensus/NodeState.ts"
+import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { Admission } from "./Admission.ts"
+import type { Replica } from "./Replica.ts"
+import type { Replicas } from "./Replicas.ts"
+
+export interface MigrationGate {
+  /** The replica whose calls must wait. A node has at most one with migrations. */
+  readonly pending: Replica | undefined
+  /** Whether that machine is being added to a running cluster, and so waits for all members. */
+  readonly isAdding: () => boolean
+  /** Why a call of the pending replica is not answered now. */
+  readonly refusal: () => RaftErrorReason
+  /** Waits until the gate is open, for at most the request timeout. */
+  readonly wait: Effect.Effect<void, RaftErrorReason>
+  readonly open: () => void
+  /** The node stops: ends all waits. */
+  readonly failAll: (reason: RaftErrorReason) => void
+}
+
+interface GatedNode {
+  readonly config: ResolvedConfig
+  readonly state: () => NodeState.NodeState
+  /** Opens when the node has caught up, and passed its start check. */
+  readonly checked: Latch.Latch
+}
+
+export const make = (node: GatedNode, replicas: Replicas, admission: Admission): MigrationGate => {
+  const { maxQueuedRequests, requestTimeoutMillis } = node.config
+  const replica = replicas.all.find(({ machine }) => machine.migrations !== undefined)
+  const opened = Deferred.makeUnsafe<void, RaftErrorReason>()
+  const startIndex = node.state().commitIndex
+  let waiting = 0
+
+  // Until then the log may still create the machine. The only voter passes its check before it has replayed its log.
+  const hasCaughtUp = () => node.checked.isOpen() && replicas.clock.index >= startIndex
+  const isAdding = () => gate.pending !== undefined && hasCaughtUp() && admission.isWaiting(gate.pending)
+  const findLacking = () => (isAdding() ? admission.lacking(replica!.machine) : [])
+
+  const refusal = (): RaftErrorReason => {
+    const machine = replica!.machine.name
+    const lacking = findLacking()
+    if (lacking.length > 0) return new MachineNotActive({ machine, isRemoved: false, lacking })
+    if (waiting >= maxQueuedRequests)
+      return new Overloaded({ bound: "maxQueuedRequests", limit: maxQueuedRequests })
+    return NodeState.leaderOf(node.state()) === null
+      ? new NoLeader({ waitedMillis: requestTimeoutMillis })
+      : new MigrationPending({ machine })
+  }
+
+  const wait: MigrationGate["wait"] = Effect.suspend(() => {
+    if (gate.pending === undefined) return Effect.void
+    if (waiting >= maxQueuedRequests || findLacking().length > 0) return Effect.fail(refusal())
+    return Effect.acquireUseRelease(
+      Effect.sync(() => waiting++),
+      () =>
+        Effect.timeoutOrElse(Deferred.await(opened), {
+          duration: requestTimeoutMillis,
+          orElse: () => Effect.fail(refusal())
+        }),
+      () => Effect.sync(() => waiting--)
+    )
+  })
+
+  const gate: MigrationGate & { pending: Replica | undefined } = {
+    pending: replica,
+    isAdding,
+    refusal,
+    wait,
+    open: () => {
+      gate.pending = undefined
+      Deferred.doneUnsafe(opened, Effect.void)
+    },
+    failAll: (reason) => void Deferred.doneUnsafe(opened, Effect.fail(reason))
+  }
+  return gate
+}

@@ -1,0 +1,181 @@
+/**
+ * The quotas of a node, like etcd's NOSPACE alarm. Replicas have the same state, so their disks or heaps would all be full at
+ * once. A state on disk has its own quota, and the states in memory share one, for the heap.
+ *
+ * Sizes differ between nodes, so no command may depend on them. The leader compares its own with the quota, and raises or
+ * clears the alarm of each machine with an `Alarm` entry. While it is raised, commands get `meta.overQuota`.
+ */
+import * as ByteSize from "effect/ByteSize"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { Heap } from "../model/Heap.ts"
+import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { NodeState } from "../../raft/consensus/NodeState.ts"
+import type { DiskState } from "../database/DiskState.ts"
+import type { ProposingNode } from "../../raft/calls/Proposals.ts"
+import type { Applier } from "../../raft/node/Applier.ts"
+import type { Replica } from "./Replica.ts"
+import type { Replicas } from "./Replicas.ts"
+
+export interface Quota {
+  readonly replicas: ReadonlyArray<Replica>
+  readonly quotaBytes: number
+  /** The size at the last measurement. */
+  readonly usedBytes: () => number
+  readonly run: Effect.Effect<never>
+}
+
+/** What the quotas need of their node. */
+interface QuotaNode {
+  readonly replicas: Replicas
+  readonly config: ResolvedConfig
+  readonly disk: DiskState | undefined
+  readonly state: () => NodeState
+}
+
+type Proposer = Pick<ProposingNode, "propose">
+
+/** What a quota limits. */
+interface Resource extends Pick<Quota, "replicas" | "quotaBytes"> {
+  /** The subject of log lines. */
+  readonly name: string
+  readonly setting: "diskQuotaBytes" | "memoryQuotaBytes"
+  readonly measure: () => number
+  /** A size that is never too small, if `measure` can be out of date. */
+  readonly measureUpperBound?: () => number
+  /** Asks for a garbage collection, without which the size of the heap does not shrink. */
+  readonly requestCollection?: Effect.Effect<void>
+  /** Delays the first measurement. */
+  readonly untilNeeded?: Effect.Effect<void>
+}
+
+/** The default quota. A node also needs room for its log, and for two copies while it installs a snapshot. */
+const defaultShareOfDisk = 1 / 4
+
+/** The default quota. A node also needs room for garbage, and for a second state while it installs a snapshot. */
+const defaultShareOfHeap = 0.4
+
+/** The interval of measurements. A full disk is measured after each batch, so that a delete takes effect at once. */
+const measureMillis = 100
+
+/** A node warns when this share of the quota is used. */
+const warnShare = 0.8
+/** The warning is repeated only after the use has fallen below this share. */
+const resetShare = 0.75
+
+export const make = (
+  node: QuotaNode,
+  applier: Applier,
+  calls: Proposer
+): Effect.Effect<ReadonlyArray<Quota>> =>
+  Effect.map(Effect.serviceOption(Heap), (heap) => {
+    const { all } = node.replicas
+    return [findDisk(node, all), findMemory(node, all, Option.getOrUndefined(heap))]
+      .filter((resource) => resource !== undefined)
+      .map((resource) => makeQuota(resource, node, applier, calls))
+  })
+
+const findDisk = ({ config, disk }: QuotaNode, all: ReadonlyArray<Replica>): Resource | undefined => {
+  const replica = all.find(({ machine }) => machine.usedBytes !== undefined)
+  if (replica === undefined) return undefined
+  return {
+    replicas: [replica],
+    name: replica.machine.name,
+    setting: "diskQuotaBytes",
+    quotaBytes:
+      config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes ?? Infinity)),
+    measure: () => replica.machine.usedBytes!(replica.view().state)
+  }
+}
+
+const findMemory = (
+  { config }: QuotaNode,
+  all: ReadonlyArray<Replica>,
+  heap?: Heap["Service"]
+): Resource | undefined => {
+  const replicas = all.filter(({ machine }) => machine.hasMemoryQuota)
+  if (replicas.length === 0) return undefined
+  return {
+    replicas,
+    name: `The heap with ${replicas.map(({ machine }) => machine.name).join(", ")}`,
+    setting: "memoryQuotaBytes",
+    quotaBytes: config.memoryQuotaBytes ?? Math.floor(defaultShareOfHeap * (heap?.limitBytes ?? Infinity)),
+    measure: () => heap?.usedBytes() ?? 0,
+    // A node without a `Heap` only clears alarms that came with its data, for example from a backup.
+    ...(heap === undefined
+      ? {
+          untilNeeded: Effect.andThen(
+            Effect.raceAll(replicas.map(({ firstAlarm }) => firstAlarm)),
+            Effect.sleep(measureMillis)
+          )
+        }
+      : { measureUpperBound: heap.allocatedBytes, requestCollection: heap.requestCollection })
+  }
+}
+
+const makeQuota = (resource: Resource, node: QuotaNode, applier: Applier, calls: Proposer): Quota => {
+  const { name, quotaBytes, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
+  let usedBytes = 0
+  let isNearQuota = false
+  let wasFull = false
+
+  const isPresent = (replica: Replica) => replica.lifecycle() === "Present"
+  const isRaised = () => replicas.some((replica) => isPresent(replica) && replica.isFull())
+  const describeUse = () =>
+    `${name} uses ${formatBytes(usedBytes)} of its quota of ${formatBytes(quotaBytes)} (${setting})`
+
+  const report = Effect.gen(function* () {
+    if (isRaised() !== wasFull) {
+      wasFull = !wasFull
+      yield* wasFull
+        ? Effect.logError(
+            `${name} has reached its quota (${setting}) on the leader. Commands that need space fail: delete data, or raise the quota`
+          )
+        : Effect.logInfo(`${name} is below its quota again`)
+    } else if (!isNearQuota && !wasFull && usedBytes >= warnShare * quotaBytes)
+      yield* Effect.logWarning(`${describeUse()}. Delete data, or raise the quota`)
+    isNearQuota = usedBytes >= (isNearQuota ? resetShare : warnShare) * quotaBytes
+  })
+
+  const check = Effect.gen(function* () {
+    const present = replicas.filter(isPresent)
+    if (present.length === 0) {
+      isNearQuota = false
+      return
+    }
+    usedBytes = resource.measure()
+    yield* report
+    // The last collection of a new leader may be older than its state, so that size alone must not clear an alarm.
+    const isFull =
+      usedBytes >= quotaBytes || (isRaised() && (resource.measureUpperBound?.() ?? 0) >= quotaBytes)
+    for (const replica of present) {
+      if (isFull === replica.isFull() || node.state().role._tag !== "Leader") continue
+      const payload = Uint8Array.of(Number(isFull))
+      // If the proposal fails, the next check makes it again.
+      yield* Effect.result(calls.propose({ kind: "Alarm", machine: replica.machine.id, payload }))
+    }
+  })
+
+  const checkAndWait = Effect.gen(function* () {
+    const index = applier.appliedIndex()
+    yield* check
+    if (requestCollection !== undefined && (isNearQuota || isRaised())) {
+      // An idle process does not collect, so it would never find that there is room again.
+      yield* requestCollection
+      yield* Effect.sleep(measureMillis)
+    } else {
+      yield* applier.appliedBeyond(index)
+      if (!isRaised()) yield* Effect.sleep(measureMillis)
+    }
+  })
+
+  return {
+    replicas,
+    quotaBytes,
+    usedBytes: () => usedBytes,
+    run: Effect.andThen(untilNeeded, Effect.forever(checkAndWait))
+  }
+}
+
+const formatBytes = (bytes: number): string =>
+  Number.isFinite(bytes) ? ByteSize.format(ByteSize.bytes(bytes)) : "any size"

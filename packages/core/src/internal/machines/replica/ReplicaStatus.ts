@@ -1,0 +1,69 @@
+/** Describes a replica for the status of its node, the metrics and the dashboard. */
+import * as Timestamps from "../../raft/consensus/Timestamps.ts"
+import type { MachineStatus, ScheduledItem, ScheduledItemDetails } from "../model/RaftStatus.ts"
+import type { SchedulingNode } from "../schedule/Scheduler.ts"
+import * as ScheduleReport from "../schedule/ScheduleReport.ts"
+import type { Filter } from "../schedule/ScheduleTable.ts"
+import { withoutBuiltIns } from "../definition/Machine.ts"
+import type { Admission } from "./Admission.ts"
+import * as MigrationHistory from "../database/MigrationHistory.ts"
+import type { Replica } from "./Replica.ts"
+
+interface ReportingNode extends Pick<SchedulingNode, "nowMillis" | "state" | "wallMillis"> {
+  readonly admission: Admission
+}
+
+export const describe = (node: ReportingNode, replica: Replica): MachineStatus => {
+  const { machine, upgradeFailure: failure } = replica
+  const version = replica.version()
+  const isRemoved = replica.lifecycle() === "Removed"
+  const hasFailed =
+    failure !== undefined && !isRemoved && version < failure.version && failure.version <= machine.version
+  const pendingUpgrade = node.admission.pendingUpgrade(replica)
+  const inSnapshot = node.state().snapshot?.machines?.find(({ name }) => name === machine.name)
+  const logMillis = Timestamps.current(node.state(), {
+    nowMillis: node.nowMillis(),
+    wallMillis: node.wallMillis()
+  })
+  return {
+    name: machine.name,
+    state: isRemoved ? "Removed" : node.admission.isWaiting(replica) ? "Waiting" : "Active",
+    version,
+    oldestVersion: inSnapshot?.version ?? machine.firstVersion,
+    ...(replica.replayCheck && { engine: replica.replayCheck.ownEngine }),
+    ...(machine.migrations && {
+      migrations: MigrationHistory.toStatus(replica.migrations(), machine.migrations.list.length)
+    }),
+    ...(hasFailed && { failedUpgrade: { version: failure.version, error: failure.error } }),
+    ...(pendingUpgrade && { pendingUpgrade }),
+    ...(replica.isFull() && { isOverQuota: true }),
+    schedule: ScheduleReport.status(toSources(replica), logMillis)
+  }
+}
+
+/** The scheduled items that are due first. */
+export const listScheduled = (
+  replica: Replica,
+  limit: number,
+  filter: Filter = {}
+): ReadonlyArray<ScheduledItem> => ScheduleReport.list(toSources(replica), limit, filter)
+
+export const describeScheduled = (replica: Replica, id: string): ScheduledItemDetails | null =>
+  ScheduleReport.details(toSources(replica), id)
+
+/** The names by which operators can select items: those of this release, and those that another one has left. */
+export const listItemNames = ({ machine, schedule }: Replica): ReadonlyArray<string> => {
+  const { commands, jobs } = machine.definition
+  const { current: paused = [] } = schedule.pauses
+  const names = new Set([
+    ...Object.keys({ ...withoutBuiltIns(commands), ...jobs }),
+    ...schedule.groups().map(({ name }) => name),
+    ...(paused === "All" ? [] : paused)
+  ])
+  return Array.from(names).sort()
+}
+
+const toSources = (replica: Replica) => ({
+  machine: replica.machine,
+  table: replica.schedule
+})

@@ -1,0 +1,98 @@
+/**
+ * Warns when a handler of the state machine, or a step of a snapshot, restore or digest, blocks the event loop for a fifth
+ * of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks cause elections.
+ */
+import { lastHandler, type Subscribe } from "../model/Handler.ts"
+import type { Restoration } from "../../raft/model/Snapshot.ts"
+import { type Machine, intercept } from "../definition/Machine.ts"
+import type { Replica } from "./Replica.ts"
+
+/** The least time between two warnings about the same step. */
+const quietMillis = 60_000
+
+/** Runs `step`. The warning has the name of the handler that it has called, or else `name`. */
+type Timer = <A>(name: string, step: () => A) => A
+
+export interface SlowSteps {
+  readonly time: Timer
+  /** Like `time`, for a step that has run, and whose caller reads the clock anyway. */
+  readonly check: (name: string, beganMillis: number, endMillis: number) => void
+}
+
+export const make = (options: {
+  readonly electionTimeoutMillis: number
+  readonly nowMillis: () => number
+  readonly warn: (message: string) => void
+}): SlowSteps => {
+  const { electionTimeoutMillis, nowMillis } = options
+  const warnedAtMillis = new Map<string, number>()
+  const report = (name: string, millis: number): void => {
+    if (nowMillis() - (warnedAtMillis.get(name) ?? -Infinity) < quietMillis) return
+    warnedAtMillis.set(name, nowMillis())
+    options.warn(
+      `${name} blocked the event loop for ${Math.round(millis)} ms. Blocks near the election timeout ` +
+        `(${electionTimeoutMillis} ms) cause elections: do less work in it, or raise electionTimeout`
+    )
+  }
+  /** The end of the last slow step. A step that contains it is not blamed for that time again. */
+  let blamedUntilMillis = -Infinity
+  const check: SlowSteps["check"] = (name, beganMillis, endMillis) => {
+    const millis = endMillis - Math.max(beganMillis, blamedUntilMillis)
+    if (5 * millis >= electionTimeoutMillis) {
+      blamedUntilMillis = endMillis
+      report(lastHandler.name === undefined ? name : `${lastHandler.machine}: ${lastHandler.name}`, millis)
+    }
+    lastHandler.name = undefined
+  }
+  const time: Timer = (name, step) => {
+    const outer = lastHandler.name
+    lastHandler.name = undefined
+    const beganMillis = nowMillis()
+    try {
+      return step()
+    } finally {
+      check(name, beganMillis, nowMillis())
+      lastHandler.name = outer
+    }
+  }
+  return { time, check }
+}
+
+/** Times the migrations, snapshots and digests of a machine's replicas. The applier times the commands. */
+export const timed = (machine: Machine, timeAny: Timer): Machine => {
+  const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step)
+  return intercept(machine, ({ digest, restore, snapshot, upgrade }) => ({
+    upgrade: (to, clock) => time(`the upgrade to version ${to}`, () => upgrade(to, clock)),
+    snapshot: () => timedChunks(time("a snapshot step", snapshot), time),
+    restore: (origin) => timedRestoration(restore(origin), time),
+    digest: () => {
+      const steps = time("a digest step", digest)
+      return () => time("a digest step", steps)
+    }
+  }))
+}
+
+/** Times the opening of a replica's subscriptions, and each of their items. */
+export const timedSubscribe =
+  ({ machine, subscribe }: Replica, time: Timer): Subscribe =>
+  (request, onReady) => {
+    const { close, next } = time(`${machine.name}: a stream`, () => subscribe(request, onReady))
+    const step = `${machine.name}: an item of a stream`
+    return { next: () => time(step, next), close }
+  }
+
+const timedChunks = (chunks: Iterable<Uint8Array>, time: Timer): Iterable<Uint8Array> => ({
+  [Symbol.iterator]: () => {
+    const iterator = chunks[Symbol.iterator]()
+    return {
+      next: () => time("a snapshot step", () => iterator.next()),
+      return: () => iterator.return?.() ?? { done: true, value: undefined }
+    }
+  }
+})
+
+const timedRestoration = (restoration: Restoration, time: Timer): Restoration => ({
+  add: (chunk) => time("a restore step", () => restoration.add(chunk)),
+  step: () => time("a restore step", () => restoration.step?.() ?? false),
+  finish: () => time("a restore step", () => restoration.finish())
+})

@@ -1,0 +1,245 @@
+/**
+ * Runs the handlers of a machine's jobs. A run outlives the term in which it began, so that it can report its end to the next
+ * leader. A handler has a detached fiber, because it may ignore interruption, and then nothing must wait for it.
+ */
+import * as Cause from "effect/Cause"
+import * as Data from "effect/Data"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as FiberSet from "effect/FiberSet"
+import * as Formatter from "effect/Formatter"
+import * as Random from "effect/Random"
+import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as JobPolicy from "../definition/JobPolicy.ts"
+import * as Versions from "../definition/Versions.ts"
+import * as Spans from "../../raft/model/Spans.ts"
+import * as Attempts from "./Attempts.ts"
+import * as DueQueue from "./DueQueue.ts"
+import type { Item } from "./Item.ts"
+import { toLastError } from "./ScheduleRules.ts"
+
+/**
+ * The error with which a job's handler fails for good: the job gets no more attempts, and `message` is its last error.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class PermanentFailure extends Data.TaggedError("PermanentFailure")<{ readonly message: string }> {}
+
+export type JobHandler = (
+  payload: object,
+  job: { readonly id: string; readonly attempt: number }
+) => Effect.Effect<unknown, unknown, Scope.Scope>
+
+export interface Options {
+  readonly handlers: Readonly<Record<string, JobHandler>>
+  /** For each name. */
+  readonly concurrency: number
+  readonly gracePeriodMillis: number
+  /** Whether running jobs get the grace period also when their layer closes. */
+  readonly drainsOnClose: boolean
+}
+
+interface Job extends JobPolicy.JobPolicy {
+  readonly name: string
+  readonly handler: JobHandler
+}
+
+/** Why a run is over. `HandedOver` and `GraceExpired` are orderly stops, which do not count as attempts. */
+type End = "Returned" | "TimedOut" | "Cancelled" | "HandedOver" | "GraceExpired" | "LeadershipLost"
+
+interface Run {
+  readonly job: Job
+  readonly item: Item
+  readonly leadership: Attempts.Leadership
+  readonly isRecorded: boolean
+  readonly ended: Deferred.Deferred<End>
+}
+
+/** How long an interrupted handler keeps its slot, for its finalizers. */
+const interruptionMillis = 1_000
+
+const end = (run: Run | undefined, reason: End): void => {
+  if (run !== undefined) Deferred.doneUnsafe(run.ended, Effect.succeed(reason))
+}
+
+/** A tagged error often has only fields, and the message with which `Effect.tryPromise` wraps a rejection says nothing. */
+const describeError = (thrown: unknown): string => {
+  const error = Cause.isUnknownError(thrown) ? (thrown.cause ?? thrown) : thrown
+  if (!(error instanceof Error)) return typeof error === "string" ? error : Formatter.format(error)
+  if (typeof error.message === "string" && error.message !== "") return error.message
+  const fields = Object.entries(error).filter(([key]) => key !== "_tag")
+  return `${error.name} ${Formatter.format(Object.fromEntries(fields))}`
+}
+
+export const make = Effect.fnUntraced(function* (
+  node: Attempts.AttemptingNode,
+  { machine, schedule: table }: Attempts.ScheduledReplica,
+  attempts: Attempts.Attempts,
+  isolation: Attempts.Isolation,
+  { concurrency, gracePeriodMillis, handlers }: Options
+) {
+  const jobs = Object.entries(handlers).map(([name, handler]): Job => ({
+    name,
+    handler,
+    ...JobPolicy.resolve(name, machine.definition.jobs![name]!)
+  }))
+  const runs = new Map<string, Run>()
+  /** The queue of each name, in the latest term that this node has led. */
+  const queues = new Map<string, DueQueue.DueQueue>()
+  const fibers = yield* FiberSet.make()
+  let isDraining = false
+  let isDrained = false
+  const stopListening = table.onRemove(({ id }) => end(runs.get(id), "Cancelled"))
+  yield* Effect.addFinalizer(() => Effect.sync(stopListening))
+
+  const callHandler = ({ handler, name }: Job, item: Item) => {
+    const attempt = item.attempts + 1
+    return Effect.suspend(() => {
+      const { _tag, ...payload } = Versions.decodeJob(machine, item.payload)
+      return Effect.scoped(handler(payload, { id: item.id, attempt }))
+    }).pipe(
+      Effect.withSpan(
+        Spans.nameOf(machine.name, name),
+        { root: true, kind: "consumer", attributes: { "job.id": item.id, "job.attempt": attempt } },
+        { captureStackTrace: false }
+      )
+    )
+  }
+
+  const reportFailure = Effect.fnUntraced(function* (run: Run, item: Item, cause: Cause.Cause<unknown>) {
+    const { term } = run.leadership
+    const attempt = item.attempts + 1
+    const thrown = Cause.squash(cause)
+    const error = toLastError(describeError(thrown))
+    const defect = Cause.hasDies(cause) ? thrown : undefined
+    if (thrown instanceof PermanentFailure || attempt >= run.job.maxAttempts)
+      return yield* attempts.fail(item, term, error, defect)
+    const backoffMillis = JobPolicy.toBackoffMillis(run.job, attempt, yield* Random.next)
+    const text = `attempt ${attempt} of ${Attempts.describe(item)} has failed, and the next is in ${backoffMillis / 1000} s`
+    yield* attempts.warn(`attempt ${item.name}`, `${text}: ${error}`, defect)
+    const { dueMillis, id } = item
+    yield* attempts.report({ _tag: "AttemptFailed", id, dueMillis, term, attempt, error, backoffMillis })
+  })
+
+  const reportInterruption = ({ isRecorded, item, leadership }: Run) =>
+    isRecorded
+      ? attempts.report({ _tag: "AttemptInterrupted", id: item.id, term: leadership.term })
+      : Effect.void
+
+  /** Waits for the end of a run, and reports it. A lost leadership is not reported, since the job may have caused it. */
+  const supervise = Effect.fnUntraced(function* (run: Run, item: Item, fiber: Fiber.Fiber<unknown, unknown>) {
+    const { timeoutMillis } = run.job
+    fiber.addObserver(() => end(run, "Returned"))
+    const reason = Deferred.isDoneUnsafe(run.ended)
+      ? yield* Deferred.await(run.ended)
+      : yield* Effect.timeoutOrElse(Deferred.await(run.ended), {
+          duration: timeoutMillis,
+          orElse: () => Effect.succeed<End>("TimedOut")
+        })
+    // A job is cancelled while an entry is applied, which must end before the handler's finalizers run.
+    if (reason !== "Returned") yield* Effect.yieldNow
+    const exit = fiber.pollUnsafe()
+    if (exit !== undefined)
+      return yield* Exit.isSuccess(exit)
+        ? attempts.report({ _tag: "Done", id: item.id })
+        : reportFailure(run, item, exit.cause)
+
+    fiber.interruptUnsafe()
+    if (reason === "GraceExpired")
+      yield* attempts.warn(
+        `grace ${item.name}`,
+        `${Attempts.describe(item)} is interrupted after the grace period of ${gracePeriodMillis / 1000} s, and will run again`
+      )
+    if (reason === "HandedOver" || reason === "GraceExpired") yield* reportInterruption(run)
+    if (reason === "TimedOut")
+      yield* reportFailure(run, item, Cause.fail(`it has timed out after ${timeoutMillis / 1000} s`))
+    yield* Effect.timeoutOption(Fiber.await(fiber), interruptionMillis)
+    if (fiber.pollUnsafe() === undefined)
+      yield* attempts.warn(
+        `stuck ${item.name}`,
+        `${Attempts.describe(item)} ignores its interruption, and is left running. Check its finalizers and acquisitions`
+      )
+  })
+
+  const runAttempt = Effect.fnUntraced(function* (run: Run) {
+    const { term } = run.leadership
+    if (isDraining) return
+    if (run.isRecorded) yield* attempts.start(run.item, term)
+    const item = attempts.findDue(run.item, term)
+    if (item === undefined || Deferred.isDoneUnsafe(run.ended)) return yield* reportInterruption(run)
+    yield* Effect.acquireUseRelease(
+      Effect.forkDetach(callHandler(run.job, item), { startImmediately: true, uninterruptible: false }),
+      (fiber) => supervise(run, item, fiber),
+      (fiber) => Effect.sync(() => fiber.interruptUnsafe())
+    )
+  })
+
+  const runIsolated = Effect.fnUntraced(function* (run: Run) {
+    const { isRecorded, item, leadership } = run
+    if (isRecorded) yield* attempts.awaitReports([item], leadership)
+    const isAlone = isRecorded && Attempts.mustRunAlone(table.get(item.id) ?? item, leadership.term)
+    yield* isAlone
+      ? isolation.alone(runAttempt(run), Deferred.await(run.ended))
+      : isolation.together(runAttempt(run))
+    runs.delete(item.id)
+    // The queue may have offered the item during this run, in vain.
+    if (attempts.findDue(item, node.state().currentTerm) !== undefined) queues.get(item.name)?.retry(item, 1)
+  })
+
+  const dispatch = Effect.fnUntraced(function* (job: Job, leadership: Attempts.Leadership) {
+    const queue = yield* DueQueue.make(
+      table,
+      attempts.logMillis,
+      ({ kind, name }) => kind === "Job" && name === job.name
+    )
+    queues.set(job.name, queue)
+    const permits = yield* Semaphore.make(concurrency)
+    let unrecordedCount = 0
+    while (true) {
+      // The permit first, so that a job that is cancelled while it waits does not begin.
+      yield* permits.take(1)
+      const item = (yield* attempts.takeFitting(queue, 1, leadership.term))[0]!
+      if (isDraining) return
+      if (runs.has(item.id)) {
+        yield* permits.release(1)
+        continue
+      }
+      if (item.startedTerm === undefined) unrecordedCount += 1
+      const isRecorded = Attempts.needsRecord(item, leadership, unrecordedCount <= concurrency)
+      const run: Run = { job, item, leadership, isRecorded, ended: Deferred.makeUnsafe() }
+      runs.set(item.id, run)
+      yield* FiberSet.run(fibers, Effect.ensuring(runIsolated(run), permits.release(1)))
+    }
+  }, Effect.scoped)
+
+  const endAll = (reason: End): void => {
+    for (const run of runs.values()) end(run, reason)
+  }
+
+  return {
+    /** Starts the jobs that are due. Interrupt it when the term ends. */
+    lead: (leadership: Attempts.Leadership): Effect.Effect<never> =>
+      Effect.forEach(jobs, (job) => dispatch(job, leadership), { concurrency: "unbounded" }).pipe(
+        Effect.andThen(Effect.never),
+        Effect.ensuring(
+          Effect.sync(() => endAll(node.hasHandedOver(leadership.term) ? "HandedOver" : "LeadershipLost"))
+        )
+      ),
+    /** Starts no more jobs, and interrupts those that have not ended after the grace period. */
+    drain: Effect.gen(function* () {
+      isDraining = true
+      if (isDrained || runs.size === 0) return
+      yield* Effect.logInfo(
+        `${machine.name}: waiting up to ${gracePeriodMillis / 1000} s for running jobs: ${runs.size}`
+      )
+      yield* Effect.timeoutOption(FiberSet.awaitEmpty(fibers), gracePeriodMillis)
+      endAll("GraceExpired")
+      yield* Effect.timeoutOption(FiberSet.awaitEmpty(fibers), 2 * interruptionMillis)
+      isDrained = true
+    })
+  }
+})

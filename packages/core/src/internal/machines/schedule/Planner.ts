@@ -1,0 +1,204 @@
+/**
+ * Implements `meta.schedule` and `meta.cancel`. It collects the calls of one handler, and changes the table only if the
+ * command succeeds.
+ */
+import * as DateTime from "effect/DateTime"
+import * as Duration from "effect/Duration"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import * as Predicate from "effect/Predicate"
+import { messageOf, QuotaExceeded } from "../../../RaftError.ts"
+import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
+import { CommandDefect, isShortage } from "../model/Handler.ts"
+import * as StateDigest from "../../raft/model/StateDigest.ts"
+import { type Item, makeItem, sizeOf } from "./Item.ts"
+import type { ScheduleTable } from "./ScheduleTable.ts"
+import type { Machine } from "../definition/Machine.ts"
+import * as Versions from "../definition/Versions.ts"
+
+/** A command that is due goes into a log entry, which must fit into a message whatever `maxCommandBytes` is. */
+const maxItemBytes = 64 * 1024
+/** For a machine whose schedule no quota of the node covers. A constant, because every node must reject the same commands. */
+const maxTableBytes = 8 * 1024 * 1024
+const maxKeyLength = 1024
+/** A thousand years. A due time stays a valid date. */
+const maxDelayMillis = 1000 * 366 * 86_400_000
+
+/** The keys of crons begin with it, so handlers cannot use it. */
+export const cronKeyPrefix = "~cron/"
+
+const encoder = new TextEncoder()
+
+/**
+ * Numbers an item by its name, and by how many of that name the handler has scheduled before, which `counts` tracks. So when
+ * the log is replayed by a handler that now also cancels or schedules something else, a job keeps its idempotency key.
+ */
+export const nextItemNumber = (counts: Map<number, number>, name: string): number => {
+  const hash = StateDigest.ofBytes(encoder.encode(name)) >>> 0
+  const count = counts.get(hash) ?? 0
+  counts.set(hash, count + 1)
+  return count * 2 ** 32 + hash
+}
+
+/** `itemNumber` is unique within one command. The id has the time, because a restored cluster may reuse an index. */
+export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, itemNumber: number): string =>
+  [meta.timestampMillis, meta.index, itemNumber].map((part) => part.toString(36)).join("-")
+
+/** The id of an evaluated item, once the entry of its command is known. */
+export const moveItemId = (id: string, entry: Pick<ApplyMeta, "index" | "timestampMillis">): string =>
+  toItemId(entry, Number.parseInt(id.slice(id.lastIndexOf("-") + 1), 36))
+
+export interface PlannedTable extends Pick<ScheduleTable, "add" | "bytes" | "cancel"> {
+  withKey(key: string): Item | undefined
+}
+
+export class Planner {
+  private readonly machine: Machine
+  private readonly table: PlannedTable
+  /** The command whose handler runs. */
+  private meta: ApplyMeta | undefined
+  /** Its new items, and the keys that it has cancelled, in the order of the calls. */
+  steps: Array<Item | string> = []
+  /** The size of the item that each of its keys has after these steps. */
+  private readonly bytesByKey = new Map<string, number>()
+  /** By how much these steps make the schedule grow. */
+  addedBytes = 0
+  /** The quota does not stop timers, so those that multiply would fill the heap or the disk. */
+  private timersLeft = Infinity
+  /** See {@link nextItemNumber}. */
+  private counts: Map<number, number> | undefined
+
+  constructor(machine: Machine, table: PlannedTable) {
+    this.machine = machine
+    this.table = table
+  }
+
+  /** `bypassesQuota`: the machine is over its quota, and runs this command only because it was scheduled. */
+  begin(meta: ApplyMeta, bypassesQuota: boolean): void {
+    this.meta = meta
+    this.timersLeft = bypassesQuota ? 1 : Infinity
+  }
+
+  end(hasSucceeded: boolean): void {
+    this.meta = undefined
+    this.counts = undefined
+    if (this.steps.length === 0) return
+    const { steps, table } = this
+    this.steps = []
+    this.bytesByKey.clear()
+    this.addedBytes = 0
+    if (!hasSucceeded) return
+    for (const step of steps) {
+      if (typeof step === "string") table.cancel(step)
+      else table.add(step)
+    }
+  }
+
+  readonly schedule = (name: string, payload: object, options?: ScheduleOptions): void => {
+    const { index, machineVersion, timestampMillis } = this.running("schedule")
+    try {
+      const { after, at, cancellable = true, key, ...unknown } = options ?? {}
+      for (const option in unknown)
+        throw new Error(`unknown option ${option}; expected after, at, key or cancellable`)
+      if (typeof cancellable !== "boolean") throw new Error("cancellable must be true or false")
+      if (key !== undefined) validateKey(key)
+      const { bytes, isJob } = Versions.at(this.machine, machineVersion).encodeItem(name, payload)
+      if (bytes.byteLength > maxItemBytes)
+        throw new Error(
+          `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
+        )
+      const dueMillis = toDueMillis({ after, at }, timestampMillis)
+      if (!isJob && this.timersLeft-- <= 0)
+        throw new Error(
+          "the machine is over its quota, so a timer may schedule only one more. Free space, and retry this one"
+        )
+      this.counts ??= new Map()
+      const id = toItemId({ index, timestampMillis }, nextItemNumber(this.counts, name))
+      const kind = isJob ? "Job" : "Command"
+      this.add(makeItem({ id, name, kind, dueMillis, key, isCancellable: cancellable, payload: bytes }))
+    } catch (cause) {
+      if (isShortage(cause) || cause instanceof QuotaExceeded) throw cause
+      throw new CommandDefect(`cannot schedule ${Formatter.format(name)}: ${messageOf(cause)}`)
+    }
+  }
+
+  readonly cancel = (key: string): void => {
+    this.running("cancel")
+    try {
+      validateKey(key)
+    } catch (cause) {
+      throw new CommandDefect(`cannot cancel: ${messageOf(cause)}`)
+    }
+    this.addedBytes -= this.bytesOfKey(key)
+    this.bytesByKey.set(key, 0)
+    this.steps.push(key)
+  }
+
+  private running(method: string): ApplyMeta {
+    if (this.meta !== undefined) return this.meta
+    throw new Error(
+      `meta.${method} was called after its handler had returned. Call it synchronously in apply`
+    )
+  }
+
+  private bytesOfKey(key: string): number {
+    const item = this.table.withKey(key)
+    return this.bytesByKey.get(key) ?? (item === undefined ? 0 : sizeOf(item))
+  }
+
+  private add(item: Item): void {
+    const { key } = item
+    const addedBytes = this.addedBytes + sizeOf(item) - (key === undefined ? 0 : this.bytesOfKey(key))
+    const hasQuota = this.machine.hasMemoryQuota || this.machine.table !== undefined
+    if (!hasQuota && this.table.bytes + addedBytes > maxTableBytes)
+      throw new QuotaExceeded({ resource: "schedule" })
+    this.addedBytes = addedBytes
+    if (key !== undefined) this.bytesByKey.set(key, sizeOf(item))
+    this.steps.push(item)
+  }
+}
+
+/** UTF-8 cannot store a lone surrogate, so a restored node would have another key. */
+const validateKey = (key: unknown): void => {
+  if (typeof key !== "string" || key.length > maxKeyLength || !key.isWellFormed())
+    throw new Error(`the key must be a well-formed string of at most ${maxKeyLength} characters`)
+  if (key.startsWith(cronKeyPrefix))
+    throw new Error(`keys that begin with ${cronKeyPrefix} are reserved for crons`)
+}
+
+const units = ["weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds", "nanoseconds"]
+
+/** `Duration` takes NaN, an unknown unit and any other object, such as a `Date`, for zero. The item would then run at once. */
+const isMistakenForZero = (after: unknown): boolean => {
+  if (typeof after !== "object" || after === null || Duration.isDuration(after)) return Number.isNaN(after)
+  if (Array.isArray(after)) return after.some(Number.isNaN)
+  const parts = Object.entries(after)
+  return (
+    parts.length === 0 || parts.some(([unit, count]) => !units.includes(unit) || !Number.isFinite(count ?? 0))
+  )
+}
+
+const toDelayMillis = (after: Duration.Input): number => {
+  const duration = isMistakenForZero(after) ? undefined : Option.getOrUndefined(Duration.fromInput(after))
+  const millis = duration === undefined ? NaN : Duration.toMillis(duration)
+  if (Number.isFinite(millis) && millis <= maxDelayMillis) return Math.max(0, Math.ceil(millis))
+  throw new Error(
+    `after is ${Formatter.format(after)}; expected a duration of up to 1,000 years, such as "10 minutes" or a number of milliseconds`
+  )
+}
+
+/** `at` cannot be a string, because one without an offset would depend on the time zone of the node. */
+const toDueMillis = ({ after, at }: ScheduleOptions, nowMillis: number): number => {
+  if (at === undefined) return after === undefined ? nowMillis : nowMillis + toDelayMillis(after)
+  if (after !== undefined) throw new Error("give after or at, not both")
+  const millis = DateTime.isDateTime(at)
+    ? DateTime.toEpochMillis(at)
+    : Predicate.isDate(at)
+      ? at.getTime()
+      : at
+  if (Number.isFinite(millis) && millis <= nowMillis + maxDelayMillis)
+    return Math.max(nowMillis, Math.ceil(millis))
+  throw new Error(
+    `at is ${Formatter.format(at)}; expected a DateTime, a Date or milliseconds since the epoch, up to 1,000 years ahead`
+  )
+}

@@ -1,0 +1,88 @@
+/** Describes a machine's schedule for its status, its metrics and operators. */
+import * as Result from "effect/Result"
+import type * as Schema from "effect/Schema"
+import type { ScheduledItem, ScheduledItemDetails, ScheduleStatus } from "../model/RaftStatus.ts"
+import type { Section } from "../../raft/model/Snapshot.ts"
+import type { Item } from "./Item.ts"
+import type { Filter, ScheduleTable } from "./ScheduleTable.ts"
+import type { Machine } from "../definition/Machine.ts"
+
+export interface Sources {
+  readonly machine: Machine
+  readonly table: ScheduleTable
+}
+
+const describe = ({ machine, table }: Sources, item: Item): ScheduledItem => ({
+  id: item.id,
+  machine: machine.name,
+  name: item.name,
+  kind: item.kind,
+  state: item.state,
+  paused: table.pauses.has(item.name),
+  cron: item.cron ?? null,
+  key: item.key ?? null,
+  dueMillis: item.dueMillis,
+  cancellable: item.isCancellable,
+  attempts: item.attempts,
+  lastError: item.lastError ?? null
+})
+
+/** Items are due by the log's time, which may differ from the wall clock. */
+export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
+  const { table } = sources
+  let [oldest, worst]: Array<Item | undefined> = []
+  let [failing, mostAttempts] = [0, 0]
+  for (const item of table.scan({ state: "Pending", where: ({ name }) => !table.pauses.has(name) }, 100)) {
+    if (item.dueMillis < (oldest?.dueMillis ?? logMillis)) oldest = item
+    const attempts = item.kind === "Job" ? item.attempts : 0
+    if (attempts > 0) failing += 1
+    if (attempts > mostAttempts) [worst, mostAttempts] = [item, attempts]
+  }
+  return {
+    count: table.size,
+    failed: table.totals({ state: "Failed" }).count,
+    bytes: table.bytes,
+    ...(table.pauses.current && { paused: table.pauses.current }),
+    overdueMillis: oldest === undefined ? 0 : Math.ceil(logMillis - oldest.dueMillis),
+    oldestOverdue: oldest === undefined ? null : describe(sources, oldest),
+    failingJobs: failing,
+    mostFailed: worst === undefined ? null : describe(sources, worst)
+  }
+}
+
+/** The first items by their due time. */
+export const list = (sources: Sources, limit: number, filter: Filter): ReadonlyArray<ScheduledItem> =>
+  sources.table.scan(filter, limit).map((item) => describe(sources, item))
+
+/** What the metadata of a snapshot says about the table. */
+export const summarize = (table: ScheduleTable): Pick<Section, "itemCounts" | "paused"> => {
+  const itemCounts = { Pending: 0, Failed: 0, Cron: 0 }
+  for (const { count, state } of table.groups()) itemCounts[state] += count
+  return {
+    ...(table.size > 0 && { itemCounts }),
+    ...(table.pauses.current && { paused: table.pauses.current })
+  }
+}
+
+export const details = (sources: Sources, id: string): ScheduledItemDetails | null => {
+  const item = sources.table.get(id)
+  if (item === undefined) return null
+  // Only the Schema knows which fields are secret, so bytes that it cannot decode are not shown.
+  const payload = Result.try(() => {
+    const { _tag, ...fields } = sources.machine[item.kind === "Job" ? "job" : "command"].decode(item.payload)
+    return toReadableJson(fields)
+  })
+  return { ...describe(sources, item), payload: Result.getOrNull(payload) }
+}
+
+/** A decoded payload as operators may see it. */
+export const toReadableJson = (payload: object): Schema.JsonObject =>
+  JSON.parse(JSON.stringify(payload, toReadable)) as Schema.JsonObject
+
+/** A `Redacted` hides itself. Bytes are hidden too, because they are unreadable, and often keys or hashes. */
+function toReadable(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
+  const original = this[key]
+  if (ArrayBuffer.isView(original)) return `<${original.byteLength} bytes>`
+  if (original instanceof Map || original instanceof Set) return Array.from(original as Iterable<unknown>)
+  return typeof value === "bigint" ? String(value) : value
+}

@@ -1,0 +1,177 @@
+/**
+ * What a `Schedule` entry does to the table, on every node alike. Its item may have been fired, cancelled or replaced since the
+ * entry was proposed, and the entry may be in the log twice, so each rule first checks that it still applies.
+ */
+import * as Predicate from "effect/Predicate"
+import { CommandFailed } from "../../../RaftError.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { CommandResult } from "../model/Handler.ts"
+import type { Item } from "./Item.ts"
+import * as CronRules from "./CronRules.ts"
+import { toItemId } from "./Planner.ts"
+import * as ScheduleEntry from "./ScheduleEntry.ts"
+import type { ScheduleTable } from "./ScheduleTable.ts"
+
+/** Beyond this size of a machine's failed items the oldest are dropped. A constant, because all nodes must agree. */
+const maxFailedBytes = 4 * 1024 * 1024
+const maxExpiredPerEntry = 256
+const timerRetryMillis = 1_000
+
+export const crashError = "its leader crashed, hung or was cut off during the attempt"
+
+/** UTF-8 cannot store a lone surrogate, so a restored node would have another text. */
+export const toLastError = (message: string): string =>
+  message.slice(0, ScheduleEntry.maxErrorLength).toWellFormed()
+
+const notAttempted = {
+  state: "Pending",
+  attempts: 0,
+  crashes: 0,
+  startedTerm: undefined,
+  lastError: undefined
+} as const
+
+type Entry<Tag> = Extract<ScheduleEntry.ScheduleEntry, { readonly _tag: Tag }>
+
+/** Applies an entry without a command, and returns whether it has had an effect. */
+export const apply = (
+  table: ScheduleTable,
+  entry: Exclude<ScheduleEntry.ScheduleEntry, Entry<"Fire">>,
+  meta: ApplyMeta
+): boolean => {
+  if (entry._tag === "ExpireFailed") return expireFailed(table, entry.untilMillis)
+  if (entry._tag === "SetCron") return CronRules.set(table, entry, meta)
+  if (entry._tag === "SetPaused") {
+    table.pauses.change(entry.name, entry.isPaused)
+    return true
+  }
+  const item = table.get(entry.id)
+  return item !== undefined && change(table, item, entry, meta)
+}
+
+/** Runs the command of a timer that is due. If it `isEvaluated`, what its handler has thrown is the same text on every node. */
+export const fire = (
+  table: ScheduleTable,
+  id: string,
+  meta: ApplyMeta,
+  command: { readonly isEvaluated: boolean; readonly run: () => CommandResult | CommandFailed }
+): CommandResult | CommandFailed => {
+  const item = table.get(id)!
+  table.remove(item)
+  const result = command.run()
+  const error = findThrown(result, command.isEvaluated)
+  if (error !== undefined)
+    onTimerThrown(table, { ...item, attempts: item.attempts + 1, lastError: error }, meta)
+  return result
+}
+
+/** Returns whether the entry has had an effect. */
+const change = (
+  table: ScheduleTable,
+  item: Item,
+  entry: Exclude<ScheduleEntry.ScheduleEntry, Entry<"Fire" | "ExpireFailed" | "SetCron" | "SetPaused">>,
+  meta: ApplyMeta
+): boolean => {
+  switch (entry._tag) {
+    case "Done":
+    case "Cancel":
+      table.remove(item)
+      return true
+    case "FireCron":
+      return CronRules.fire(table, entry, meta)
+    case "Retry":
+      if (item.state !== "Failed") return false
+      table.put({ ...item, ...notAttempted, dueMillis: meta.timestampMillis })
+      return true
+    case "AttemptStarted":
+      if (item.state !== "Pending" || item.startedTerm === meta.term) return false
+      table.put({ ...countCrash(item, meta.term), startedTerm: meta.term })
+      return true
+    case "AttemptInterrupted":
+      if (item.startedTerm !== entry.term) return false
+      table.put({ ...item, startedTerm: undefined })
+      return true
+    case "AttemptFailed":
+      if (!isCurrent(item, entry)) return false
+      table.put({ ...endAttempt(item, entry), dueMillis: meta.timestampMillis + entry.backoffMillis })
+      return true
+    case "Failed":
+      if (!isCurrent(item, entry)) return false
+      fail(table, endAttempt(item, entry), meta)
+      if (entry.onFailure !== undefined) table.put(makeTimer(entry.onFailure, meta))
+      return true
+    case "ErrorReported":
+      if (item.lastError === undefined) return false
+      table.put({ ...item, lastError: toLastError(entry.error) })
+      return true
+  }
+}
+
+/** An attempt that another leader has started, and whose end nobody has reported, counts as a crash. */
+export const countCrash = (item: Item, term: number): Item =>
+  item.startedTerm === undefined || item.startedTerm === term
+    ? item
+    : { ...item, attempts: item.attempts + 1, crashes: item.crashes + 1, lastError: crashError }
+
+/** A report is outdated if its attempt was counted already, or another leader has started the next one. */
+const isCurrent = (item: Item, { attempt, dueMillis, term }: Entry<"AttemptFailed" | "Failed">): boolean =>
+  item.state === "Pending" &&
+  item.dueMillis === dueMillis &&
+  attempt === item.attempts + 1 &&
+  (item.startedTerm ?? term) === term
+
+/** Only crashes in a row make an item run alone. */
+const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Failed">): Item => ({
+  ...item,
+  ...notAttempted,
+  attempts: attempt,
+  lastError: toLastError(error)
+})
+
+const makeTimer = (command: Pick<Item, "name" | "payload">, meta: ApplyMeta): Item => ({
+  ...command,
+  ...notAttempted,
+  id: toItemId(meta, 0),
+  kind: "Command",
+  key: undefined,
+  cron: undefined,
+  dueMillis: meta.timestampMillis,
+  isCancellable: true
+})
+
+/**
+ * An error that the command declares is an outcome like a success. The message of an exception in memory may depend on the
+ * node's JavaScript engine, so it must not get into the table here: the leader sends its own in an `ErrorReported`.
+ */
+const findThrown = (result: CommandResult | CommandFailed, isEvaluated: boolean): string | undefined => {
+  if (result instanceof CommandFailed) {
+    if (result.isApplied) return undefined
+    return isEvaluated ? toLastError(result.detail) : `its handler has thrown at index ${result.index}`
+  }
+  return result.isError && Predicate.isTagged(result.value, "RaftError")
+    ? "its handler has exceeded a quota"
+    : undefined
+}
+
+/** A machine does not work without a timer that is not cancellable, such as the expiry of leases, so that one is repeated. */
+const onTimerThrown = (table: ScheduleTable, item: Item, meta: ApplyMeta): void => {
+  if (item.isCancellable) return fail(table, item, meta)
+  table.put({
+    ...item,
+    crashes: 0,
+    startedTerm: undefined,
+    dueMillis: meta.timestampMillis + timerRetryMillis
+  })
+}
+
+const fail = (table: ScheduleTable, item: Item, meta: ApplyMeta): void => {
+  table.put({ ...item, state: "Failed", startedTerm: undefined, dueMillis: meta.timestampMillis })
+  while (table.totals({ state: "Failed" }).bytes > maxFailedBytes)
+    table.remove(table.scan({ state: "Failed" }, 1)[0])
+}
+
+const expireFailed = (table: ScheduleTable, untilMillis: number): true => {
+  for (const item of table.scan({ state: "Failed" }, maxExpiredPerEntry))
+    if (item.dueMillis <= untilMillis) table.remove(item)
+  return true
+}

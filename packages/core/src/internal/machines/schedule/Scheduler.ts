@@ -1,0 +1,261 @@
+/**
+ * Fires the schedule of one state machine while this node leads.
+ *
+ * For a command that is due, the leader proposes an entry that removes the item and applies the command. A second such
+ * entry, for example by the next leader, finds no item, so the command runs exactly once. For a job the leader first runs the
+ * handler (see JobRunner), and proposes the removal when that has succeeded. A leader may fail in between, so a job runs at
+ * least once.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as Option from "effect/Option"
+import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import type { ReadingNode } from "../../raft/calls/Reads.ts"
+import type { AnnouncedStatus } from "../../raft/model/NodeStatus.ts"
+import type { Paused } from "../../raft/model/Snapshot.ts"
+import * as Attempts from "./Attempts.ts"
+import * as CronRunner from "./CronRunner.ts"
+import * as DueQueue from "./DueQueue.ts"
+import type { Group, Item } from "./Item.ts"
+import * as JobRunner from "./JobRunner.ts"
+import { toProposal } from "./ScheduleEntry.ts"
+import { countCrash, toLastError } from "./ScheduleRules.ts"
+import { type Filter, matches } from "./ScheduleTable.ts"
+
+export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNode, "confirmRead"> {
+  readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
+  /** Fails when the node has stopped. */
+  readonly ended: Effect.Effect<never, unknown>
+  readonly replicas: { readonly clock: { readonly termStartMillis: number } }
+}
+
+export interface Scheduler {
+  /** Fires the commands. Until the table has its first item, it only waits. */
+  readonly runCommands: Effect.Effect<void>
+  /** Records and fires the crons. For a machine that has none and has had none, it only waits. */
+  readonly runCrons: (activeVersion: CronRunner.Options["activeVersion"]) => Effect.Effect<void>
+  readonly runJobs: (options: JobRunner.Options) => Effect.Effect<void>
+  /** See `RaftNode.drainJobs`. */
+  readonly drainJobs: Effect.Effect<void>
+}
+
+/** The commands that are proposed together. The next ones wait until these are applied, which leaves room for clients. */
+const batchSize = 128
+/** `layerJobs` is built after the node, so a due job may have to wait for it at a start. */
+const handlerGraceMillis = 10_000
+const keepFailedMillis = 14 * 86_400_000
+
+const allAtOnce = { concurrency: "unbounded", discard: true } as const
+
+export const make = (
+  node: SchedulingNode,
+  replica: Attempts.ScheduledReplica,
+  isolation: Attempts.Isolation
+): Scheduler => {
+  const { machine, schedule: table } = replica
+  const attempts = Attempts.make(node, replica)
+  const { logMillis } = attempts
+  /** Set by `runJobs`. */
+  let drainJobs: Effect.Effect<void> | undefined
+
+  const awaitItem = (filter: Filter) =>
+    Effect.suspend(() => {
+      if (table.totals(filter).count > 0) return Effect.void
+      const added = Deferred.makeUnsafe<void>()
+      const stop = table.onPut((item) => matches(item, filter) && Deferred.doneUnsafe(added, Effect.void))
+      return Deferred.await(added).pipe(Effect.ensuring(Effect.sync(stop)), Effect.andThen(Effect.yieldNow))
+    })
+
+  const awaitRemoval = ({ id }: Item) =>
+    Effect.suspend(() => {
+      if (table.get(id) === undefined) return Effect.void
+      const removed = Deferred.makeUnsafe<void>()
+      const stop = table.onRemove((item) => item.id === id && Deferred.doneUnsafe(removed, Effect.void))
+      return Effect.ensuring(Deferred.await(removed), Effect.sync(stop))
+    })
+
+  /** The read makes sure that the table has the removals of earlier leaders, so that no job is repeated needlessly. */
+  const whileLeading = (
+    task: (leadership: Attempts.Leadership) => Effect.Effect<void>,
+    awaitWork: Effect.Effect<void> = awaitItem({})
+  ): Effect.Effect<void> => {
+    const lead = (term: number) =>
+      node.confirmRead({ mayUseLease: false }).pipe(
+        Effect.retry(Schedule.spaced(Attempts.retryMillis)),
+        Effect.orDie,
+        Effect.flatMap(() => task({ term, sinceMillis: node.replicas.clock.termStartMillis }))
+      )
+    const terms = SubscriptionRef.changes(node.status).pipe(
+      Stream.map(({ role, term }) => (role === "Leader" ? term : undefined)),
+      Stream.changes,
+      Stream.switchMap((term) => (term === undefined ? Stream.never : Stream.fromEffect(lead(term))))
+    )
+    return Effect.andThen(awaitWork, Stream.runDrain(terms))
+  }
+
+  /** No handler takes such a job, so it waits among the commands until it is failed. */
+  const isUnknownJob = ({ name }: Group) => machine.api !== undefined && !machine.variants.job.has(name)
+
+  /** Proposes the timers, and returns those that have not run to the queue. */
+  const fire = Effect.fnUntraced(function* (
+    queue: DueQueue.DueQueue,
+    items: ReadonlyArray<Item>,
+    term: number
+  ) {
+    const entries = items.map(({ id, payload }) =>
+      toProposal(machine, { _tag: "Fire", id, command: payload })
+    )
+    const errorReports: Array<Effect.Effect<void>> = []
+    let isRefused = false
+    yield* node.proposeAll(entries, (position, outcome) => {
+      if (Exit.isSuccess(outcome)) return
+      const reason = Option.getOrUndefined(Exit.findErrorOption(outcome))
+      if (reason?._tag !== "CommandFailed") isRefused = true
+      else if (machine.kind !== "Disk") {
+        const report = { id: items[position]!.id, error: toLastError(reason.detail) }
+        errorReports.push(attempts.proposeAsLeader(term, { _tag: "ErrorReported", ...report }))
+      }
+    })
+    if (errorReports.length > 0) yield* Effect.all(errorReports, allAtOnce)
+    if (isRefused) yield* Effect.sleep(Attempts.retryMillis)
+    for (const item of items) queue.retry(item, 1)
+  })
+
+  /** Timers in memory run on every node when their entry is applied, so there is no attempt to record. */
+  const fireInMemory = (queue: DueQueue.DueQueue, { term }: Attempts.Leadership) =>
+    Effect.forever(
+      Effect.flatMap(attempts.takeFitting(queue, batchSize, term), (items) => fire(queue, items, term)),
+      { disableYield: true }
+    )
+
+  /** The timers of a state on disk run on the leader alone, and may crash it like a job. */
+  const fireEvaluated = Effect.fnUntraced(function* (
+    queue: DueQueue.DueQueue,
+    leadership: Attempts.Leadership
+  ) {
+    const { term } = leadership
+    /** The timers whose start was recorded in this term. */
+    const started = new Set<string>()
+    const waiting = new Set<string>()
+    // A handler is synchronous, so if this node lives to see its term end, no timer has crashed it.
+    const reportInterruption = (id: string) => attempts.report({ _tag: "AttemptInterrupted", id, term })
+    yield* Effect.addFinalizer(() =>
+      Effect.sync(() => node.runFork(Effect.forEach(started, reportInterruption, allAtOnce)))
+    )
+    const keepDue = (items: ReadonlyArray<Item>) =>
+      items.flatMap((item) => attempts.findDue(item, term) ?? [])
+    const start = (item: Item) => {
+      started.add(item.id)
+      return attempts.start(item, term)
+    }
+    /** Timers that may have crashed a leader wait for jobs, in a fiber of their own so that the other timers go on. */
+    const forkSuspects = (items: ReadonlyArray<Item>, isolate: Attempts.Isolation["together"]) => {
+      for (const { id } of items) waiting.add(id)
+      return Effect.gen(function* () {
+        yield* Effect.forEach(items, start, allAtOnce)
+        yield* fire(queue, keepDue(items), term)
+        for (const item of items) {
+          waiting.delete(item.id)
+          queue.retry(item, 1)
+        }
+      }).pipe(isolate, Effect.forkScoped)
+    }
+
+    let isFirst = true
+    const needsRecord = (item: Item) => Attempts.needsRecord(item, leadership, isFirst)
+    while (true) {
+      let items = yield* attempts.takeFitting(queue, batchSize, term)
+      if (items.some(needsRecord)) {
+        yield* attempts.awaitReports(items, leadership)
+        items = keepDue(items).filter(({ id }) => !waiting.has(id))
+        const unsuspected = items.filter((item) => countCrash(item, term).crashes === 0)
+        const alone = items.filter((item) => Attempts.mustRunAlone(item, term))
+        const together = items.filter((item) => !unsuspected.includes(item) && !alone.includes(item))
+        yield* Effect.forEach(unsuspected.filter(needsRecord), start, allAtOnce)
+        yield* fire(queue, keepDue(unsuspected), term)
+        // A job that runs alone would be failed for their next crash.
+        if (together.length > 0) yield* forkSuspects(together, isolation.together)
+        for (const item of alone)
+          yield* forkSuspects([item], (run) => isolation.alone(run, awaitRemoval(item)))
+      } else yield* fire(queue, items, term)
+      isFirst = false
+    }
+  })
+
+  const warnWithoutHandlers = Effect.gen(function* () {
+    if (drainJobs !== undefined) return
+    const dueJobs = DueQueue.make(table, logMillis, (group) => group.kind === "Job" && !isUnknownJob(group))
+    yield* Effect.scoped(Effect.flatMap(dueJobs, (queue) => queue.take(1)))
+    yield* Effect.sleep(handlerGraceMillis)
+    if (drainJobs === undefined)
+      yield* Effect.logWarning(
+        `${machine.name}: a job is due, but this leader has no handlers. Provide the machine's layerJobs on every node`
+      )
+  })
+
+  const expireFailed = Effect.gen(function* () {
+    const [oldest] = table.scan({ state: "Failed" }, 1)
+    const untilMillis = logMillis() - keepFailedMillis
+    if (oldest === undefined) return yield* awaitItem({ state: "Failed" })
+    if (oldest.dueMillis <= untilMillis)
+      yield* node.propose(toProposal(machine, { _tag: "ExpireFailed", untilMillis }))
+    // The extra minute lets one entry remove many items.
+    else yield* Effect.sleep(oldest.dueMillis - untilMillis + 60_000)
+  }).pipe(Effect.retry(Schedule.spaced("1 second")), Effect.forever)
+
+  /** Logs what is paused at the start of a term, and each change. */
+  const logPauses = Effect.gen(function* () {
+    const changed = Latch.makeUnsafe(table.pauses.current !== undefined)
+    const stop = table.pauses.onChange(() => changed.openUnsafe())
+    yield* Effect.addFinalizer(() => Effect.sync(stop))
+    let logged: Paused | undefined
+    while (true) {
+      yield* changed.await
+      changed.closeUnsafe()
+      const paused = table.pauses.current
+      if (paused === logged) continue
+      logged = paused
+      if (paused === undefined) yield* Effect.logInfo(`${machine.name}: the schedule is no longer paused`)
+      else
+        yield* Effect.logWarning(
+          `${machine.name}: the schedule is paused for ${paused === "All" ? "all items" : paused.join(", ")}, until an operator resumes it`
+        )
+    }
+  })
+
+  const fireCommands = Effect.fnUntraced(function* (leadership: Attempts.Leadership) {
+    yield* Effect.forkScoped(warnWithoutHandlers)
+    yield* Effect.forkScoped(expireFailed)
+    yield* Effect.forkScoped(logPauses)
+    const queue = yield* DueQueue.make(
+      table,
+      logMillis,
+      (group) => group.kind === "Command" || isUnknownJob(group)
+    )
+    return yield* (machine.kind === "Disk" ? fireEvaluated : fireInMemory)(queue, leadership)
+  }, Effect.scoped)
+
+  return {
+    runCommands: whileLeading(fireCommands),
+    runCrons: (activeVersion) =>
+      whileLeading(
+        () => CronRunner.run({ node, machine, table, logMillis, activeVersion }),
+        CronRunner.hasCrons(machine) ? Effect.void : awaitItem({})
+      ),
+    runJobs: Effect.fnUntraced(function* (options: JobRunner.Options) {
+      const runner = yield* JobRunner.make(node, replica, attempts, isolation, options)
+      drainJobs = runner.drain
+      // A fiber of its own, so that the runs go on during the drain. A node that has stopped cannot record their ends.
+      const leading = yield* Effect.forkScoped(whileLeading(runner.lead), { startImmediately: true })
+      if (options.drainsOnClose)
+        yield* Effect.addFinalizer(() => Effect.raceFirst(Effect.ignore(node.ended), runner.drain))
+      yield* Fiber.join(leading)
+    }, Effect.scoped),
+    drainJobs: Effect.suspend(() => drainJobs ?? Effect.void)
+  }
+}

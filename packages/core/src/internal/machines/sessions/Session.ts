@@ -1,0 +1,508 @@
+/**
+ * Exactly-once commands: a client's session with the group (thesis, section 6.3).
+ *
+ * If the reply to a command is lost, the command may or may not have been applied. In a session the client sends it
+ * again with the same sequence number. The group applies it once and repeats the first reply.
+ *
+ * {@link make} wraps a channel, so that its commands use a session.
+ *
+ * A session is kept alive in the background and closed with its Scope. If the group receives nothing from the client
+ * for the session's timeout, the session expires: calls fail with `SessionExpired`, and the outcome of pending
+ * commands is unknown. Commands of one session that are pending at the same time may be applied in any order.
+ */
+import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Schedule from "effect/Schedule"
+import * as Scope from "effect/Scope"
+import type { RaftErrorReason } from "../../../RaftError.ts"
+import { awaitsRollout, isStopReason } from "../../raft/errors/Reason.ts"
+import {
+  AlreadyAcknowledged,
+  fromReason,
+  InvariantBroken,
+  type Outcome,
+  OutcomeUnknown,
+  Overloaded,
+  type RaftError,
+  SessionExpired,
+  ShuttingDown,
+  StaleToken
+} from "../../../RaftError.ts"
+import type { Channel, ProposeOptions } from "./Channel.ts"
+import type { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
+import { Deadline } from "./Deadline.ts"
+import type { Request, SessionAnswer } from "./SessionRecord.ts"
+
+/** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
+export interface NodeChannel extends Channel {
+  /**
+   * Proposes a record once. A remote client ends the attempt at `deadline`, if that is before its own timeout.
+   * `error.outcome` only concerns this attempt.
+   */
+  readonly proposeRecord: (record: Request, deadline?: Deadline) => Effect.Effect<SessionAnswer, RaftError>
+}
+
+type Records = Pick<NodeChannel, "proposeRecord">
+
+type Answer<Tag> = Extract<SessionAnswer, { readonly _tag: Tag }>
+
+/** The reply to a command, and the index and term at which it was applied. */
+export type Applied = Answer<"Applied">
+
+/** An open session. Several fibers may use it at the same time. */
+export interface Session {
+  readonly id: SessionId
+  readonly limits: SessionLimits
+
+  /**
+   * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried. If the call
+   * fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
+   *
+   * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
+   * applied once a later command has succeeded that was sent while no earlier one was pending.
+   */
+  readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Applied, RaftError>
+
+  /** Whether a command is pending. */
+  readonly isBusy: () => boolean
+
+  /** Never succeeds. Fails with `SessionExpired` when the client learns that the session has expired. */
+  readonly expired: Effect.Effect<never, RaftError>
+}
+
+/** The options of a session. */
+export interface Options {
+  /**
+   * The time for opening a session, and for a command with all its waits and attempts, in milliseconds. Default: 30,000.
+   * On a node, the first and the last attempt may each take the request timeout longer.
+   */
+  readonly timeoutMillis?: number
+}
+
+const defaultTimeoutMillis = 30_000
+
+/** A session whose commands may have begun before it was open. */
+interface OpenSession extends Session {
+  readonly proposeUntil: (
+    deadline: Deadline,
+    command: Uint8Array,
+    options: ProposeOptions | undefined
+  ) => Effect.Effect<Applied, RaftError>
+}
+
+/** Opens a session that is closed with the Scope. */
+export const open = (channel: Records, options?: Options): Effect.Effect<Session, RaftError, Scope.Scope> =>
+  openSession(channel, options?.timeoutMillis ?? defaultTimeoutMillis)
+
+const openSession = (
+  channel: Records,
+  timeoutMillis: number
+): Effect.Effect<OpenSession, RaftError, Scope.Scope> =>
+  Effect.gen(function* () {
+    const clock = yield* Clock.Clock
+    const opening = new Deadline(clock, timeoutMillis).start()
+    const open = send(channel, { _tag: "Open" })
+    const expiry = Deferred.makeUnsafe<never, RaftError>()
+    const { limits, session: id } = yield* Effect.acquireRelease(
+      Effect.interruptible(
+        Effect.catch(open, (error) => retryAfter(error, opening.limit(open, error), opening))
+      ),
+      ({ session }) => (Deferred.isDoneUnsafe(expiry) ? Effect.void : close(channel, session))
+    )
+    const sequences = new Sequences(limits.maxReplies)
+    /** Whether the group has replied since the last check of `keepAlive`. */
+    let hasReplied = true
+
+    const observe = (exit: Exit.Exit<unknown, RaftError>): Effect.Effect<void> => {
+      if (Exit.isSuccess(exit)) hasReplied = true
+      else if (hasExpired(exit.cause)) Deferred.doneUnsafe(expiry, Exit.fail(expired(id, "none")))
+      return Effect.void
+    }
+
+    const awaitCapacity = (sequence: number, deadline: Deadline): Effect.Effect<void, RaftError> =>
+      deadline.limit(
+        sequences.room(sequence),
+        fromReason(new Overloaded({ bound: "maxSessionReplies", limit: limits.maxReplies }))
+      )
+
+    // The retries are set up only after the first attempt has failed, which is rare.
+    const proposeUntil: OpenSession["proposeUntil"] = (deadline, command, options) =>
+      Effect.uninterruptibleMask((restore) => {
+        const sequence = sequences.begin()
+        const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
+          if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))
+          if (!sequences.hasCapacity(sequence))
+            return Effect.andThen(awaitCapacity(sequence, deadline), attempt)
+          const { acknowledgedBelow } = sequences
+          const record = {
+            _tag: "Command",
+            session: id,
+            sequence,
+            acknowledgedBelow,
+            token: options?.token,
+            command
+          } as const
+          return Effect.catch(send(channel, record, deadline), (error) => {
+            // The group never refuses the lowest command because of `maxSessionReplyBytes`, so the others can wait for it.
+            if (!isOutOfReplyBytes(error) || sequence === acknowledgedBelow) return Effect.fail(error)
+            sequences.refused(sequence, acknowledgedBelow)
+            return attempt
+          })
+        })
+        return Effect.onExit(
+          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline))),
+          (exit) => {
+            sequences.end(sequence)
+            return observe(exit)
+          }
+        )
+      })
+
+    /** Four times in the session's timeout, sends a message if there was no reply to another one. */
+    const periodMillis = Math.max(1, Math.floor(limits.timeoutMillis / 4))
+    const keepAlive = Effect.suspend(() => {
+      if (hasReplied) {
+        hasReplied = false
+        return Effect.void
+      }
+      const attempt = Effect.suspend(() =>
+        send(channel, { _tag: "KeepAlive", session: id, acknowledgedBelow: sequences.acknowledgedBelow })
+      )
+      // After an error, the next period tries again.
+      return Effect.ignore(Effect.onExit(retry(attempt, new Deadline(clock, periodMillis).start()), observe))
+    })
+    yield* Effect.sleep(periodMillis).pipe(
+      Effect.andThen(keepAlive),
+      Effect.catchDefect((defect) => Effect.logError("A session could not be kept alive", Cause.die(defect))),
+      Effect.repeat({ until: () => Deferred.isDoneUnsafe(expiry) }),
+      Effect.annotateLogs({ fiber: "sessionKeepAlive" }),
+      Effect.forkScoped
+    )
+
+    return {
+      id,
+      limits,
+      proposeUntil,
+      propose: (command, options) =>
+        Effect.suspend(() => proposeUntil(new Deadline(clock, timeoutMillis), command, options)),
+      isBusy: () => sequences.isBusy,
+      expired: Deferred.await(expiry)
+    }
+  })
+
+/** The session of a channel, from the first attempt to open it until it is closed. */
+interface Held {
+  readonly opened: Deferred.Deferred<OpenSession, RaftError>
+  /** The value of `opened`, once it has succeeded. */
+  session: OpenSession | undefined
+  /** The number of consecutive checks that found no command. */
+  idleChecks: number
+}
+
+/** A channel closes its session 60 to 70 seconds after the last command. */
+const idleCheckMillis = 10_000
+const maxIdleChecks = 6
+
+/**
+ * Wraps a channel, so that its commands are applied exactly once. The session is opened with the
+ * first command, closed about a minute after the last one or with the Scope, and replaced when it has expired. A
+ * command that certainly was not applied in an expired session is retried in the next one.
+ *
+ * One fiber holds the session for all commands. With an `RcRef`, each command would need a Scope, and a single caller
+ * would start and cancel the idle timer once per command.
+ */
+export const make = (
+  channel: NodeChannel,
+  {
+    exactlyOnce = true,
+    timeoutMillis = defaultTimeoutMillis
+  }: Options & Pick<ProposeOptions, "exactlyOnce"> = {}
+): Effect.Effect<Channel, never, Scope.Scope> =>
+  Effect.gen(function* () {
+    const clock = yield* Clock.Clock
+    const context = yield* Effect.context()
+    // Forked now, so that the session closes in its place among the finalizers, however late it is opened.
+    const scope = yield* Scope.fork(yield* Effect.scope)
+    /** The session for new commands. */
+    let current: Held | undefined
+    let isClosed = false
+    yield* Effect.addFinalizer(() => {
+      const held = current
+      isClosed = true
+      current = undefined
+      return held === undefined ? Effect.void : Deferred.fail(held.opened, shuttingDown())
+    })
+
+    const retire = (held: Held): void => {
+      if (current === held) current = undefined
+    }
+
+    const hold = Effect.fnUntraced(
+      function* (held: Held) {
+        const session = (held.session = yield* openSession(channel, timeoutMillis))
+        yield* Deferred.succeed(held.opened, session)
+        while (held.idleChecks <= maxIdleChecks) {
+          yield* Effect.sleep(idleCheckMillis)
+          held.idleChecks = session.isBusy() ? 0 : held.idleChecks + 1
+        }
+        // In the same step as the last check, so that no command begins in between.
+        retire(held)
+      },
+      (effect, held) =>
+        Effect.catchCause(effect, (cause) => {
+          retire(held)
+          return Deferred.failCause(held.opened, cause)
+        }),
+      Effect.scoped,
+      Effect.provideContext(context)
+    )
+
+    /** Commands share the attempt to open a session. It continues if they are interrupted. */
+    const shareOpening = Effect.uninterruptibleMask((restore) => {
+      if (isClosed) return Effect.fail(shuttingDown())
+      const isFirst = current === undefined
+      const held = (current ??= { opened: Deferred.makeUnsafe(), session: undefined, idleChecks: 0 })
+      const opened = restore(Deferred.await(held.opened))
+      return isFirst
+        ? Effect.andThen(Effect.forkIn(hold(held), scope, { startImmediately: true }), opened)
+        : opened
+    })
+
+    /**
+     * If an attempt to open the session fails, the commands that have time left wait for the next one. A command's first
+     * wait needs no timer: that attempt began no later than the command, and has the same timeout.
+     */
+    const awaitOpen = (
+      deadline: Deadline,
+      previous: RaftError | undefined
+    ): Effect.Effect<unknown, RaftError> =>
+      Effect.catch(previous === undefined ? shareOpening : deadline.limit(shareOpening, previous), (error) =>
+        shouldRetry(error) && deadline.remainingMillis > timerSlackMillis
+          ? awaitOpen(deadline, error)
+          : Effect.fail(deadline.withTotalWait(error))
+      )
+
+    /** `expiry` is the error of this command in the previous session. */
+    const propose = (
+      deadline: Deadline,
+      command: Uint8Array,
+      options: ProposeOptions | undefined,
+      expiry?: RaftError
+    ): Effect.Effect<Uint8Array, RaftError> => {
+      const held = current
+      if (held?.session === undefined)
+        return Effect.flatMap(awaitOpen(deadline.start(), expiry), () =>
+          propose(deadline, command, options, expiry)
+        )
+      held.idleChecks = 0
+      return Effect.matchEffect(held.session.proposeUntil(deadline, command, options), {
+        onSuccess: ({ reply }) => Effect.succeed(reply),
+        onFailure: (error) => {
+          if (!isExpired(error)) return Effect.fail(error)
+          retire(held)
+          return error.outcome === "none" && expiry === undefined
+            ? propose(deadline, command, options, error)
+            : Effect.fail(error)
+        }
+      })
+    }
+
+    return {
+      ...channel,
+      // Commands with a token always use the session, because only its records contain a token.
+      propose: (command, options) =>
+        (options?.exactlyOnce ?? exactlyOnce) || options?.token !== undefined
+          ? Effect.suspend(() => propose(new Deadline(clock, timeoutMillis), command, options))
+          : channel.propose(command)
+    }
+  })
+
+const expectedAnswers = { Open: "Opened", Command: "Applied", KeepAlive: "Done", Close: "Done" } as const
+
+/** Proposes a record once. Fails if the session table rejects it. */
+export const send = <R extends Request>(
+  channel: Records,
+  record: R,
+  deadline?: Deadline
+): Effect.Effect<Answer<(typeof expectedAnswers)[R["_tag"]]>, RaftError> =>
+  Effect.flatMap(channel.proposeRecord(record, deadline), (answer) =>
+    answer._tag === expectedAnswers[record._tag]
+      ? Effect.succeed(answer as Answer<(typeof expectedAnswers)[R["_tag"]]>)
+      : Effect.fail(fromReason(toReason(answer, record)))
+  )
+
+const toReason = (answer: SessionAnswer, record: Request): RaftErrorReason => {
+  if (answer._tag === "Full") return new Overloaded({ bound: answer.bound, limit: answer.limit })
+  if (answer._tag === "Failed") return answer.reason
+  if (answer._tag === "Expired" && record._tag !== "Open")
+    return new SessionExpired({ session: record.session, outcome: "none" })
+  if (record._tag === "Command") {
+    const { sequence, session, token = 0 } = record
+    if (answer._tag === "StaleToken") return new StaleToken({ token, term: answer.term })
+    if (answer._tag === "Acknowledged")
+      return new AlreadyAcknowledged({ session, sequence, acknowledgedBelow: answer.acknowledgedBelow })
+  }
+  return new InvariantBroken({ detail: `the answer to ${record._tag} was ${answer._tag}` })
+}
+
+/** A timer may fire this much early. */
+const timerSlackMillis = 1
+
+const shuttingDown = () => fromReason(new ShuttingDown())
+
+/**
+ * The sequence numbers of one session's commands. The group keeps the reply to a command until all earlier commands have
+ * ended. So a command is sent only if its number is less than `window` above the lowest pending one.
+ */
+class Sequences {
+  /** The lowest pending number. All lower ones are acknowledged. */
+  acknowledgedBelow = 1
+  private next = 1
+  /** The pending numbers. A command that waits for room has a Deferred. */
+  private readonly pending = new Map<number, Deferred.Deferred<void> | undefined>()
+  private readonly maxWindow: number
+  private window: number
+  /** Commands below this number may be sent. */
+  private sendBelow = 1
+
+  constructor(maxReplies: number) {
+    this.maxWindow = maxReplies
+    this.window = maxReplies
+    this.moveWindow()
+  }
+
+  get isBusy(): boolean {
+    return this.pending.size > 0
+  }
+
+  begin(): number {
+    const sequence = this.next++
+    this.pending.set(sequence, undefined)
+    return sequence
+  }
+
+  end(sequence: number): void {
+    this.pending.delete(sequence)
+    while (this.acknowledgedBelow < this.next && !this.pending.has(this.acknowledgedBelow)) {
+      this.acknowledgedBelow += 1
+    }
+    // Slow growth, because each refused command is an entry in the log.
+    this.window = Math.min(this.maxWindow, this.window + 1 / 8)
+    this.moveWindow()
+  }
+
+  /**
+   * The group refused this command without applying it: the kept replies to the commands from `acknowledgedBelow` up to it
+   * fill `maxSessionReplyBytes`. So fewer commands are sent at a time.
+   */
+  refused(sequence: number, acknowledgedBelow: number): void {
+    this.window = Math.min(this.window, sequence - acknowledgedBelow)
+    this.sendBelow = Math.min(this.sendBelow, sequence)
+    this.moveWindow()
+  }
+
+  hasCapacity(sequence: number): boolean {
+    return sequence < this.sendBelow
+  }
+
+  /** Completes when the command may be sent. */
+  room(sequence: number): Effect.Effect<void> {
+    const room = Deferred.makeUnsafe<void>()
+    this.pending.set(sequence, room)
+    // Without the yield, the command would run inside of the call that ended another one.
+    return Effect.andThen(Deferred.await(room), Effect.yieldNow)
+  }
+
+  /** Wakes the commands for which there is room now, in order. */
+  private moveWindow(): void {
+    const end = this.acknowledgedBelow + Math.floor(this.window)
+    while (this.sendBelow < end) {
+      const room = this.pending.get(this.sendBelow++)
+      if (room !== undefined) Deferred.doneUnsafe(room, Exit.void)
+    }
+  }
+}
+
+/** The delays between attempts: short at first, at most about half a second. */
+const initialBackoffMillis = 10
+const pauses = Schedule.jittered(
+  Schedule.min([Schedule.exponential(initialBackoffMillis), Schedule.spaced(500)])
+)
+
+/**
+ * Retries transient errors. The outcome of the last error applies to all attempts: if an earlier one may have taken
+ * effect, the outcome stays unknown.
+ */
+const retry = <A>(
+  call: Effect.Effect<A, RaftError>,
+  deadline: Deadline,
+  earlier?: RaftError
+): Effect.Effect<A, RaftError> =>
+  Effect.suspend(() => {
+    let mayHaveTakenEffect = earlier?.outcome === "unknown"
+    const inTime = Schedule.while(
+      pauses,
+      ({ duration }) => Duration.toMillis(duration) < deadline.remainingMillis
+    )
+    return call.pipe(
+      Effect.tapError((error) =>
+        Effect.sync(() => {
+          mayHaveTakenEffect ||= error.outcome === "unknown"
+        })
+      ),
+      Effect.retry({ schedule: inTime, while: shouldRetry }),
+      Effect.mapError((error) => deadline.withTotalWait(error)),
+      Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error))
+    )
+  })
+
+/** The first attempt has failed with `error`. */
+const retryAfter = <A>(
+  error: RaftError,
+  call: Effect.Effect<A, RaftError>,
+  deadline: Deadline
+): Effect.Effect<A, RaftError> =>
+  shouldRetry(error) && initialBackoffMillis < deadline.remainingMillis
+    ? Effect.delay(retry(call, deadline, error), initialBackoffMillis)
+    : Effect.fail(deadline.withTotalWait(error))
+
+/** A session retries what is retryable, unless that needs another node, another session, or a wait that would hold up its later commands. */
+const shouldRetry = ({ reason }: RaftError): boolean =>
+  reason.isRetryable &&
+  !isStopReason(reason) &&
+  !awaitsRollout(reason) &&
+  reason._tag !== "SessionExpired" &&
+  // The command has already waited for room.
+  !(reason._tag === "Overloaded" && reason.bound === "maxSessionReplies")
+
+/** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
+const isFinal = ({ reason }: RaftError): boolean =>
+  reason._tag === "StaleToken" || reason._tag === "CommandFailed"
+
+const isOutOfReplyBytes = ({ reason }: RaftError): boolean =>
+  reason._tag === "Overloaded" && reason.bound === "maxSessionReplyBytes"
+
+const unknownOutcome = (error: RaftError): RaftError => {
+  if (error.outcome === "unknown") return error
+  if (error.reason._tag === "SessionExpired") return expired(error.reason.session, "unknown")
+  const detail = `an earlier attempt may have taken effect; the last one failed: ${error.message}`
+  return fromReason(new OutcomeUnknown({ detail }))
+}
+
+const expired = (session: SessionId, outcome: Outcome) => fromReason(new SessionExpired({ session, outcome }))
+
+const isExpired = ({ reason }: RaftError): boolean => reason._tag === "SessionExpired"
+
+const hasExpired = (cause: Cause.Cause<RaftError>): boolean =>
+  cause.reasons.some((reason) => Cause.isFailReason(reason) && isExpired(reason.error))
+
+/** The timeout for closing the session when its Scope closes. */
+const closeTimeoutMillis = 1_000
+
+/** Closes the session, if possible. Otherwise it expires. */
+const close = (channel: Records, session: SessionId) =>
+  send(channel, { _tag: "Close", session }).pipe(Effect.timeoutOption(closeTimeoutMillis), Effect.ignore)

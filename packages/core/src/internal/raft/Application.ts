@@ -1,0 +1,66 @@
+/**
+ * The port through which Raft sees the state machine that it replicates (the "service" of the labs). Commands, replies and
+ * snapshots are opaque here: sessions, versions, timers and SQL are all behind this interface.
+ *
+ * Four members are required, and `test/register.test.ts` implements them in a few lines. The optional ones are for an
+ * application that keeps its state in files of its own, or that has its own calls and messages.
+ */
+import type * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import type { RaftErrorReason } from "../../RaftError.ts"
+import type { ProposeForwarded } from "./calls/Forwarding.ts"
+import type { RaftLog } from "./consensus/RaftLog.ts"
+import type { LogEntry } from "./model/LogEntry.ts"
+import type { LogIndex } from "./model/LogIndex.ts"
+import type { NodeId } from "./model/NodeId.ts"
+import type { RaftMessage } from "./model/RaftMessage.ts"
+import type { SnapshotMeta } from "./model/Snapshot.ts"
+import type { SnapshotReader, StorageError } from "./ports/RaftStorage.ts"
+import type { Failure, Restored, SnapshotRestoration } from "./snapshots/SnapshotRestorer.ts"
+import type { CapturedSnapshot, SnapshotHints } from "./snapshots/Snapshotter.ts"
+import type { Turn } from "./trace/RaftTrace.ts"
+
+export interface Application {
+  /**
+   * Applies a committed entry. It gets every entry in the order of the log, also no-ops and configurations. The result is the
+   * reply for whoever has proposed the entry; a `CommandFailed` fails that call, and {@link NotYet} postpones the entry. An
+   * exception stops the node. `decoded` is what the proposer has attached, if that was this node.
+   */
+  readonly apply: (entry: LogEntry, decoded: unknown) => unknown
+  /** Captures the state after the last applied entry, which `meta` describes. The application may add its own fields to it. */
+  readonly snapshot: (meta: SnapshotMeta) => CapturedSnapshot
+  /** Begins to build a state from a snapshot, beside the current one. */
+  readonly restore: (meta: SnapshotMeta) => SnapshotRestoration
+  /** On the leader: checks a command that a follower has forwarded, proposes it, and encodes its reply. */
+  readonly proposeForwarded: ProposeForwarded
+
+  /**
+   * Loads the state when the node starts, if the application's own files are newer than the stored snapshot. It calls
+   * `onRestored` in the step in which the state is complete.
+   */
+  readonly recover?: ((onRestored: (restored: Restored) => void) => Effect.Effect<void, Failure>) | undefined
+  /** Wraps each batch of calls to `apply`, for example in a lock. */
+  readonly withBatch?: (batch: Effect.Effect<void, Failure>) => Effect.Effect<void, Failure>
+  /** Helps Raft to decide when a snapshot is due. */
+  readonly snapshotHints?: () => SnapshotHints
+  /** What a follower gets instead of the stored snapshot, if that leaves out the application's own files. */
+  readonly copyForPeer?: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
+
+  /** A batch is applied. No snapshot has removed its entries yet, and no caller has its reply, so none has stopped the node. */
+  readonly onApplied?: (log: RaftLog, appliedIndex: LogIndex, beganMillis: number) => void
+  /** The actor has completed a turn, and sent its messages. */
+  readonly onTurn?: (turn: Turn) => void
+  /** Gets each message that does not concern the rules. Returns `false` to leave it to Raft. */
+  readonly onMessage?: (from: NodeId, message: RaftMessage) => boolean
+  /** The node stops, and has answered its proposals. The application answers the calls that it holds itself. */
+  readonly onStop?: (reason: RaftErrorReason) => void
+}
+
+/** A result of `apply`: the entry is not applied. The applier ends its batch, runs `preparation`, and passes the entry again. */
+export class NotYet {
+  readonly preparation: Effect.Effect<void, Failure>
+
+  constructor(preparation: Effect.Effect<void, Failure>) {
+    this.preparation = preparation
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * A Raft node for any {@link Application}. `make` recovers the state and creates the queues (see Node), and `start` forks one
+ * fiber for each part. In between, the caller builds its application, which needs the node in order to propose.
+ *
+ * | fiber | waits for |
+ * | --- | --- |
+ * | actor | events and requests in the mailbox |
+ * | log writer | writes |
+ * | applier | committed entries in `applyCh` |
+ * | role fibers, until role or term change | timers, votes and snapshots to send (see RoleFibers) |
+ * | inbox | forwarded commands, their replies, and the application's messages |
+ * | timeouts | the request timeout of the oldest call |
+ * | status watch | a change of role, term or leader, for calls that wait for a leader |
+ * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's chunks |
+ * | peer directory, cluster | a change of members or addresses; the bootstrap members, and nodes that join |
+ * | health | the next check of the lag and the disk |
+ *
+ * If any of them fails, the node stops (see Supervisor).
+ */
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
+import type { Application } from "./Application.ts"
+import * as AtLeader from "./calls/AtLeader.ts"
+import { isForwardingMessage } from "./calls/Forwarding.ts"
+import * as TimeSlice from "./model/TimeSlice.ts"
+import * as Applier from "./node/Applier.ts"
+import * as Snapshotter from "./snapshots/Snapshotter.ts"
+import * as Actor from "./node/Actor.ts"
+import * as Calls from "./node/Calls.ts"
+import * as LogWriter from "./node/LogWriter.ts"
+import * as Node from "./node/Node.ts"
+import * as Peers from "./node/Peers.ts"
+import * as Snapshots from "./node/Snapshots.ts"
+import type { Supervisor } from "./node/Supervisor.ts"
+
+export interface Options extends Node.Options, Peers.Options {}
+
+export type Raft = Effect.Success<ReturnType<typeof make>>
+
+/** Recovers a node, and connects it to its peers (`Make` in the labs). Their messages wait in the mailbox until `start`. */
+export const make = (options: Options, supervisor: Supervisor) =>
+  Effect.gen(function* () {
+    const node = yield* Node.make(options, supervisor)
+    const applier = new Applier.Applier(node)
+    const peers = yield* Peers.open(node, options)
+    const calls = yield* Calls.make(node, peers, applier)
+    const snapshotter = yield* Snapshotter.make({
+      config: node.config,
+      store: node.store.snapshots,
+      nowMillis: node.nowMillis,
+      lastIndex: node.recovered.snapshotIndex,
+      onTaken: node.mailbox.post
+    })
+    const statusWatch = AtLeader.makeStatusWatch(node.status, node.nowMillis, supervisor.runFork)
+    return { node, applier, peers, calls, snapshotter, statusWatch }
+  }).pipe(Scope.provide(supervisor.scope))
+
+/** Runs the node until its supervisor stops it. `forkOthers` forks the application's own fibers, which end first. */
+export const start = (
+  raft: Raft,
+  application: Application,
+  forkOthers: Effect.Effect<void, never, Scope.Scope> = Effect.void
+): Effect.Effect<void> =>
+  Effect.gen(function* () {
+    const { applier, calls, node, peers } = raft
+    const { fork, watch } = node.supervisor
+    const snapshots = yield* Snapshots.start(raft, application)
+    yield* fork("applier", Applier.run(node, applier, application, snapshots))
+    yield* fork("logWriter", LogWriter.run(node.writes, node.store, node.mailbox.post, node.health))
+    yield* fork("inbox", readInbox(raft, application))
+    yield* fork("statusWatch", raft.statusWatch.run)
+    yield* fork("health", node.health.run)
+    yield* fork("actor", Actor.run(node, peers, calls, snapshots, application))
+    yield* forkOthers
+
+    yield* watch((reason) =>
+      Effect.suspend(() => {
+        node.tracer.onStop?.(reason)
+        calls.failProposals(reason)
+        application.onStop?.(reason)
+        calls.failOthers(reason)
+        return Node.announce(node)
+      })
+    )
+  }).pipe(Scope.provide(raft.node.supervisor.scope))
+
+/** Handles the messages that do not concern the rules. */
+const readInbox = Effect.fnUntraced(function* (
+  { calls: { forwarder }, node, peers }: Raft,
+  application: Application
+) {
+  while (true) {
+    const events = yield* Queue.takeAll(peers.inbox)
+    let isOver = TimeSlice.begin(node.nowMillis)
+    for (const event of events) {
+      // Each forwarded command is decoded to check it.
+      if (isOver()) {
+        yield* Effect.yieldNow
+        isOver = TimeSlice.begin(node.nowMillis)
+      }
+      if (event._tag === "PeerLost") {
+        forwarder.onPeerLost(event.peer)
+        continue
+      }
+      const { from, message } = event
+      node.tracer.onEvent?.(event)
+      if (application.onMessage?.(from, message) === true) continue
+      if (isForwardingMessage(message)) forwarder.onMessage(from, message, application.proposeForwarded)
+    }
+  }
+})

@@ -1,0 +1,253 @@
+/**
+ * The calls of an operator: membership changes and leadership transfers.
+ *
+ * They go through the mailbox to the rules, like clients' requests, and end with the result of the rules or with the
+ * request timeout.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import {
+  MembershipRejected,
+  NotLeader,
+  OutcomeUnknown,
+  type RaftErrorReason,
+  TransferFailed
+} from "../../../RaftError.ts"
+import type { Endpoint } from "../ports/RaftTransport.ts"
+import type { Action, MembershipAppended, TransferRefusal } from "../consensus/Action.ts"
+import type { MembershipRequested, TransferRequested } from "../consensus/Event.ts"
+import { leaderOf, type NodeState } from "../consensus/NodeState.ts"
+import type { EntryId } from "../model/LogEntry.ts"
+import type { Membership, MembershipChange, MembershipRejection } from "../model/Membership.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { Refusals } from "../model/NodeStatus.ts"
+import type { Term } from "../model/Term.ts"
+
+export interface AdminCalls {
+  /** Changes the membership if this node is the leader. Ends when the change is committed. */
+  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftErrorReason>
+  /** Transfers leadership to `to`, or to the best successor. Ends when this node knows the next leader. */
+  readonly transferLeadership: (to: NodeId | null) => Effect.Effect<NodeId, RaftErrorReason>
+  /** A membership change is in this leader's log, and other nodes may get it. Call it before the log is written. */
+  readonly onAppended: (action: MembershipAppended) => void
+  /** Call it after every turn: ends the calls that are complete. */
+  readonly onTurn: (before: NodeState, after: NodeState, actions: ReadonlyArray<Action>) => void
+  /** The node stops. */
+  readonly failAll: (reason: RaftErrorReason) => void
+}
+
+export interface Options {
+  readonly config: ResolvedConfig
+  /** Adds a request to the mailbox, or returns why it is refused. */
+  readonly enqueue: (event: MembershipRequested | TransferRequested) => RaftErrorReason | undefined
+  readonly endpoint: Endpoint
+  /** The peers whose handshakes fail. */
+  readonly refusals: () => Refusals
+}
+
+export const make = (options: Options): AdminCalls => {
+  const { endpoint } = options
+  /** By the index and term at which they are in this leader's log. */
+  const changes = new PendingRequests<EntryId, Membership>(options)
+  /** By their target and the term in which they began. */
+  const transfers = new PendingRequests<TransferBegun, NodeId>(options)
+
+  const changeMembership: AdminCalls["changeMembership"] = (change) =>
+    Effect.suspend(() => {
+      const problem = badAddress(change, endpoint)
+      return problem === undefined
+        ? changes.run({
+            event: (requestId) => ({ _tag: "MembershipRequested", requestId, change }),
+            onTimeout: (position) =>
+              new OutcomeUnknown({ ...position, detail: "the change is not committed yet" })
+          })
+        : Effect.fail(problem)
+    })
+
+  const transferLeadership: AdminCalls["transferLeadership"] = (to) =>
+    transfers.run({
+      event: (requestId) => ({ _tag: "TransferRequested", requestId, to }),
+      onTimeout: () => new TransferFailed({ to, detail: "no new leader is known yet", hasBegun: true })
+    })
+
+  /** This leader has stepped down. Another leader may complete or undo the changes in its log. */
+  const failBegunChanges = (): void =>
+    changes.endWhere((position) =>
+      position === undefined
+        ? undefined
+        : Effect.fail(
+            new OutcomeUnknown({
+              ...position,
+              detail: "the leader stepped down before the change was complete"
+            })
+          )
+    )
+
+  /** Ends the transfers that began in an earlier term than the current leader's. */
+  const settleTransfers = (state: NodeState): void => {
+    const leader = transfers.isEmpty ? null : leaderOf(state)
+    if (leader === null) return
+    transfers.endWhere((begun) => {
+      if (begun === undefined || state.currentTerm <= begun.term) return undefined
+      const detail = `${leader} was elected instead`
+      return leader === begun.to
+        ? Effect.succeed(leader)
+        : Effect.fail(new TransferFailed({ to: begun.to, detail, hasBegun: true }))
+    })
+  }
+
+  const answer = (action: Action, state: NodeState): void => {
+    switch (action._tag) {
+      case "MembershipRefused":
+        return changes.end(action.requestId, Effect.fail(rejected(action.reason, state, options)))
+      case "MembershipSettled":
+        return changes.endWhere((position) =>
+          position !== undefined && position.index <= action.index
+            ? Effect.succeed(action.membership)
+            : undefined
+        )
+      case "TransferBegun":
+        return transfers.begin(action.requestId, { to: action.to, term: state.currentTerm })
+      case "TransferRefused":
+        if (action.reason === "AlreadyLeader")
+          return transfers.end(action.requestId, Effect.succeed(state.self))
+        return transfers.end(
+          action.requestId,
+          Effect.fail(
+            action.reason === "NotLeader"
+              ? new NotLeader({ leader: leaderOf(state) })
+              : new TransferFailed({ to: action.to, detail: transferFailures[action.reason] })
+          )
+        )
+      case "TransferAbandoned": {
+        const detail = `${action.to} did not take over within an election timeout`
+        return transfers.end(
+          action.requestId,
+          Effect.fail(new TransferFailed({ to: action.to, detail, hasBegun: true }))
+        )
+      }
+      default:
+        return undefined
+    }
+  }
+
+  return {
+    changeMembership,
+    transferLeadership,
+    onAppended: ({ index, requestId, term }) => changes.begin(requestId, { index, term }),
+    onTurn: (before, after, actions) => {
+      for (const action of actions) answer(action, after)
+      if (before.role._tag === "Leader" && after.role._tag !== "Leader") failBegunChanges()
+      settleTransfers(after)
+    },
+    failAll: (reason) => {
+      failBegunChanges()
+      changes.endWhere(() => Effect.fail(reason))
+      transfers.endWhere((begun) =>
+        Effect.fail(
+          begun === undefined
+            ? reason
+            : new TransferFailed({ to: begun.to, detail: reason.message, hasBegun: true })
+        )
+      )
+    }
+  }
+}
+
+const badAddress = (change: MembershipChange, endpoint: Endpoint): MembershipRejected | undefined => {
+  if (!("address" in change)) return undefined
+  const { address } = change
+  const detail = endpoint.validateAddress(address)
+  return detail === undefined
+    ? undefined
+    : new MembershipRejected({ rejection: { _tag: "InvalidAddress", address, detail } })
+}
+
+const rejected = (
+  reason: "NotLeader" | MembershipRejection,
+  state: NodeState,
+  { refusals }: Options
+): RaftErrorReason => {
+  if (reason === "NotLeader") return new NotLeader({ leader: leaderOf(state) })
+  // The rules see only that the learner has no entries, not why.
+  const refusal =
+    reason._tag === "LearnerLags" ? refusals().find(({ nodeId }) => nodeId === reason.nodeId) : undefined
+  return new MembershipRejected({
+    rejection: refusal ? { _tag: "LearnerRejected", nodeId: refusal.nodeId, detail: refusal.reason } : reason
+  })
+}
+
+const transferFailures: Readonly<Record<Exclude<TransferRefusal, "NotLeader" | "AlreadyLeader">, string>> = {
+  InProgress: "another transfer is in progress; wait until it has ended",
+  NoSuccessor: "the leader is not in contact with another voter that could take over",
+  ClockAhead: "its clock is far ahead of the majority's, so timers would fire early; correct the clock first",
+  NotAVoter: "only a voter can become the leader; the status shows the voters"
+}
+
+interface TransferBegun {
+  readonly to: NodeId
+  readonly term: Term
+}
+
+/** A call that waits for the outcome of a request. `begun` is known when the request is in effect. */
+interface PendingRequest<Begun, A> {
+  readonly outcome: Deferred.Deferred<A, RaftErrorReason>
+  begun: Begun | undefined
+}
+
+class PendingRequests<Begun, A> {
+  private readonly byId = new Map<number, PendingRequest<Begun, A>>()
+  private nextId = 0
+  private readonly options: Options
+
+  constructor(options: Options) {
+    this.options = options
+  }
+
+  get isEmpty(): boolean {
+    return this.byId.size === 0
+  }
+
+  /** Passes a request to the rules and waits for its outcome. */
+  run(request: {
+    readonly event: (requestId: number) => MembershipRequested | TransferRequested
+    readonly onTimeout: (begun: Begun | undefined) => RaftErrorReason
+  }): Effect.Effect<A, RaftErrorReason> {
+    return Effect.suspend(() => {
+      const { config, enqueue } = this.options
+      const requestId = this.nextId++
+      const pending: PendingRequest<Begun, A> = { outcome: Deferred.makeUnsafe(), begun: undefined }
+      this.byId.set(requestId, pending)
+      const refusal = enqueue(request.event(requestId))
+      if (refusal !== undefined) this.end(requestId, Effect.fail(refusal))
+      return Deferred.await(pending.outcome).pipe(
+        Effect.timeoutOrElse({
+          duration: config.requestTimeoutMillis,
+          orElse: () => Effect.fail(request.onTimeout(pending.begun))
+        }),
+        Effect.ensuring(Effect.sync(() => this.byId.delete(requestId)))
+      )
+    })
+  }
+
+  /** The request is in effect. */
+  begin(requestId: number, begun: Begun): void {
+    const pending = this.byId.get(requestId)
+    if (pending !== undefined) pending.begun = begun
+  }
+
+  end(requestId: number, outcome: Effect.Effect<A, RaftErrorReason>): void {
+    const pending = this.byId.get(requestId)
+    this.byId.delete(requestId)
+    if (pending !== undefined) Deferred.doneUnsafe(pending.outcome, outcome)
+  }
+
+  /** Ends the requests for which `outcomeOf` returns an outcome. */
+  endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, RaftErrorReason> | undefined): void {
+    for (const [requestId, { begun }] of Array.from(this.byId)) {
+      const outcome = outcomeOf(begun)
+      if (outcome !== undefined) this.end(requestId, outcome)
+    }
+  }
+}

@@ -1,0 +1,171 @@
+/**
+ * Forwards commands to the leader, and handles commands that other nodes have forwarded.
+ *
+ * This is not part of consensus: the leader treats a forwarded command like one of its own clients' commands. If no
+ * reply arrives, the command may or may not have reached the leader, so the call ends with `OutcomeUnknown`.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import type * as Tracer from "effect/Tracer"
+import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
+import type { EntryId } from "../model/LogEntry.ts"
+import { isNodeFault } from "../errors/Reason.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { ForwardOutcome, ForwardProposal, ForwardReply, RaftMessage } from "../model/RaftMessage.ts"
+import * as Spans from "../model/Spans.ts"
+import type { Term } from "../model/Term.ts"
+import type { ForwardDedup } from "./ForwardDedup.ts"
+import { PendingCalls } from "./PendingCalls.ts"
+import type { ForwardingNode, Proposal } from "./Proposals.ts"
+
+/** Proposes a command that `from` has forwarded, and waits for its encoded reply. `caller` is the span of that call. */
+export type ProposeForwarded = (
+  proposal: Proposal,
+  from: NodeId,
+  caller: Tracer.AnySpan | undefined
+) => Effect.Effect<EntryId & { readonly reply: Uint8Array }, RaftErrorReason>
+
+export interface Forwarder {
+  /**
+   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. It must already lead in `term`: a
+   * candidate would refuse the command, but could accept a copy of the message after it has won.
+   */
+  readonly forward: ForwardingNode["forward"]
+  readonly onMessage: (from: NodeId, message: ForwardingMessage, propose: ProposeForwarded) => void
+  /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
+  readonly expire: (sinceMillis: number) => void
+  /** When the oldest pending command was sent. */
+  readonly oldestMillis: () => number | undefined
+  /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
+  readonly onPeerLost: (peer: NodeId) => void
+  /** `leader` has replaced a silent leader: the outcome of all commands that were forwarded to others is unknown. */
+  readonly onFailover: (leader: NodeId) => void
+  /** The node stops: ends all calls, and forwards no more commands. */
+  readonly failAll: () => void
+  /** The number of commands that wait for a reply. */
+  readonly size: () => number
+}
+
+/** A message that does not concern the rules. */
+export type ForwardingMessage = ForwardProposal | ForwardReply
+
+export const isForwardingMessage = (message: RaftMessage): message is ForwardingMessage =>
+  message._tag === "ForwardProposal" || message._tag === "ForwardReply"
+
+interface ForwardedCommand {
+  readonly leader: NodeId
+  readonly sentMillis: number
+  readonly outcome: Deferred.Deferred<ForwardOutcome, OutcomeUnknown>
+}
+
+export const make = (options: {
+  readonly nowMillis: () => number
+  readonly firstRequestId: number
+  readonly dedup: ForwardDedup
+  readonly currentTerm: () => Term
+  readonly isLeader: () => boolean
+  /** Whether a node is a member. Commands are only accepted from members. */
+  readonly isMember: (id: NodeId) => boolean
+  /** Starts a fiber in the Scope of the node. */
+  readonly runFork: (effect: Effect.Effect<void>) => void
+  readonly send: (to: NodeId, message: RaftMessage) => boolean
+}): Forwarder => {
+  const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
+  let hasStopped = false
+
+  const forward: Forwarder["forward"] = Effect.fnUntraced(function* (
+    leader,
+    term,
+    { kind, machine, payload }
+  ) {
+    const outcome = yield* Deferred.make<ForwardOutcome, OutcomeUnknown>()
+    // The caller may have been preempted since it looked at the node. Nothing would end its call now.
+    if (hasStopped) return notAccepted
+    // Registered first, because with a transport in memory the reply may arrive before `send` returns.
+    const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
+    const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
+    const traceParent = Spans.toTraceParent(Spans.current())
+    const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
+    // A message that was dropped before it was sent certainly had no effect.
+    return yield* Effect.ensuring(
+      isSent ? Deferred.await(outcome) : Effect.succeed(notAccepted),
+      Effect.sync(() => waiting.take(requestId))
+    )
+  })
+
+  /** Only a reply from the node to which the command was sent counts. */
+  const onReply = (from: NodeId, { outcome, requestId }: ForwardReply): void => {
+    const command = waiting.get(requestId)
+    if (command?.leader === from) Deferred.doneUnsafe(command.outcome, Effect.succeed(outcome))
+  }
+
+  const onRequest = (from: NodeId, message: ForwardProposal, propose: ProposeForwarded): void => {
+    const { kind, machine, payload, requestId, term } = message
+    const reply = (outcome: ForwardOutcome): boolean =>
+      options.send(from, { _tag: "ForwardReply", term: options.currentTerm(), requestId, outcome })
+    const resolve = (outcome: ForwardOutcome): void => {
+      if (!reply(outcome) && outcome._tag === "Applied") reply(withoutReply(outcome))
+    }
+    const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
+    const decision = options.dedup.check({ from, requestId, term, currentTerm, isLeader })
+    if (decision === "Ignore") return
+    // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
+    // the membership is checked after the command was recorded.
+    if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
+    return options.runFork(
+      Effect.match(propose({ kind, machine, payload }, from, Spans.fromTraceParent(message.traceParent)), {
+        onSuccess: (applied) => resolve({ _tag: "Applied", ...applied }),
+        onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
+      })
+    )
+  }
+
+  const failUnknown = ({ leader, outcome }: ForwardedCommand): void =>
+    void Deferred.doneUnsafe(outcome, Effect.fail(noReply(leader)))
+
+  return {
+    forward,
+    // The ids are in the order in which the commands were sent.
+    expire: (sinceMillis) =>
+      waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failUnknown),
+    oldestMillis: () => waiting.oldest()?.sentMillis,
+    onMessage: (from, message, propose) => {
+      if (message._tag === "ForwardReply") onReply(from, message)
+      else onRequest(from, message, propose)
+    },
+    onPeerLost: (peer) => waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown),
+    onFailover: (next) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
+    failAll: () => {
+      hasStopped = true
+      waiting.takeWhile(() => true).forEach(failUnknown)
+    },
+    size: () => waiting.size
+  }
+}
+
+/**
+ * The reason that the sender gets for a failed command. If the leader cannot serve it, this is `NotLeader` when the outcome is
+ * `"none"`, so that the sender tries the next leader, and otherwise `OutcomeUnknown`.
+ */
+const reasonForSender = (reason: RaftErrorReason): RaftErrorReason => {
+  if (!isNodeFault(reason) || reason._tag === "NotLeader" || reason._tag === "OutcomeUnknown") return reason
+  return reason.outcome === "none"
+    ? new NotLeader({ leader: null })
+    : new OutcomeUnknown({ detail: `the leader has stopped: ${reason.message}` })
+}
+
+/** Without it, the sender would wait for a reply that is too large for the transport. */
+const withoutReply = ({
+  index,
+  reply,
+  term
+}: Extract<ForwardOutcome, { _tag: "Applied" }>): ForwardOutcome => {
+  const detail = `the leader applied the command, but could not send its reply of ${reply.byteLength} bytes`
+  return { _tag: "Failed", reason: new OutcomeUnknown({ index, term, detail }) }
+}
+
+/** The command is certainly not in the log, so the sender can try again. */
+const notAccepted: ForwardOutcome = { _tag: "Failed", reason: new NotLeader({ leader: null }) }
+
+const noReply = (leader: NodeId) =>
+  new OutcomeUnknown({ detail: `the command was forwarded to ${leader}, which did not reply` })

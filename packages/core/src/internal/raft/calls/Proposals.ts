@@ -1,0 +1,259 @@
+/**
+ * Proposals: entries that a caller wants to append to the log, and the calls that wait for their outcome.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import type * as Exit from "effect/Exit"
+import type * as Tracer from "effect/Tracer"
+import { OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
+import type { EntryId, NewEntry, ProposalKind } from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { MachineId } from "../model/MachineId.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { ForwardOutcome } from "../model/RaftMessage.ts"
+import * as Spans from "../model/Spans.ts"
+import type { Term } from "../model/Term.ts"
+import { atLeader, type ObservedNode } from "./AtLeader.ts"
+import { Durations } from "../trace/Durations.ts"
+import { PendingCalls, type TimedCalls } from "./PendingCalls.ts"
+
+/** A new entry, with what the node has learned when it checked the entry. */
+export interface CheckedEntry extends NewEntry {
+  readonly decoded?: DecodedCommand | undefined
+}
+
+/** A command as the application has decoded it, which saves the leader a second decoding. */
+export interface DecodedCommand {
+  /** `undefined` once it was used, or dropped to bound memory. */
+  command: unknown
+}
+
+/** An entry that a client can propose: a command, or a record of its session. */
+export interface Proposal extends CheckedEntry {
+  readonly kind: ProposalKind
+  readonly machine: MachineId
+}
+
+/** The result of a proposal. `reply` is the state machine's reply, or a `SessionAnswer` for a session's entry. */
+export interface Applied extends EntryId {
+  readonly reply: unknown
+}
+
+export type Outcome = Exit.Exit<Applied, RaftErrorReason>
+
+/** An entry that is proposed. The node itself also proposes entries, of the kinds `Upgrade`, `Schedule`, `Check` and `Alarm`. */
+export interface PendingProposal extends CheckedEntry {
+  /** With "Appended", the call ends without a reply when the entry is in this leader's log. */
+  readonly until: "Appended" | "Applied"
+  /** It is also done when the caller does not wait any more. */
+  readonly outcome: Deferred.Deferred<Applied, RaftErrorReason>
+  /** Known as soon as the entry is in this leader's log. */
+  index: LogIndex.LogIndex | undefined
+}
+
+/** A node that accepts proposals. */
+export interface ProposingNode {
+  /**
+   * Proposes an entry on this node and waits. Interruption ends only the wait; the entry may still be applied. `caller` is
+   * the caller's span.
+   */
+  readonly propose: (
+    entry: CheckedEntry,
+    caller?: Tracer.AnySpan,
+    until?: PendingProposal["until"]
+  ) => Effect.Effect<Applied, RaftErrorReason>
+}
+
+/** A node that can also forward proposals to the leader. */
+export interface ForwardingNode extends ProposingNode, ObservedNode {
+  /** Forwards a command to the leader of `term`, and waits for the outcome. */
+  readonly forward: (
+    leader: NodeId,
+    term: Term,
+    proposal: Proposal
+  ) => Effect.Effect<ForwardOutcome, OutcomeUnknown>
+}
+
+/**
+ * Proposes an entry to the current leader, and waits until it is applied. If another node leads, the entry is forwarded,
+ * and the reply arrives as bytes.
+ */
+export const propose = (node: ForwardingNode, proposal: Proposal): Effect.Effect<Applied, RaftErrorReason> =>
+  atLeader(node, (leader, term) =>
+    leader === node.state().self
+      ? node.propose(proposal, Spans.current())
+      : Effect.flatMap(node.forward(leader, term, proposal), (outcome) =>
+          outcome._tag === "Failed" ? Effect.fail(outcome.reason) : Effect.succeed(outcome)
+        )
+  )
+
+/** What the proposals of one turn have in common. One object for all of them saves memory. */
+interface AppendedTurn {
+  readonly term: EntryId["term"]
+  readonly appendedMillis: number
+}
+
+interface AppendedProposal {
+  readonly index: LogIndex.LogIndex
+  readonly turn: AppendedTurn
+  readonly proposal: PendingProposal
+}
+
+/** The proposals in this leader's log that are not applied yet, by index. */
+export class AppendedProposals implements TimedCalls {
+  private readonly byIndex = new PendingCalls<AppendedProposal>()
+  /** The number of proposals that have ended: see `RaftMetrics.proposals`. */
+  readonly outcomes = { applied: 0, none: 0, unknown: 0 }
+
+  /** See `RaftMetrics.proposalSeconds`. */
+  readonly durations = new Durations()
+
+  get size(): number {
+    return this.byIndex.size
+  }
+
+  /** Adds the proposals of a turn. `first` is the position of the first one's entry. */
+  add(first: EntryId, proposals: ReadonlyArray<PendingProposal>, nowMillis: number): void {
+    const { term } = first
+    const turn = { term, appendedMillis: nowMillis }
+    proposals.forEach((proposal, i) => {
+      const index = LogIndex.plus(first.index, i)
+      proposal.index = index
+      this.byIndex.put(index, { index, turn, proposal })
+    })
+  }
+
+  /** Answers those of the added proposals that wait only until they are in the log. */
+  answerSubmitted(proposals: ReadonlyArray<PendingProposal>, term: Term): void {
+    for (const { index, outcome, until } of proposals) {
+      if (until === "Appended" && index !== undefined && this.byIndex.take(index) !== undefined)
+        Deferred.doneUnsafe(outcome, Effect.succeed({ index, term, reply: undefined }))
+    }
+  }
+
+  /** Waits for the outcome of a proposal. */
+  await(proposal: PendingProposal): Effect.Effect<Applied, RaftErrorReason> {
+    return Effect.onInterrupt(Deferred.await(proposal.outcome), () => this.abandon(proposal))
+  }
+
+  /**
+   * Waits for the proposals of one turn, and reports each outcome with the proposal's position in the array. An outcome does
+   * not wait for later ones, which may be slow to commit or to apply.
+   */
+  awaitEach(
+    proposals: ReadonlyArray<PendingProposal>,
+    report: (position: number, outcome: Outcome) => void
+  ): Effect.Effect<void> {
+    let pending = proposals.map((_, position) => position)
+    const reportDone = (): void => {
+      pending = pending.filter((position) => {
+        const { outcome } = proposals[position]!
+        if (outcome.effect === undefined) return true
+        // A proposal is always completed with an Exit.
+        report(position, outcome.effect as Outcome)
+        // The proposal lives until the last of its turn has ended, and must not keep a large reply for that long.
+        outcome.effect = Effect.interrupt
+        return false
+      })
+    }
+    const awaitNext = (): Effect.Effect<void> => {
+      reportDone()
+      if (pending.length === 0) return Effect.void
+      const next = Effect.exit(Deferred.await(proposals[pending[0]!]!.outcome))
+      // The applier completes a batch in order. Yielding lets it finish, so that this fiber is not woken for each entry.
+      return Effect.flatMap(pending.length > 1 ? Effect.andThen(next, Effect.yieldNow) : next, awaitNext)
+    }
+    return Effect.onInterrupt(awaitNext(), () => {
+      // A node that stops completes its proposals, and interrupts this fiber before it runs again.
+      reportDone()
+      return Effect.forEach(pending, (position) => this.abandon(proposals[position]!), { discard: true })
+    })
+  }
+
+  private abandon(proposal: PendingProposal): Effect.Effect<unknown> {
+    const { index } = proposal
+    if (index !== undefined && this.byIndex.get(index)?.proposal === proposal) this.byIndex.take(index)
+    return Deferred.interrupt(proposal.outcome)
+  }
+
+  /** The decoded command of the entry at this position, if it was proposed here and is still kept. */
+  takeDecoded({ index, term }: EntryId): unknown {
+    const appended = this.byIndex.get(index)
+    const decoded = appended?.turn.term === term ? appended.proposal.decoded : undefined
+    if (decoded === undefined) return undefined
+    const { command } = decoded
+    decoded.command = undefined
+    return command
+  }
+
+  /**
+   * Removes and returns the proposal of an entry that is being applied. If another leader's entry has replaced it, the
+   * proposal fails with `OutcomeUnknown`, and the result is `undefined`.
+   */
+  take(position: EntryId, nowMillis: number): PendingProposal | undefined {
+    if (this.byIndex.size === 0) return undefined
+    const appended = this.byIndex.take(position.index)
+    if (appended === undefined) return undefined
+    if (appended.turn.term === position.term) {
+      this.outcomes.applied += 1
+      this.durations.add((nowMillis - appended.turn.appendedMillis) / 1000)
+      return appended.proposal
+    }
+    this.failUnknown(appended, steppedDown)
+    return undefined
+  }
+
+  /** Fails proposals that are not in the log. */
+  refuse(proposals: ReadonlyArray<PendingProposal>, reason: RaftErrorReason): void {
+    this.outcomes.none += proposals.length
+    for (const { outcome } of proposals) Deferred.doneUnsafe(outcome, Effect.fail(reason))
+  }
+
+  /** This leader has stepped down. Entries after `commitIndex` may or may not be committed later. */
+  failAfter(commitIndex: LogIndex.LogIndex): void {
+    this.byIndex
+      .takeWhere(({ index }) => index > commitIndex)
+      .forEach((appended) => this.failUnknown(appended, steppedDown))
+  }
+
+  /** A snapshot has replaced the entries up to `index`, so their replies are unknown. */
+  failUpTo(index: LogIndex.LogIndex): void {
+    this.byIndex
+      .takeWhile((appended) => appended.index <= index)
+      .forEach((appended) => this.failUnknown(appended, "the command was committed, but its reply is lost"))
+  }
+
+  /** When the entry at this index was appended, if it was proposed here and is not applied yet. */
+  appendedMillis(index: number): number | undefined {
+    return this.byIndex.get(index)?.turn.appendedMillis
+  }
+
+  /** When the oldest pending proposal was appended. */
+  oldestMillis(): number | undefined {
+    return this.byIndex.oldest()?.turn.appendedMillis
+  }
+
+  /**
+   * Fails proposals that were appended at `sinceMillis` or earlier. A leader does not step down while followers answer
+   * its heartbeats, even if their disks hang, so these may never be committed.
+   */
+  expire(sinceMillis: number): void {
+    this.byIndex
+      .takeWhile(({ turn }) => turn.appendedMillis <= sinceMillis)
+      .forEach((appended) => this.failUnknown(appended, "it was not applied within the request timeout"))
+  }
+
+  /** The node stops. */
+  failAll(): void {
+    this.byIndex
+      .takeWhile(() => true)
+      .forEach((appended) => this.failUnknown(appended, "the node stopped before the command was applied"))
+  }
+
+  private failUnknown({ index, proposal, turn }: AppendedProposal, detail: string): void {
+    this.outcomes.unknown += 1
+    Deferred.doneUnsafe(proposal.outcome, Effect.fail(new OutcomeUnknown({ index, term: turn.term, detail })))
+  }
+}
+
+const steppedDown = "the leader stepped down before the command was committed"

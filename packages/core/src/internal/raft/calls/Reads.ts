@@ -1,0 +1,141 @@
+/**
+ * Reads of the state machine's state by callers on this node.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import { NoLeader, type RaftErrorReason } from "../../../RaftError.ts"
+import type { LogIndex } from "../model/LogIndex.ts"
+import { atLeader, type ObservedNode } from "./AtLeader.ts"
+import { PendingCalls } from "./PendingCalls.ts"
+
+export interface Options {
+  readonly mayUseLease: boolean
+}
+
+type Check = () => RaftErrorReason | undefined
+
+/** A node that can confirm reads. */
+export interface ReadingNode extends ObservedNode {
+  /** Waits until the applied state is recent enough for a linearizable read. */
+  readonly confirmRead: (options: Options) => Effect.Effect<void, RaftErrorReason>
+  /**
+   * Calls `f`, which reads the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
+   * the node has stopped, or with what `check` returns just before.
+   */
+  readonly readApplied: <A>(f: () => A, check?: Check) => Effect.Effect<A, RaftErrorReason>
+}
+
+/** Calls `f` when the read is confirmed. */
+export const read = <A>(
+  node: ReadingNode,
+  f: () => A,
+  options: Options,
+  check?: Check
+): Effect.Effect<A, RaftErrorReason> =>
+  Effect.suspend(() => {
+    const beganMillis = node.nowMillis()
+    const readApplied = () => node.readApplied(f, check)
+    return Effect.matchEffect(node.confirmRead(options), {
+      onSuccess: readApplied,
+      onFailure: (reason) =>
+        reason._tag === "NotLeader"
+          ? Effect.flatMap(confirmAtNextLeader(node, options, beganMillis), readApplied)
+          : Effect.fail(reason)
+    })
+  })
+
+/** Retries a read until the request timeout of its first attempt. */
+const confirmAtNextLeader = (node: ReadingNode, options: Options, beganMillis: number) => {
+  const { requestTimeoutMillis } = node.state().config
+  const attempt = () =>
+    Effect.timeoutOrElse(node.confirmRead(options), {
+      duration: Math.max(0, beganMillis + requestTimeoutMillis - node.nowMillis()),
+      orElse: () => Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
+    })
+  return atLeader(node, attempt, beganMillis)
+}
+
+interface PendingRead {
+  readonly beganMillis: number
+  /** Succeeds when everything that the read must observe is applied. */
+  readonly confirmed: Deferred.Deferred<void, RaftErrorReason>
+}
+
+/** Reads that a quorum has confirmed, and that wait until the entry at `readIndex` is applied. */
+interface ConfirmedReads {
+  readonly readIndex: LogIndex
+  readonly readIds: ReadonlyArray<number>
+}
+
+const end = (read: PendingRead | undefined, outcome: Effect.Effect<void, RaftErrorReason>): void => {
+  if (read !== undefined) Deferred.doneUnsafe(read.confirmed, outcome)
+}
+
+export class PendingReads {
+  private readonly byId = new PendingCalls<PendingRead>()
+  private readonly timeoutMillis: number
+  private confirmed: Array<ConfirmedReads> = []
+  /** The latest index that a quorum has confirmed for a read, whether or not it was applied in time. */
+  lastReadIndex: LogIndex | undefined
+
+  constructor(timeoutMillis: number) {
+    this.timeoutMillis = timeoutMillis
+  }
+
+  get size(): number {
+    return this.byId.size
+  }
+
+  /** Registers a read and waits. `enqueue` passes its id to the rules, or returns why it is refused. */
+  run(
+    beganMillis: number,
+    enqueue: (readId: number) => RaftErrorReason | undefined
+  ): Effect.Effect<void, RaftErrorReason> {
+    const confirmed = Deferred.makeUnsafe<void, RaftErrorReason>()
+    const readId = this.byId.add({ beganMillis, confirmed })
+    const refusal = enqueue(readId)
+    if (refusal !== undefined) this.fail([readId], refusal)
+    return Effect.onInterrupt(Deferred.await(confirmed), () => Effect.sync(() => this.byId.take(readId)))
+  }
+
+  /** Whether the read is still pending. */
+  has(readId: number): boolean {
+    return this.byId.get(readId) !== undefined
+  }
+
+  /** A quorum has confirmed the reads. They may run when `readIndex` is applied (thesis, section 6.4). */
+  confirm(readIds: ReadonlyArray<number>, readIndex: LogIndex, appliedIndex: LogIndex): void {
+    this.lastReadIndex = readIndex
+    this.confirmed.push({ readIndex, readIds })
+    this.onApplied(appliedIndex)
+  }
+
+  onApplied(appliedIndex: LogIndex): void {
+    if (this.confirmed.length === 0) return
+    const isReady = ({ readIndex }: ConfirmedReads) => readIndex <= appliedIndex
+    const ready = this.confirmed.filter(isReady)
+    this.confirmed = this.confirmed.filter((reads) => !isReady(reads))
+    for (const { readIds } of ready) for (const readId of readIds) end(this.byId.take(readId), Effect.void)
+  }
+
+  fail(readIds: ReadonlyArray<number>, reason: RaftErrorReason): void {
+    for (const readId of readIds) end(this.byId.take(readId), Effect.fail(reason))
+  }
+
+  /** Fails reads that began at `sinceMillis` or earlier. */
+  expire(sinceMillis: number): void {
+    // The ids are in the order in which the reads began.
+    for (const read of this.byId.takeWhile(({ beganMillis }) => beganMillis <= sinceMillis))
+      end(read, Effect.fail(new NoLeader({ waitedMillis: this.timeoutMillis })))
+    this.confirmed = this.confirmed.filter(({ readIds }) => readIds.some((readId) => this.has(readId)))
+  }
+
+  /** When the oldest pending read began. */
+  oldestMillis(): number | undefined {
+    return this.byId.oldest()?.beganMillis
+  }
+
+  failAll(reason: RaftErrorReason): void {
+    for (const read of this.byId.takeWhile(() => true)) end(read, Effect.fail(reason))
+  }
+}

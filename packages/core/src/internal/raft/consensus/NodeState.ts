@@ -1,0 +1,342 @@
+/**
+ * The state of one node (paper, figure 2), without `lastApplied`, which is `appliedIndex` in node/Applier. Immutable;
+ * only the actor replaces it.
+ *
+ * Fields that only one role needs are in that role: a follower has no `nextIndex`, and a leader has no election
+ * deadline. Times are readings of a monotonic clock in milliseconds.
+ */
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { HardState } from "../ports/RaftStorage.ts"
+import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import * as Membership from "../model/Membership.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { Term } from "../model/Term.ts"
+import type { Emit } from "./Action.ts"
+import * as Configurations from "./Configurations.ts"
+import type { ProgressMap } from "./Progress.ts"
+import * as RaftLog from "./RaftLog.ts"
+import * as Succession from "./Succession.ts"
+
+/** Follows a leader. Starts an election if it receives nothing from the leader before the deadline. */
+export interface Follower {
+  readonly _tag: "Follower"
+  readonly leader: NodeId | null
+  /**
+   * When the last message of the leader arrived; `-Infinity` without a leader, or if its connection broke while no lease
+   * bound this node. It decides whether this node protects the leader. Leases use `lastLeaderContactMillis`, which stays
+   * when the connection breaks.
+   */
+  readonly leaderContactMillis: number
+  readonly electionDeadlineMillis: number
+  /** The log matches the leader's up to this index, as checked by messages of this term. */
+  readonly verifiedIndex: LogIndex.LogIndex
+  /** Reads for which the leader has not returned a read index yet. */
+  readonly reads: ReadonlyArray<ReadRequest>
+}
+
+/** Reads that wait at a follower, and the request that it sent to the leader for them. */
+export interface ReadRequest {
+  readonly requestId: number
+  readonly askedMillis: number
+  readonly readIds: ReadonlyArray<number>
+}
+
+/** Asks the voters whether it could win, without increasing its term (thesis, section 9.6). */
+export interface PreCandidate {
+  readonly _tag: "PreCandidate"
+  readonly votes: ReadonlyMap<NodeId, boolean>
+  readonly electionDeadlineMillis: number
+  /** The number of consecutive attempts, from 1. After another role it begins again. */
+  readonly attempt: number
+  /** The wall clock when this attempt began, for the voters (see `ClockSkew`). */
+  readonly wallMillis: number
+}
+
+/** Requests votes in a new term. */
+export interface Candidate {
+  readonly _tag: "Candidate"
+  /** Includes the node's own vote only when that vote is durable. */
+  readonly votes: ReadonlyMap<NodeId, boolean>
+  readonly electionDeadlineMillis: number
+  /** The previous leader asked this node to start the election (thesis, section 3.10). */
+  readonly leadershipTransfer: boolean
+  /** The write that makes the new term and the node's own vote durable. */
+  readonly voteTicket: number
+  /** The wall clock when this attempt began, for the voters (see `ClockSkew`). */
+  readonly wallMillis: number
+}
+
+/** Replicates its log. There is at most one leader in a term. */
+export interface Leader {
+  readonly _tag: "Leader"
+  /** Index of the no-op that began the term. Once it is committed, all entries before it are, too. */
+  readonly termStartIndex: LogIndex.LogIndex
+  /** One for each other member, and for members that are being removed. */
+  readonly progress: ProgressMap
+  /**
+   * Index of the latest configuration that was committed at the last heartbeat. That heartbeat told the removed members
+   * that it is committed, so the next one stops replicating to them.
+   */
+  readonly committedConfigurationIndex: LogIndex.LogIndex
+  /** The number of heartbeats in this term. */
+  readonly heartbeatCount: number
+  /** When the last heartbeat was due, or when the term began. */
+  readonly heartbeatMillis: number
+  /** The log's time at this leader's last entries. */
+  readonly logTime: LogTime
+  /** The last durable ticket, and since when it has not moved, as of the last heartbeat. */
+  readonly disk: { readonly durableTicket: number; readonly sinceMillis: number }
+  /** The leadership transfer in progress. The leader accepts no commands during it. */
+  readonly transfer: Transfer | undefined
+  /** How the preferred leader keeps up with this leader. */
+  readonly catchUp: CatchUp
+  /** Another node was asked to start an election. The request may arrive at any time in this term. */
+  readonly timeoutNowSent: boolean
+  /** With leases: when the heartbeats' rounds of the last election timeout began. */
+  readonly roundStarts: ReadonlyArray<RoundStart>
+  /**
+   * The newest round that peers are asked to confirm (see ReadIndex). After it increases, every peer gets an append at the
+   * end of the turn, which is a heartbeat if there are no entries to send.
+   */
+  readonly round: number
+  readonly reads: ReadonlyArray<PendingRead>
+}
+
+/** The log's time when a leader appended entries (see `Timestamps`). */
+export interface LogTime {
+  /** In milliseconds since the epoch. Not rounded, so that frequent entries do not slow the log's time down. */
+  readonly logMillis: number
+  /** The leader's monotonic clock. */
+  readonly nowMillis: number
+}
+
+/** A leadership transfer to another node. */
+export interface Transfer {
+  readonly requestId: number
+  readonly to: NodeId
+  readonly deadlineMillis: number
+  /** The heartbeat with which `TimeoutNow` was last sent to the target; -1 before that. */
+  readonly timeoutNowHeartbeat: number
+}
+
+/** See `PreferredLeader`. */
+export interface CatchUp {
+  /** The leader's last index when the current round of catching up began. */
+  readonly roundIndex: LogIndex.LogIndex
+  readonly roundMillis: number
+  /** The leader's applied index when the current round began, and when the previous one did. */
+  readonly appliedIndex: LogIndex.LogIndex
+  readonly previousAppliedIndex: LogIndex.LogIndex
+  /** Since when every round was complete in time. */
+  readonly sinceMillis: number
+  /** This leader was elected by a transfer, and the preferred leader has kept up ever since. */
+  readonly keepsLeadership: boolean
+}
+
+/** When a round began. See `Lease`. */
+export interface RoundStart {
+  readonly round: number
+  readonly startMillis: number
+}
+
+/** The origin of a read: calls on this node, or a request from a follower. */
+export type Reader =
+  | { readonly _tag: "Local"; readonly readIds: ReadonlyArray<number> }
+  | { readonly _tag: "Remote"; readonly from: NodeId; readonly requestId: number }
+
+/** Reads that wait at the leader for confirmation. */
+export interface PendingRead {
+  readonly reader: Reader
+  readonly askedMillis: number
+  readonly readIndex: LogIndex.LogIndex
+  /** The round that confirms the reads; `undefined` until the leader has committed an entry of its term. */
+  readonly round: number | undefined
+}
+
+export type RoleState = Follower | PreCandidate | Candidate | Leader
+
+/**
+ * How much of what was written is durable. Every write has a ticket, and tickets become durable in order.
+ */
+export interface Durability {
+  /** The ticket of the newest write. */
+  readonly lastTicket: number
+  /** All writes up to this ticket are durable. */
+  readonly durableTicket: number
+  /** The ticket of the last write that truncated the log. Entries of older writes may no longer be in the log. */
+  readonly truncationTicket: number
+  /** The ticket of the last write of term or vote. Replies of this term are sent only when it is durable. */
+  readonly hardStateTicket: number
+  /** The last entry of the current log that is durable on this node, in the log or in a snapshot. */
+  readonly durableIndex: LogIndex.LogIndex
+}
+
+export interface NodeState {
+  readonly self: NodeId
+  readonly config: ResolvedConfig
+  readonly succession: Succession.Succession
+  /** This node's recent transfers to the preferred leader. Kept across terms, because a failed one may end the term. */
+  readonly handBacks: { readonly attempts: number; readonly lastMillis: number }
+  /**
+   * Whether the cluster has been created. Until then the node starts no elections, and `Handshakes` drops all messages of
+   * peers, so it does not vote either.
+   */
+  readonly hasCluster: boolean
+  /**
+   * The index of the leader's last committed configuration when this node joined; 0 for a bootstrap member. The node may
+   * have been a voter before it lost its data. So it neither votes nor starts elections before its log reaches this index:
+   * see `hasReachedJoinedIndex` in Election.
+   */
+  readonly joinedIndex: LogIndex.LogIndex
+  /** The latest configuration in the log. */
+  readonly membership: Membership.Membership
+  /** The latest configuration, and earlier ones to return to if the log is truncated. */
+  readonly configurations: Configurations.Configurations
+  readonly currentTerm: Term
+  readonly votedFor: NodeId | null
+  readonly log: RaftLog.RaftLog
+  /** The newest snapshot on disk. It covers at least all entries before the first one in the log. */
+  readonly snapshot: SnapshotMeta | undefined
+  readonly commitIndex: LogIndex.LogIndex
+  readonly durability: Durability
+  /** The id of the next request to the leader. Starts at random, so that replies from before a restart match none. */
+  readonly nextRequestId: number
+  /** When this node last received a message of any leader, or `-Infinity`. Kept when the role changes. */
+  readonly lastLeaderContactMillis: number
+  /** When this node began to refuse candidates for their clocks. A later contact with a leader makes it obsolete. */
+  readonly clockRefusalMillis: number | undefined
+  /** How far this node's wall clock is ahead of the majority's, as a leader last measured it; negative if it is behind. */
+  readonly clockSkewSeconds: number
+  /** When the node started. */
+  readonly startMillis: number
+  readonly role: RoleState
+}
+
+/** The time and a random number, read once for each turn. */
+export interface Readings {
+  /** Monotonic clock in milliseconds, for all timeouts. */
+  readonly nowMillis: number
+  /** Wall clock in milliseconds since the epoch. The timestamps of entries follow it (see `Timestamps`). */
+  readonly wallMillis: number
+  /** From [0, 1), for the election timeout. */
+  readonly jitter: number
+}
+
+/** What a rule receives besides the state and the event. */
+export interface StepContext extends Readings {
+  /** The last entry that this node's state machine had applied when the turn began. */
+  readonly appliedIndex: LogIndex.LogIndex
+  /** This node's state has not passed the check of its start yet (see machines/checks/StartCheck). */
+  readonly isUnchecked?: boolean
+  /**
+   * Adds an action. The actor carries out the actions of all events at the end of the turn, one kind after the other (see
+   * node/Actor).
+   */
+  readonly emit: Emit
+}
+
+/** The state at the start of the process: a follower without a leader, with the contents of its storage. */
+export const initial = (options: {
+  readonly self: NodeId
+  readonly config: ResolvedConfig
+  /** Default: by id. */
+  readonly succession?: Succession.Succession | undefined
+  /** The membership to use if neither the log nor a snapshot contains one. */
+  readonly membership: Membership.Membership
+  /** Default: true. */
+  readonly hasCluster?: boolean
+  readonly hardState: HardState
+  readonly base: EntryId
+  readonly blocks: ReadonlyArray<EntryBlock>
+  /** The commit index that an earlier run stored. */
+  readonly committed: LogIndex.LogIndex
+  readonly snapshot: SnapshotMeta | undefined
+  readonly firstRequestId: number
+  readonly readings: Readings
+}): NodeState => {
+  const log = RaftLog.fromBlocks(options.blocks, options.base)
+  const first = {
+    index: options.snapshot?.lastIndex ?? LogIndex.zero,
+    membership: options.snapshot?.membership ?? options.membership
+  }
+  const configurations = Configurations.fromBlocks(first, options.blocks)
+  return {
+    self: options.self,
+    config: options.config,
+    succession: options.succession ?? Succession.byId,
+    handBacks: { attempts: 0, lastMillis: Number.NEGATIVE_INFINITY },
+    hasCluster: options.hasCluster ?? true,
+    joinedIndex: LogIndex.zero,
+    membership: Configurations.latest(configurations).membership,
+    configurations,
+    currentTerm: options.hardState.currentTerm,
+    votedFor: options.hardState.votedFor,
+    log,
+    snapshot: options.snapshot,
+    // A committed entry stays committed in all later terms (section 5.4), and a snapshot covers only committed entries.
+    commitIndex: LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed),
+    durability: {
+      lastTicket: 0,
+      durableTicket: 0,
+      truncationTicket: 0,
+      hardStateTicket: 0,
+      durableIndex: log.lastIndex
+    },
+    nextRequestId: options.firstRequestId,
+    lastLeaderContactMillis: Number.NEGATIVE_INFINITY,
+    clockRefusalMillis: undefined,
+    clockSkewSeconds: 0,
+    startMillis: options.readings.nowMillis,
+    role: {
+      _tag: "Follower",
+      leader: null,
+      leaderContactMillis: Number.NEGATIVE_INFINITY,
+      electionDeadlineMillis:
+        options.readings.nowMillis + electionDelayMillis(options.config, options.readings.jitter),
+      verifiedIndex: LogIndex.zero,
+      reads: []
+    }
+  }
+}
+
+/**
+ * A delay of whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). Followers of a leader
+ * use `ElectionTimeout` instead.
+ */
+export const electionDelayMillis = (config: ResolvedConfig, jitter: number): number =>
+  config.electionTimeoutMillis + Math.floor(config.electionTimeoutMillis * jitter)
+
+/** The state of a node that is the leader. */
+export type LeaderState = NodeState & { readonly role: Leader }
+
+export const isLeader = (state: NodeState): state is LeaderState => state.role._tag === "Leader"
+
+/** Whether the preferred leader has taken too long for the current round of {@link CatchUp}. */
+export const isRoundOverdue = ({ config, role }: LeaderState, { nowMillis }: Readings): boolean =>
+  nowMillis - role.catchUp.roundMillis >= config.electionTimeoutMillis
+
+/** The current leader as far as this node knows. */
+export const leaderOf = (state: NodeState): NodeId | null => {
+  if (state.role._tag === "Leader") return state.self
+  return state.role._tag === "Follower" ? state.role.leader : null
+}
+
+/** The target of the leadership transfer in progress. */
+export const transferTo = ({ role }: NodeState): NodeId | undefined =>
+  role._tag === "Leader" ? role.transfer?.to : undefined
+
+/** Every other member. */
+export const peersOf = (state: NodeState): ReadonlyArray<NodeId> =>
+  Membership.allMembers(state.membership)
+    .map((member) => member.id)
+    .filter((id) => id !== state.self)
+
+/** The peers to which a leader replicates: the other members, and members that are being removed. */
+export const replicationTargets = ({ role }: NodeState): ReadonlyArray<NodeId> =>
+  role._tag === "Leader" ? role.progress.peers : []
+
+/** Every other member that votes. */
+export const otherVoters = (state: NodeState): ReadonlyArray<NodeId> =>
+  Membership.sortedVoterIds(state.membership).filter((id) => id !== state.self)

@@ -1,0 +1,316 @@
+/**
+ * The messages between peers: the RPCs of the paper (figures 2 and 13), those of the thesis for pre-votes, leadership
+ * transfers and reads, and some that only this library has, for example to forward a command to the leader. Requests
+ * and replies are separate messages, because an actor does not wait for replies.
+ *
+ * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term makes the
+ * receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that protects a leader (unless
+ * it belongs to a leadership transfer), and in the messages that do not concern the rules (`ForwardProposal`, `ForwardReply`, `RequestCheck`, `RequestMigration`, `StateDigest`). A reply only counts if
+ * the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/from-go-to-effect.md). Here the
+ * exceptions are `ForwardReply`, and a granted `PreVoteReply`, for which `requestedTerm` is compared.
+ * Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and
+ * the receiver.
+ *
+ * `wire/MessageCodec` encodes the frequent messages by hand, and the others from these Schemas.
+ * They also serve the trace, the tests, and transports that send JSON.
+ */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as SchemaIssue from "effect/SchemaIssue"
+import * as SchemaTransformation from "effect/SchemaTransformation"
+import { RaftErrorReason } from "../../../RaftError.ts"
+import * as LogEntry from "./LogEntry.ts"
+import type { EntryBlock } from "./LogEntry.ts"
+import { LogIndex } from "./LogIndex.ts"
+import { Configuration } from "./Membership.ts"
+import { SnapshotId, SnapshotMeta } from "./Snapshot.ts"
+import { TraceParent } from "./Spans.ts"
+import { MachineDigests } from "./StateDigest.ts"
+import { Term } from "./Term.ts"
+import { MachineId } from "./MachineId.ts"
+
+/** The JSON form of a block. The other fields follow from the bytes. */
+const JsonBlock = Schema.Struct({ firstIndex: LogIndex, bytes: Schema.Uint8Array })
+
+const fromJsonBlock = (json: typeof JsonBlock.Type): Effect.Effect<EntryBlock, SchemaIssue.InvalidValue> => {
+  const block = LogEntry.decodeBlock(json.bytes, json.firstIndex)
+  return block instanceof LogEntry.MalformedBlock
+    ? Effect.fail(new SchemaIssue.InvalidValue({ message: block.message }))
+    : Effect.succeed(block)
+}
+
+const Block = Schema.declare(
+  (u): u is EntryBlock => typeof u === "object" && u !== null && "firstIndex" in u && "offsets" in u,
+  {
+    expected: "EntryBlock",
+    toCodecJson: () =>
+      Schema.link<EntryBlock>()(
+        JsonBlock,
+        SchemaTransformation.transformEffect({
+          decode: fromJsonBlock,
+          encode: ({ firstIndex, bytes }) => Effect.succeed({ firstIndex, bytes })
+        })
+      )
+  }
+)
+
+/**
+ * The newest configuration in the sender's log that contains sender and receiver. It is included if the receiver may
+ * not have it yet, and so may not know that the sender is a member (see `consensus/MessageCheck`).
+ */
+const configuration = Schema.optionalKey(Configuration)
+
+/** The sender's wall clock, in milliseconds since the epoch (see `consensus/ClockSkew`). */
+const wallMillis = Schema.Natural
+
+/**
+ * Asks whether the receiver would vote for the sender in `term`. The receiver neither enters `term` nor stores a vote for
+ * the sender (thesis, section 9.6).
+ */
+export const PreVote = Schema.TaggedStruct("PreVote", {
+  /** The term that the sender would begin: one more than its current one. */
+  term: Term,
+  lastLogIndex: LogIndex,
+  lastLogTerm: Term,
+  wallMillis,
+  configuration
+})
+export type PreVote = typeof PreVote.Type
+
+export const PreVoteReply = Schema.TaggedStruct("PreVoteReply", {
+  /** The current term of the replying node. */
+  term: Term,
+  /** The term of the request. */
+  requestedTerm: Term,
+  granted: Schema.Boolean
+})
+export type PreVoteReply = typeof PreVoteReply.Type
+
+/** A candidate asks for a vote (section 5.2). */
+export const RequestVote = Schema.TaggedStruct("RequestVote", {
+  term: Term,
+  lastLogIndex: LogIndex,
+  lastLogTerm: Term,
+  /**
+   * The leader asked for this election, so voters consider the request even if they have just heard from that leader
+   * (thesis, section 3.10).
+   */
+  leadershipTransfer: Schema.Boolean,
+  wallMillis,
+  configuration
+})
+export type RequestVote = typeof RequestVote.Type
+
+export const RequestVoteReply = Schema.TaggedStruct("RequestVoteReply", {
+  term: Term,
+  granted: Schema.Boolean
+})
+export type RequestVoteReply = typeof RequestVoteReply.Type
+
+/** Replicates entries. Without entries it is a heartbeat (section 5.3). */
+export const AppendEntries = Schema.TaggedStruct("AppendEntries", {
+  term: Term,
+  prevLogIndex: LogIndex,
+  prevLogTerm: Term,
+  /** Consecutive blocks, the first of which begins at `prevLogIndex + 1`. Empty in a heartbeat. */
+  blocks: Schema.Array(Block),
+  leaderCommit: LogIndex,
+  /** Repeated in the reply. The leader uses it to confirm its leadership for reads (section 8; see consensus/ReadIndex). */
+  round: Schema.Natural,
+  /** How far the receiver's wall clock is ahead of the majority's; negative if it is behind. */
+  clockSkewSeconds: Schema.Int.check(Schema.isInt32()),
+  configuration
+})
+export type AppendEntries = typeof AppendEntries.Type
+
+/**
+ * Sends a new commit index to a follower that has acknowledged the whole log. It contains nothing that the follower
+ * could reject, and has no reply.
+ */
+export const CommitNotice = Schema.TaggedStruct("CommitNotice", { term: Term, leaderCommit: LogIndex })
+export type CommitNotice = typeof CommitNotice.Type
+
+/** The follower's log matches the leader's up to `matchIndex`, and is durable up to there. */
+export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted", {
+  term: Term,
+  matchIndex: LogIndex,
+  /**
+   * How far the follower's state machine is (see consensus/PreferredLeader). A learner reports 0 until its state has passed
+   * the check of its start, and is not promoted before that.
+   */
+  appliedIndex: LogIndex,
+  round: Schema.Natural,
+  wallMillis
+})
+export type AppendEntriesAccepted = typeof AppendEntriesAccepted.Type
+
+/** The follower has no entry with index `prevLogIndex` and term `prevLogTerm`. */
+export const AppendEntriesRejected = Schema.TaggedStruct("AppendEntriesRejected", {
+  term: Term,
+  /** The `prevLogIndex` of the rejected message. */
+  prevLogIndex: LogIndex,
+  /** Term of the follower's entry at that index; 0 if its log is shorter. */
+  conflictTerm: Term,
+  /** First index of `conflictTerm` in the follower's log, or the index after its last entry. */
+  conflictIndex: LogIndex,
+  round: Schema.Natural
+})
+export type AppendEntriesRejected = typeof AppendEntriesRejected.Type
+
+/**
+ * Rejects a request of an earlier term than `term` (section 5.1). It contains nothing else, because the sender may
+ * already lead `term`, and could take another reply for one to a request of that term.
+ */
+export const StaleTerm = Schema.TaggedStruct("StaleTerm", { term: Term })
+export type StaleTerm = typeof StaleTerm.Type
+
+/** The leader asks a follower to start an election immediately (thesis, section 3.10). */
+export const TimeoutNow = Schema.TaggedStruct("TimeoutNow", { term: Term })
+export type TimeoutNow = typeof TimeoutNow.Type
+
+/** A follower requests a read index from the leader (thesis, section 6.4). */
+export const ReadIndex = Schema.TaggedStruct("ReadIndex", { term: Term, requestId: Schema.Natural })
+export type ReadIndex = typeof ReadIndex.Type
+
+/** The leader was still the leader after it received the request, and `readIndex` was its commit index. */
+export const ReadIndexReply = Schema.TaggedStruct("ReadIndexReply", {
+  term: Term,
+  requestId: Schema.Natural,
+  readIndex: LogIndex
+})
+export type ReadIndexReply = typeof ReadIndexReply.Type
+
+/**
+ * A chunk of the leader's snapshot, for a peer that needs entries that are no longer in the leader's log (section 7).
+ */
+export const InstallSnapshot = Schema.TaggedStruct("InstallSnapshot", {
+  term: Term,
+  snapshot: SnapshotMeta,
+  /** The size of the whole snapshot, in bytes. */
+  sizeBytes: Schema.Natural,
+  /** The offset of `data` in the snapshot. The chunk that ends at `sizeBytes` is the last one. */
+  offset: Schema.Natural,
+  data: Schema.Uint8Array
+})
+export type InstallSnapshot = typeof InstallSnapshot.Type
+
+/** The peer's progress with a snapshot. */
+export const InstallSnapshotReply = Schema.TaggedStruct("InstallSnapshotReply", {
+  term: Term,
+  snapshotId: SnapshotId,
+  /** The offset of the next byte that the peer needs. */
+  offset: Schema.Natural,
+  /** When the snapshot is installed, its last index, up to which the peer's log is durable; 0 before that. */
+  matchIndex: LogIndex
+})
+export type InstallSnapshotReply = typeof InstallSnapshotReply.Type
+
+/** Forwards a command that was proposed on this node to the leader. Remote clients are told where the leader is instead. */
+export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
+  term: Term,
+  /** The sender's id of the command. */
+  requestId: Schema.Natural,
+  kind: LogEntry.ProposalKind,
+  machine: MachineId,
+  /** The encoded command or session record. */
+  payload: Schema.Uint8Array,
+  /** The caller's span as a W3C `traceparent`, if there is one. */
+  traceParent: Schema.optionalKey(TraceParent)
+})
+export type ForwardProposal = typeof ForwardProposal.Type
+
+/** The outcome of a forwarded command. */
+export const ForwardOutcome = Schema.TaggedUnion({
+  /** Applied at `index`. `reply` is the state machine's encoded reply, or a `SessionAnswer`. */
+  Applied: { reply: Schema.Uint8Array, index: LogIndex, term: Term },
+  Failed: { reason: RaftErrorReason }
+})
+export type ForwardOutcome = typeof ForwardOutcome.Type
+
+export const ForwardReply = Schema.TaggedStruct("ForwardReply", {
+  term: Term,
+  requestId: Schema.Natural,
+  outcome: ForwardOutcome
+})
+export type ForwardReply = typeof ForwardReply.Type
+
+/** A node that has started asks the leader for a `Check` entry (see `StartCheck`). */
+export const RequestCheck = Schema.TaggedStruct("RequestCheck", { term: Term })
+export type RequestCheck = typeof RequestCheck.Type
+
+/** Consecutive migrations of a list, which are one entry and one transaction (see `MigrationHistory`). */
+export const MigrationBatch = Schema.Struct({
+  /** The position of the first one in the list, counted from 1. */
+  position: Schema.Natural,
+  /** The hash of their predecessors. */
+  previousHash: Schema.Natural,
+  migrations: Schema.Array(Schema.Struct({ name: Schema.optionalKey(Schema.String), sql: Schema.String })),
+  /** The rest of the list did not fit into this entry. Only a new database gets its list in parts. */
+  isPartial: Schema.Boolean
+})
+export type MigrationBatch = typeof MigrationBatch.Type
+
+/** A node asks the leader to propose the migrations that the cluster lacks (see `Migrator`). */
+export const RequestMigration = Schema.TaggedStruct("RequestMigration", {
+  term: Term,
+  machine: MachineId,
+  batch: MigrationBatch
+})
+export type RequestMigration = typeof RequestMigration.Type
+
+/**
+ * The digests of the sender's state after the entry at `index`. Members compare their digests (see
+ * `ConsistencyCheck`); the consensus rules ignore it.
+ */
+export const StateDigest = Schema.TaggedStruct("StateDigest", {
+  term: Term,
+  index: LogIndex,
+  digests: MachineDigests,
+  /** Whether the sender has passed the check of its state since it started. */
+  isChecked: Schema.Boolean
+})
+export type StateDigest = typeof StateDigest.Type
+
+/**
+ * Every message between peers.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const RaftMessage = Schema.Union([
+  PreVote,
+  PreVoteReply,
+  RequestVote,
+  RequestVoteReply,
+  AppendEntries,
+  CommitNotice,
+  AppendEntriesAccepted,
+  AppendEntriesRejected,
+  StaleTerm,
+  TimeoutNow,
+  ReadIndex,
+  ReadIndexReply,
+  InstallSnapshot,
+  InstallSnapshotReply,
+  ForwardProposal,
+  ForwardReply,
+  RequestCheck,
+  RequestMigration,
+  StateDigest
+])
+export type RaftMessage = typeof RaftMessage.Type
+
+/** Whether a message of this kind is a reply. */
+export const isReply = (tag: RaftMessage["_tag"]): boolean =>
+  tag === "AppendEntriesAccepted" ||
+  tag === "AppendEntriesRejected" ||
+  tag === "StaleTerm" ||
+  tag.endsWith("Reply")
+
+/** Whether a message is for the rules. The others forward commands, or belong to the application. */
+export const concernsRules = ({ _tag }: RaftMessage): boolean =>
+  _tag !== "ForwardProposal" &&
+  _tag !== "ForwardReply" &&
+  _tag !== "StateDigest" &&
+  _tag !== "RequestCheck" &&
+  _tag !== "RequestMigration"

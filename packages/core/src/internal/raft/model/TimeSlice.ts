@@ -1,0 +1,133 @@
+/**
+ * Keeps loops over commands, queries and streams from blocking the event loop. The cost of one item is the state
+ * machine's business, so a limit on their number is not a limit on time, and heartbeats would wait for all of them.
+ */
+import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Monotonic from "../../../Monotonic.ts"
+
+/**
+ * A loop yields after this time. A single item may take longer.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const sliceMillis = 5
+
+/**
+ * The slices of subscribers are shorter. Network, web layer and node each take one in every turn of the event loop, for seconds,
+ * and a heartbeat and its answer need several turns.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const subscriberSliceMillis = 1
+
+/** Begins a slice. The returned function says whether it is over. */
+export const begin = (nowMillis: () => number): (() => boolean) => {
+  const endMillis = nowMillis() + sliceMillis
+  return () => nowMillis() >= endMillis
+}
+
+/** A step of background work that takes this long is followed by a pause. */
+const slowStepMillis = 20
+
+/**
+ * What a fiber does between two steps of a snapshot, a digest or a stream: it yields, or after a slow step it sleeps three
+ * times as long. While V8 marks a large heap, every step takes many times longer, for seconds. A heartbeat passes several
+ * fibers, and would wait for such a step at each of them.
+ */
+export const restAfter = (stepMillis: number): Effect.Effect<void> =>
+  stepMillis < slowStepMillis ? Effect.yieldNow : Effect.sleep(Math.min(3 * stepMillis, 1000))
+
+/**
+ * Slices that many fibers share, for example thousands of readers that one quorum round has woken.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Shared {
+  /** Runs `work` at once if the slice has time left. Otherwise it waits for a later slice, in order of arrival. */
+  readonly run: <A>(work: () => A) => Effect.Effect<A>
+  /** Waits for a slice, in order of arrival. Everything that the fiber then does counts towards it, until its next wait. */
+  readonly awaitTurn: Effect.Effect<void>
+  /** The fiber that begins new slices, and lets the waiting fibers continue. After it has ended, nothing waits. */
+  readonly serve: Effect.Effect<never>
+}
+
+/**
+ * Creates time slices that keep many fibers from blocking the event loop together. `nowMillis` is a monotonic clock.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeShared = Effect.fnUntraced(function* (
+  nowMillis: () => number,
+  lengthMillis: number = sliceMillis
+): Effect.fn.Return<Shared> {
+  const waiting = yield* Queue.unbounded<Deferred.Deferred<void>>()
+  let spentMillis = 0
+  let hasEnded = false
+
+  const timed = <A>(work: () => A): A => {
+    const beganMillis = nowMillis()
+    try {
+      return work()
+    } finally {
+      spentMillis += nowMillis() - beganMillis
+    }
+  }
+
+  const enqueue = (): Effect.Effect<void> => {
+    const mayRun = Deferred.makeUnsafe<void>()
+    Queue.offerUnsafe(waiting, mayRun)
+    return Deferred.await(mayRun)
+  }
+
+  return {
+    run: (work) =>
+      Effect.suspend(() =>
+        spentMillis < lengthMillis || hasEnded
+          ? Effect.succeed(timed(work))
+          : Effect.map(enqueue(), () => timed(work))
+      ),
+    awaitTurn: Effect.suspend(() => (hasEnded ? Effect.void : enqueue())),
+    serve: Effect.gen(function* () {
+      while (true) {
+        // It stays in the queue until it has run, so that an interruption of this fiber cannot lose it.
+        const mayRun = yield* Queue.peek(waiting)
+        if (spentMillis >= lengthMillis) {
+          yield* Effect.yieldNow
+          spentMillis = 0
+        }
+        const sliceBeganMillis = nowMillis() - spentMillis
+        // This runs the waiting fiber, so its time counts before the next one is taken.
+        Deferred.doneUnsafe(mayRun, Effect.void)
+        spentMillis = nowMillis() - sliceBeganMillis
+        yield* Queue.take(waiting)
+      }
+    }).pipe(
+      Effect.ensuring(
+        Effect.gen(function* () {
+          hasEnded = true
+          for (const mayRun of yield* Queue.clear(waiting)) Deferred.doneUnsafe(mayRun, Effect.void)
+        })
+      )
+    )
+  }
+})
+
+/**
+ * Creates shared time slices, and serves them until the Scope closes.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const startShared = Effect.fnUntraced(function* (lengthMillis: number) {
+  const clock = yield* Clock.Clock
+  const slices = yield* makeShared(() => Monotonic.millisOf(clock), lengthMillis)
+  yield* Effect.forkScoped(slices.serve, { startImmediately: true })
+  return slices
+})

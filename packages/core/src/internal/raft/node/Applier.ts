@@ -1,0 +1,164 @@
+/**
+ * The applier: the fiber that takes committed entries from `applyCh`, applies them to the state machine in order, and
+ * completes the Deferreds of their callers (paper, section 5.3: "when the entry has been safely replicated, the leader
+ * applies the entry").
+ *
+ * When the node starts, and after a leader's snapshot was installed, the state machine is restored from the newest
+ * snapshot on disk. Entries are applied in batches, and other fibers run in between.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import { CommandFailed } from "../../../RaftError.ts"
+import { type Application, NotYet } from "../Application.ts"
+import type { Applied, PendingProposal, AppendedProposals } from "../calls/Proposals.ts"
+import type { PendingReads } from "../calls/Reads.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import { until } from "../model/Condition.ts"
+import * as LogEntry from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
+import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
+import type { RaftTracer } from "../trace/RaftTrace.ts"
+
+/** A batch ends after this many entries, or when its time slice is over. */
+export const maxBatchEntries = 512
+
+/** What the actor sends to the applier (`ApplyMsg` in the labs). A message includes all earlier ones. */
+export interface ApplyMessage {
+  readonly log: RaftLog.RaftLog
+  readonly commitIndex: LogIndex.LogIndex
+  /** If this is after the last applied entry, the newest snapshot on disk is restored first. */
+  readonly snapshotIndex: LogIndex.LogIndex
+}
+
+/** What the applier needs of its node. */
+export interface ApplyingNode {
+  readonly applyCh: Queue.Dequeue<ApplyMessage>
+  /** The index of the last applied entry, which the applier sets after each batch. */
+  readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
+  readonly proposals: AppendedProposals
+  readonly reads: PendingReads
+  readonly tracer: RaftTracer
+  readonly nowMillis: () => number
+}
+
+type Applying = Pick<Application, "apply" | "onApplied" | "recover" | "withBatch">
+
+/** What the applier needs of the node's snapshots. */
+export interface AppliedSnapshots {
+  readonly restorer: SnapshotRestorer.SnapshotRestorer
+  /** Takes a snapshot of the applied state if one is due. */
+  readonly onApplied: () => void
+  /** The state was restored from a snapshot of this size. */
+  readonly onRestored: (sizeBytes: number) => void
+}
+
+/** How far the state machine is (`lastApplied` in the paper). Only the fiber of {@link run} changes it. */
+export class Applier {
+  private readonly node: ApplyingNode
+  private applied = LogIndex.zero
+  private restored = LogIndex.zero
+
+  constructor(node: ApplyingNode) {
+    this.node = node
+  }
+
+  readonly appliedIndex = (): LogIndex.LogIndex => this.applied
+
+  /** Waits until an entry after `index` is applied. */
+  readonly appliedBeyond = (index: number): Effect.Effect<void> =>
+    until(this.node.applied, (applied) => applied > index)
+
+  /** The last index of the snapshot from which the state was last restored, or 0. */
+  readonly restoredIndex = (): LogIndex.LogIndex => this.restored
+
+  /** A snapshot has replaced the state, so the entries up to `index` count as applied. */
+  skipTo(index: LogIndex.LogIndex): void {
+    const { node } = this
+    this.restored = index
+    this.applied = index
+    node.tracer.onRestored?.(index)
+    node.proposals.failUpTo(index)
+  }
+
+  /** Applies the next entries, up to one that the application postpones. Throws if the state machine is broken. */
+  applyBatch({ commitIndex, log }: ApplyMessage, application: Applying): NotYet | undefined {
+    const { nowMillis, proposals, tracer } = this.node
+    const first = LogIndex.plus(this.appliedIndex(), 1)
+    const last = LogIndex.min(commitIndex, LogIndex.plus(first, maxBatchEntries - 1))
+    const answers: Array<readonly [PendingProposal, Applied]> = []
+    const beganMillis = nowMillis()
+    try {
+      for (const block of RaftLog.blocksBetween(log, first, last)) {
+        const blockEnd = LogEntry.lastIndex(block)
+        for (let index = block.firstIndex; index <= blockEnd; index = LogIndex.plus(index, 1)) {
+          const entry = LogEntry.entryAt(block, index)
+          const reply = application.apply(entry, proposals.takeDecoded(entry))
+          if (reply instanceof NotYet) return reply
+          this.applied = index
+          // Even a no-op is looked up: another leader's entry may have replaced that of a proposal.
+          const proposal = proposals.take(entry, beganMillis)
+          if (proposal !== undefined) answers.push([proposal, { index, term: entry.term, reply }])
+          tracer.onApplied?.(entry, reply)
+          if (nowMillis() - beganMillis >= TimeSlice.sliceMillis) return undefined
+        }
+      }
+      return undefined
+    } finally {
+      application.onApplied?.(log, this.applied, beganMillis)
+      // Callers are answered after the batch, because completing a Deferred runs them. They get their answers even if
+      // the machine has failed on a later entry.
+      for (const [{ outcome }, applied] of answers) {
+        const { reply } = applied
+        Deferred.doneUnsafe(
+          outcome,
+          reply instanceof CommandFailed ? Effect.fail(reply) : Effect.succeed(applied)
+        )
+      }
+    }
+  }
+}
+
+export const run = Effect.fnUntraced(function* (
+  node: ApplyingNode,
+  applier: Applier,
+  application: Applying,
+  snapshots: AppliedSnapshots
+): Effect.fn.Return<never, SnapshotRestorer.Failure> {
+  const publishAppliedIndex = () => {
+    node.reads.onApplied(applier.appliedIndex())
+    return SubscriptionRef.set(node.applied, applier.appliedIndex())
+  }
+  const onRestored = ({ index, sizeBytes }: SnapshotRestorer.Restored): void => {
+    snapshots.onRestored(sizeBytes)
+    applier.skipTo(index)
+  }
+
+  if (application.recover !== undefined) {
+    yield* application.recover(onRestored)
+    yield* publishAppliedIndex()
+  }
+  while (true) {
+    const message = yield* Queue.take(node.applyCh)
+    if (applier.appliedIndex() < message.snapshotIndex) {
+      yield* snapshots.restorer.restore(message.snapshotIndex, onRestored)
+      yield* publishAppliedIndex()
+    }
+    while (applier.appliedIndex() < message.commitIndex) {
+      let postponed: NotYet | undefined
+      const batch = Effect.try({
+        try: () => void (postponed = applier.applyBatch(message, application)),
+        catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
+      })
+      yield* application.withBatch?.(batch) ?? batch
+      snapshots.restorer.forget(applier.appliedIndex())
+      snapshots.onApplied()
+      yield* publishAppliedIndex()
+      if (postponed !== undefined) yield* postponed.preparation
+      // The runtime yields after a number of steps, however long they take.
+      if (applier.appliedIndex() < message.commitIndex) yield* Effect.yieldNow
+    }
+  }
+})

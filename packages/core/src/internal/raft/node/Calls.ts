@@ -1,0 +1,188 @@
+/**
+ * The path of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The actor
+ * completes it if the rules refuse the request, the applier when the entry is applied, and a timer after the timeout.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import { NotLeader, Overloaded, type RaftErrorReason, ShuttingDown } from "../../../RaftError.ts"
+import * as AdminCalls from "../calls/AdminCalls.ts"
+import { ForwardDedup } from "../calls/ForwardDedup.ts"
+import * as Forwarding from "../calls/Forwarding.ts"
+import * as PendingCalls from "../calls/PendingCalls.ts"
+import type { CheckedEntry, PendingProposal, ProposingNode } from "../calls/Proposals.ts"
+import type { ReadingNode } from "../calls/Reads.ts"
+import * as MessageCheck from "../consensus/MessageCheck.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Applier } from "./Applier.ts"
+import type { Request } from "./Mailbox.ts"
+import type { Node } from "./Node.ts"
+import type { Peers } from "./Peers.ts"
+import * as Reasons from "../calls/Reasons.ts"
+import type { Turn } from "./Turn.ts"
+
+/** Takes a proposal on its way to the log, or returns why it is refused. */
+export type Offer = (proposal: PendingProposal) => RaftErrorReason | undefined
+
+export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead"> {
+  /**
+   * Begins a proposal without waiting for it (`Start` in the labs). If the node takes proposals, it goes to `offer`, by
+   * default that of the actor.
+   */
+  readonly submit: (entry: CheckedEntry, until: PendingProposal["until"], offer?: Offer) => PendingProposal
+  readonly offerToActor: Offer
+  /** Whether this node's leadership in that term has ended with a transfer. */
+  readonly hasHandedOver: (term: number) => boolean
+  readonly admin: AdminCalls.AdminCalls
+  readonly forwarder: Forwarding.Forwarder
+  /** Records where the entries of a turn's calls are in the log, and answers the calls that the turn has ended. */
+  readonly settle: (turn: Turn) => void
+  /** The node is about to stop: from now on it refuses new proposals whenever it leads. As a follower it still forwards them. */
+  readonly refuseProposals: () => void
+  /** The node stops: closes the mailbox and answers every proposal. */
+  readonly failProposals: (reason: RaftErrorReason) => void
+  /** The node stops: answers all other calls. */
+  readonly failOthers: (reason: RaftErrorReason) => void
+}
+
+export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier) {
+  const { config, mailbox, nowMillis, proposals, reads, supervisor } = node
+
+  /** Adds a request to the mailbox, or returns why it is refused. */
+  const enqueue = (request: Request): RaftErrorReason | undefined =>
+    supervisor.stopped() ??
+    (mailbox.offerRequest(request)
+      ? undefined
+      : new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests }))
+
+  const offerToActor: Offer = (proposal) => enqueue({ _tag: "Propose", proposal })
+  let isStopping = false
+
+  const submit: Calls["submit"] = ({ decoded, kind, machine = 0, payload }, until, offer = offerToActor) => {
+    const proposal: PendingProposal = {
+      kind,
+      machine,
+      payload,
+      decoded,
+      until,
+      outcome: Deferred.makeUnsafe(),
+      index: undefined
+    }
+    const refusal =
+      supervisor.stopped() ??
+      (isStopping && node.state().role._tag === "Leader" ? new ShuttingDown() : undefined) ??
+      checkBackpressure(node.state(), applier.appliedIndex()) ??
+      offer(proposal)
+    if (refusal !== undefined) proposals.refuse([proposal], refusal)
+    return proposal
+  }
+
+  const admin = AdminCalls.make({
+    config,
+    enqueue,
+    endpoint: peers.endpoint,
+    refusals: peers.handshakes.refusals
+  })
+  const forwarder = Forwarding.make({
+    nowMillis,
+    firstRequestId: node.runId,
+    dedup: new ForwardDedup(node.state().currentTerm),
+    currentTerm: () => node.state().currentTerm,
+    isLeader: () => node.state().role._tag === "Leader",
+    isMember: (id) => MessageCheck.isMember(node.state(), id),
+    runFork: supervisor.runFork,
+    send: peers.send
+  })
+  const timeoutMillis = config.requestTimeoutMillis
+  yield* supervisor.fork(
+    "timeouts",
+    PendingCalls.runTimeouts({
+      timeoutMillis,
+      nowMillis,
+      calls: [proposals, reads, forwarder]
+    })
+  )
+
+  let handedOverTerm: number | undefined
+  const calls: Calls = {
+    hasHandedOver: (term) => term === handedOverTerm,
+    submit,
+    offerToActor,
+    propose: (entry, _, until = "Applied") => Effect.suspend(() => proposals.await(submit(entry, until))),
+    confirmRead: ({ mayUseLease }) =>
+      Effect.suspend(() =>
+        reads.run(nowMillis(), (readId) => enqueue({ _tag: "Read", readId, mayUseLease }))
+      ),
+    admin,
+    forwarder,
+    settle: (turn) => {
+      settle(node, calls, turn, applier.appliedIndex())
+      if (turn.before.role._tag !== "Leader" || turn.after.role._tag === "Leader") return
+      if (turn.before.role.transfer !== undefined) handedOverTerm = turn.before.currentTerm
+    },
+    refuseProposals: () => {
+      isStopping = true
+    },
+    failProposals: (reason) => {
+      const unhandled = mailbox.close()
+      proposals.failAll()
+      for (const mail of unhandled)
+        if (mail._tag === "Propose" && mail.proposal.index === undefined)
+          Deferred.doneUnsafe(mail.proposal.outcome, Effect.fail(reason))
+    },
+    failOthers: (reason) => {
+      reads.failAll(reason)
+      admin.failAll(reason)
+      forwarder.failAll()
+    }
+  }
+  return calls
+})
+
+/**
+ * Refuses proposals while a leader's state machine is slower than the group commits. The entries that wait for it are in
+ * memory, so they have the same limit and the same error as uncommitted ones.
+ */
+const checkBackpressure = (state: NodeState.NodeState, applied: LogIndex.LogIndex) => {
+  const { commitIndex, config, log, role } = state
+  const isBehind =
+    role._tag === "Leader" &&
+    applied < commitIndex &&
+    RaftLog.bytesBetween(log, LogIndex.plus(applied, 1), commitIndex) >= config.maxUncommittedBytes
+  return isBehind ? Reasons.refusal("TooMuchUncommitted", state) : undefined
+}
+
+/** Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the first answer. */
+const settle = (
+  node: Node,
+  { admin, forwarder }: Pick<Calls, "admin" | "forwarder">,
+  turn: Turn,
+  applied: LogIndex.LogIndex
+): void => {
+  const { proposals, reads } = node
+  const { actions, after, before, proposed } = turn
+  let block = 0
+  for (const action of actions) {
+    if (action._tag === "MembershipAppended") admin.onAppended(action)
+    else if (action._tag === "ProposalsRefused") block += 1
+    else if (action._tag === "ProposalsAppended")
+      proposals.add({ index: action.firstIndex, term: action.term }, proposed[block++]!, turn.nowMillis)
+  }
+
+  block = 0
+  for (const action of actions) {
+    if (action._tag === "ProposalsAppended") proposals.answerSubmitted(proposed[block++]!, action.term)
+    else if (action._tag === "ProposalsRefused")
+      proposals.refuse(proposed[block++]!, Reasons.refusal(action.reason, after))
+    else if (action._tag === "ReadsConfirmed") reads.confirm(action.readIds, action.readIndex, applied)
+    else if (action._tag === "ReadsRefused")
+      reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))
+  }
+  admin.onTurn(before, after, actions)
+  if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
+  // After a transfer the previous leader's replies still arrive. Waiting for a silent one would only delay the retry.
+  const leader = NodeState.leaderOf(after)
+  const wasSilent = turn.nowMillis - before.lastLeaderContactMillis >= after.config.electionTimeoutMillis
+  if (leader !== null && leader !== NodeState.leaderOf(before) && wasSilent) forwarder.onFailover(leader)
+}

@@ -1,0 +1,92 @@
+/**
+ * Writes the log to storage: a fiber that takes writes from a Queue.
+ *
+ * While a write is in progress, all later ones wait and are then written together (group commit). After each write the
+ * actor receives the ticket up to which everything is durable. A failed write stops the node and is never retried.
+ */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as Queue from "effect/Queue"
+import * as Monotonic from "../../../Monotonic.ts"
+import * as RaftMetrics from "../trace/RaftMetrics.ts"
+import type { LogStore, StorageError, WriteBatch } from "../ports/RaftStorage.ts"
+import type { Persist } from "../consensus/Action.ts"
+import type { Persisted } from "../consensus/Event.ts"
+import type { EntryId } from "../model/LogEntry.ts"
+import * as LogEntry from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { HealthMonitor } from "../trace/Health.ts"
+
+/**
+ * Runs until the storage fails.
+ *
+ * `writes` needs no capacity. It is bounded on a follower by the leader's limits for entries in flight; on a leader
+ * because it steps down when its disk makes no progress for an election timeout (see StepDown); on a single voter, which
+ * does not step down, by `maxUncommittedBytes`.
+ */
+export const run = Effect.fnUntraced(function* (
+  writes: Queue.Dequeue<Persist>,
+  store: Pick<LogStore, "write">,
+  onPersisted: (event: Persisted) => void,
+  health: Pick<HealthMonitor, "fsyncMillis">
+): Effect.fn.Return<never, StorageError> {
+  const clock = yield* Clock.Clock
+  while (true) {
+    const batch = yield* Queue.takeAll(writes)
+    const startMillis = Monotonic.millisOf(clock)
+    yield* store.write(mergeAll(batch))
+    health.fsyncMillis = Monotonic.millisOf(clock) - startMillis
+    const { ticket, lastIndex } = batch.at(-1)!
+    onPersisted({ _tag: "Persisted", ticket, lastIndex })
+    yield* Metric.update(RaftMetrics.fsyncSeconds, health.fsyncMillis / 1000)
+  }
+})
+
+/** Combines several writes into one. */
+const mergeAll = (batches: ReadonlyArray<WriteBatch>): WriteBatch => batches.reduce(merge)
+
+/**
+ * Combines two writes into one. A truncation in the second removes blocks of the first. If it removes all of them, it
+ * may also remove entries that are already on disk.
+ */
+export const merge = (first: WriteBatch, second: WriteBatch): WriteBatch => {
+  const hardState = second.hardState ?? first.hardState
+  const { truncateFrom: cut } = second
+  const kept = cut === undefined ? first.blocks : first.blocks.flatMap((block) => keepBefore(block, cut))
+  const mayCutStoredEntries = cut !== undefined && kept.length === 0
+  const truncateFrom =
+    mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom
+  const base = laterBase(first.base, second.base)
+  const committed = laterIndex(first.committed, second.committed)
+  const above = base === undefined ? kept : kept.flatMap((block) => keepAfter(block, base.index))
+  return {
+    ...(hardState === undefined ? undefined : { hardState }),
+    ...(truncateFrom === undefined ? undefined : { truncateFrom }),
+    ...(base === undefined ? undefined : { base }),
+    ...(committed === undefined ? undefined : { committed }),
+    blocks: above.concat(second.blocks)
+  }
+}
+
+/** The later of two log bases: the beginning of a log never moves back. */
+const laterBase = (first: EntryId | undefined, second: EntryId | undefined): EntryId | undefined =>
+  first === undefined || (second !== undefined && second.index > first.index) ? second : first
+
+/** The later of two commit indexes. */
+const laterIndex = (
+  first: LogIndex.LogIndex | undefined,
+  second: LogIndex.LogIndex | undefined
+): LogIndex.LogIndex | undefined =>
+  first === undefined || second === undefined ? (second ?? first) : LogIndex.max(first, second)
+
+const keepAfter = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
+  if (block.firstIndex > index) return [block]
+  const last = LogEntry.lastIndex(block)
+  return last <= index ? [] : [LogEntry.slice(block, LogIndex.plus(index, 1), last)]
+}
+
+const keepBefore = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
+  if (LogEntry.lastIndex(block) < index) return [block]
+  return block.firstIndex >= index ? [] : [LogEntry.slice(block, block.firstIndex, LogIndex.plus(index, -1))]
+}

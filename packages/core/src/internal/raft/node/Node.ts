@@ -1,0 +1,160 @@
+/**
+ * What the fibers of a node share (the `Raft` struct of the labs): its state, and the queues and refs between them.
+ *
+ *     callers, peers, timers ─ mailbox ─▶ actor ─ writes ──▶ log writer ─ Persisted ─▶ mailbox
+ *                                           └─── applyCh ─▶ applier ──── a Deferred for each caller
+ */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as MutableRef from "effect/MutableRef"
+import * as Queue from "effect/Queue"
+import * as Random from "effect/Random"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import * as Monotonic from "../../../Monotonic.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import { AppendedProposals } from "../calls/Proposals.ts"
+import { PendingReads } from "../calls/Reads.ts"
+import type { Action, Persist } from "../consensus/Action.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import * as Transition from "../consensus/Transition.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Membership } from "../model/Membership.ts"
+import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import type { AnnouncedStatus } from "../model/NodeStatus.ts"
+import type { LogStore } from "../ports/RaftStorage.ts"
+import { RaftTrace } from "../trace/RaftTrace.ts"
+import { HealthMonitor } from "../trace/Health.ts"
+import type { ApplyMessage } from "./Applier.ts"
+import * as Mailbox from "./Mailbox.ts"
+import * as Recovery from "./Recovery.ts"
+import type { Supervisor } from "./Supervisor.ts"
+
+/** The options of a node. The caller has checked all ids. */
+export interface Options {
+  readonly clusterName: ClusterName
+  readonly groupId: GroupId
+  readonly nodeId: NodeId
+  readonly preferredLeader?: NodeId | undefined
+  /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
+  readonly membership: Membership
+  readonly config: ResolvedConfig
+  /** The open store (the `Persister` of the labs), from `Recovery.openStore`. */
+  readonly store: LogStore
+  readonly prepared?: Recovery.Prepared | undefined
+}
+
+/** The rules that a node runs. Tests replace them with faulty ones, to check that the simulator finds the fault. */
+export type Rules = typeof Transition.apply
+
+export const RaftRules = Context.Reference<Rules>("@effect-raft/core/RaftRules", {
+  defaultValue: () => Transition.apply
+})
+
+export type Node = Effect.Success<ReturnType<typeof make>>
+
+/** Recovers the state from the store. Starts no fiber. */
+export const make = Effect.fnUntraced(function* (options: Options, supervisor: Supervisor) {
+  const { clusterName, config, groupId, membership, nodeId, prepared, store } = options
+  const clock = yield* Clock.Clock
+  const random = yield* Random.Random
+  const tracer = (yield* RaftTrace)(nodeId)
+
+  const nowMillis = () => Monotonic.millisOf(clock)
+  const wallMillis = () => clock.currentTimeMillisUnsafe()
+  const takeReadings = (): NodeState.Readings => ({
+    nowMillis: nowMillis(),
+    wallMillis: clock.currentTimeMillisUnsafe(),
+    jitter: random.nextDoubleUnsafe()
+  })
+  const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
+
+  const owner = { clusterName, groupId, nodeId }
+  const { actions, bootstrapMembers, identity, state } = yield* Recovery.recover({
+    store,
+    prepared,
+    owner,
+    config,
+    preferredLeader: options.preferredLeader,
+    membership,
+    newRequestId: randomNumber,
+    takeReadings
+  })
+  tracer.onStart?.(state, nowMillis())
+  const stateRef = MutableRef.make(state)
+
+  const writes = yield* Queue.unbounded<Persist>()
+  yield* Queue.offerAll(writes, actions.filter(isPersist))
+  const applyCh = yield* Queue.sliding<ApplyMessage>(1)
+  // Entries that were known to be committed before the restart are applied without waiting for a leader.
+  const snapshotIndex = state.snapshot?.lastIndex ?? LogIndex.zero
+  yield* Queue.offer(applyCh, { log: state.log, commitIndex: state.commitIndex, snapshotIndex })
+  const applied = yield* SubscriptionRef.make(LogIndex.zero)
+  const checked = yield* Latch.make(prepared?.needsCheck !== true)
+
+  return {
+    owner,
+    config,
+    store,
+    /** What the node found in its store when it started. */
+    recovered: { identity, bootstrapMembers, snapshotIndex, term: state.currentTerm },
+    supervisor,
+    tracer,
+    rules: yield* RaftRules,
+    /** The monotonic clock, in milliseconds. */
+    nowMillis,
+    /** The wall clock, in milliseconds since the epoch. */
+    wallMillis,
+    takeReadings,
+    /** A random number, so that no earlier run of the node has used it. */
+    randomNumber,
+    /** Identifies this run of the node to its peers. */
+    runId: randomNumber(),
+    /** The state of the Raft rules. Only a turn assigns it. */
+    stateRef,
+    /** The state as of the last turn. */
+    state: () => MutableRef.get(stateRef),
+    mailbox: yield* Mailbox.make(config),
+    /** The writes that the actor passes to the log writer. */
+    writes,
+    /** Tells the applier what is committed. It keeps only the latest message. */
+    applyCh,
+    /** Role, term, leader and membership; see {@link announce}. */
+    status: yield* SubscriptionRef.make(statusOf(state, false)),
+    /** The index of the last applied entry. The applier sets it after each batch. */
+    applied,
+    /** Opens when the application has checked its state, if it does that. Until then the node saves no state. */
+    checked,
+    health: new HealthMonitor({
+      state: () => MutableRef.get(stateRef),
+      appliedIndex: () => SubscriptionRef.getUnsafe(applied),
+      isChecked: () => checked.isOpen(),
+      nowMillis,
+      wallMillis
+    }),
+    proposals: new AppendedProposals(),
+    reads: new PendingReads(config.requestTimeoutMillis)
+  }
+})
+
+export const isPersist = (action: Action): action is Persist => action._tag === "Persist"
+
+export const statusOf = (state: NodeState.NodeState, isStopped: boolean): AnnouncedStatus => ({
+  role: isStopped ? "Shutdown" : state.role._tag,
+  term: state.currentTerm,
+  leader: isStopped ? null : NodeState.leaderOf(state),
+  membership: state.membership,
+  transferTo: isStopped ? null : (NodeState.transferTo(state) ?? null)
+})
+
+/** Sets the status. It is computed under the lock of the ref, so "Shutdown" stays the last one. */
+export const announce = ({ state, status, supervisor }: Node): Effect.Effect<void> =>
+  SubscriptionRef.update(status, () => statusOf(state(), supervisor.stopped() !== undefined))
+
+export const hasStatusChanged = (before: NodeState.NodeState, after: NodeState.NodeState): boolean =>
+  before.role._tag !== after.role._tag ||
+  before.currentTerm !== after.currentTerm ||
+  before.membership !== after.membership ||
+  NodeState.transferTo(before) !== NodeState.transferTo(after) ||
+  NodeState.leaderOf(before) !== NodeState.leaderOf(after)

@@ -1,0 +1,81 @@
+/**
+ * Starts the fibers that take and receive a node's snapshots. Those that send them belong to the leader's role.
+ */
+import * as Effect from "effect/Effect"
+import type { Application } from "../Application.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import * as Snapshotting from "../consensus/Snapshotting.ts"
+import type { AppliedSnapshots, Applier } from "./Applier.ts"
+import * as SnapshotReceiver from "../snapshots/SnapshotReceiver.ts"
+import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
+import * as Snapshotter from "../snapshots/Snapshotter.ts"
+import type { Node } from "./Node.ts"
+import type { Peers } from "./Peers.ts"
+import type { Turn } from "./Turn.ts"
+
+export interface Snapshots extends AppliedSnapshots {
+  /** Passes the chunks of a leader's snapshot to the receiver. */
+  readonly onTurn: (turn: Turn) => void
+}
+
+interface Parts {
+  readonly node: Node
+  readonly peers: Peers
+  readonly applier: Applier
+  readonly snapshotter: Snapshotter.Snapshotter
+}
+
+export const start = Effect.fnUntraced(function* (
+  { applier, node, peers, snapshotter }: Parts,
+  application: Application
+) {
+  const { mailbox, owner, store, supervisor } = node
+  const capture = () => {
+    const { configurations, log } = node.state()
+    const last = RaftLog.entryAt(log, applier.appliedIndex())
+    return application.snapshot(Snapshotter.makeMeta(owner.nodeId, node.randomNumber(), configurations, last))
+  }
+  const offerState = (consider: (state: Snapshotter.SnapshotSource) => void) => (): void => {
+    if (!node.checked.isOpen()) return
+    const { configurations, log } = node.state()
+    const index = applier.appliedIndex()
+    if (Snapshotter.hasMembershipAt(configurations, index))
+      consider({ log, index, snapshot: capture, ...application.snapshotHints?.() })
+  }
+  const restorer = SnapshotRestorer.make(application.restore, store.snapshots)
+  const receiver = yield* SnapshotReceiver.make({
+    store: store.snapshots,
+    onReceived: mailbox.post,
+    onArrival: (chunk) => {
+      restorer.addChunk(chunk)
+      return restorer.decodeAdded
+    },
+    onProgress: (leader, snapshotId, offset) => {
+      const reply = Snapshotting.progressReply(node.state(), leader, snapshotId, offset)
+      if (reply !== undefined) peers.send(leader, reply)
+    }
+  })
+
+  const onApplied = offerState(snapshotter.consider)
+  const runIdle = Snapshotter.runIdle({ applier, snapshotter, onIdle: offerState(snapshotter.considerIdle) })
+  yield* supervisor.fork("snapshotter", snapshotter.run)
+  // A snapshot may have become due while the state was not checked yet.
+  yield* supervisor.fork(
+    "idleSnapshots",
+    node.checked.whenOpen(Effect.andThen(Effect.sync(onApplied), runIdle))
+  )
+  yield* supervisor.fork("snapshotReceiver", Effect.scoped(receiver.run))
+
+  const snapshots: Snapshots = {
+    restorer,
+    onApplied,
+    onRestored: snapshotter.restored,
+    onTurn: ({ actions }) => {
+      for (const action of actions) {
+        if (action._tag === "KeepSnapshotChunk") receiver.keep(action)
+        else if (action._tag === "RestoreMachine") snapshotter.startAfter(action.snapshot.lastIndex)
+      }
+    }
+  }
+  return snapshots
+})

@@ -1,0 +1,334 @@
+/**
+ * The handshake at the beginning of each connection. From the peers' introductions a node learns whether to accept
+ * their messages, at which addresses they listen, and when its cluster is created. The rules are in
+ * consensus/ClusterCreation.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Latch from "effect/Latch"
+import * as Option from "effect/Option"
+import * as ClusterIdentity from "../model/ClusterIdentity.ts"
+import type { ClusterId, Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
+import * as ClusterCreation from "../consensus/ClusterCreation.ts"
+import * as Configurations from "../consensus/Configurations.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import * as ErrorText from "../model/ErrorText.ts"
+import * as Membership from "../model/Membership.ts"
+import type { PeerAddress } from "../model/Membership.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { Refusals } from "../model/NodeStatus.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+import { DuplicateNode } from "../../../RaftError.ts"
+import type { LogStore, StorageError } from "../ports/RaftStorage.ts"
+import type { Endpoint, HandshakeRefusal } from "../ports/RaftTransport.ts"
+import * as Newcomers from "./Newcomers.ts"
+
+export interface Handshakes {
+  readonly introduce: (peer: NodeId) => string
+  readonly onIntroduced: (
+    peer: NodeId,
+    encoded: string,
+    isAlsoConnected?: boolean
+  ) => HandshakeRefusal | undefined
+  readonly onPeerLost: (peer: NodeId) => void
+  readonly onPeerFound: (peer: NodeId) => void
+  readonly onRefused: (peer: NodeId, detail: string) => void
+  /**
+   * Whether messages of a peer are accepted: both nodes must belong to the same created cluster. A dropped message can
+   * show that the cluster was created; this node then stores that.
+   */
+  readonly acceptsMessagesFrom: (peer: NodeId) => boolean
+  /** Peers that are not connected because one of the two nodes refuses the other. */
+  readonly refusals: () => Refusals
+  readonly identity: () => StoredIdentity
+  readonly clusterId: () => ClusterId | null
+  /** The bootstrap members without which the cluster cannot be created; empty when it is created. */
+  readonly missingBootstrapMembers: () => ReadonlyArray<NodeId>
+  /**
+   * Stores the cluster's identity when it is known, sends it to the peers, and lets new members join. Fails if a peer
+   * is connected with another process that has this node's id.
+   */
+  readonly run: (endpoint: Endpoint) => Effect.Effect<never, StorageError | DuplicateNode>
+}
+
+export interface Options {
+  readonly self: NodeId
+  readonly identity: StoredIdentity
+  /** A random number, so that no earlier run of the node has used it. */
+  readonly runId: number
+  /** Where this process is reached, for messages. */
+  readonly location: string
+  /** What the node replicates. It refuses a peer that replicates something else. */
+  readonly machines: Introduction["machines"]
+  /** The initial membership of a new cluster. */
+  readonly membership: Membership.Membership
+  /** The address of this node, if it was configured. */
+  readonly address: PeerAddress | null
+  readonly state: () => NodeState
+  readonly store: LogStore
+  /** The address at which this node dials a peer. */
+  readonly peerAddress: (peer: NodeId) => PeerAddress | undefined
+  /** A peer has introduced itself with this address. */
+  readonly onAddress: (peer: NodeId, address: PeerAddress) => void
+  /** The node has become part of a cluster. */
+  readonly onCreated: (cluster: StoredCluster) => void
+}
+
+interface Refused {
+  readonly detail: string
+  /** What the peer was to this node at the time of the refusal. */
+  readonly relation: Introduction["peerIs"]
+}
+
+/** How many refused peers are remembered. Any process can connect, each time with another id. */
+const maxRefused = 100
+
+/** How often a node logs which bootstrap members are missing. */
+const reportMillis = 10_000
+
+/** Why peers were refused. A refusal expires when the peer is added or removed. */
+const makeRefusals = (state: () => NodeState) => {
+  const refused = new Map<NodeId, Refused>()
+  const reasonOf = (peer: NodeId): string | undefined => {
+    const refusal = refused.get(peer)
+    return refusal?.relation === relationOf(state(), peer) ? refusal.detail : undefined
+  }
+  return {
+    reasonOf,
+    add: (peer: NodeId, detail: string): void => {
+      refused.delete(peer)
+      refused.set(peer, { detail, relation: relationOf(state(), peer) })
+      const [oldest] = refused.keys()
+      if (refused.size > maxRefused) refused.delete(oldest!)
+    },
+    delete: (peer: NodeId): void => void refused.delete(peer),
+    all: (): Refusals =>
+      Array.from(refused.keys()).flatMap((nodeId) => {
+        const reason = reasonOf(nodeId)
+        return reason === undefined ? [] : [{ nodeId, reason }]
+      })
+  }
+}
+
+/** What the handshakes have shown so far. */
+interface HandshakeState {
+  identity: StoredIdentity
+  readonly introductions: Map<NodeId, Introduction>
+  /** Peers that have disconnected. */
+  readonly disconnected: Set<NodeId>
+  /** Opened when a peer has introduced itself or reconnected, so that creating the cluster is tried again. */
+  readonly changed: Latch.Latch
+  readonly refusals: ReturnType<typeof makeRefusals>
+  readonly newcomers: Newcomers.Newcomers
+}
+
+export const make = (options: Options): Handshakes => {
+  const { runId, state } = options
+  const known: HandshakeState = {
+    identity: options.identity,
+    introductions: new Map(),
+    disconnected: new Set(),
+    changed: Latch.makeUnsafe(true),
+    refusals: makeRefusals(state),
+    newcomers: Newcomers.make(state)
+  }
+  const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
+  return {
+    introduce: (peer) => ClusterIdentity.encodeIntroduction(introductionTo(options, known, peer)),
+    onIntroduced: (peer, encoded, isAlsoConnected = false) =>
+      onIntroduced(options, known, peer, encoded, isAlsoConnected),
+    onPeerLost: (peer) => void known.disconnected.add(peer),
+    onPeerFound: (peer) => {
+      if (known.disconnected.delete(peer)) known.changed.openUnsafe()
+    },
+    onRefused: (peer, detail) => {
+      known.refusals.add(peer, detail)
+      // A node that joins knows no members yet.
+      const isJoining = state().membership.voters.length === 0
+      const isMember = isJoining || relationOf(state(), peer) !== "Unknown"
+      if (isMember && ClusterCreation.isSecondProcess({ runId }, detail))
+        Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
+    },
+    acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
+    refusals: known.refusals.all,
+    identity: () => known.identity,
+    clusterId: () => known.identity.cluster?.id ?? null,
+    missingBootstrapMembers: () => missingBootstrapMembers(options, known),
+    run: (endpoint) =>
+      Effect.raceFirst(createCluster(options, known, endpoint), reportMissing(options, known)).pipe(
+        Effect.when(Effect.sync(() => known.identity.cluster?.isCreated !== true)),
+        Effect.andThen(known.newcomers.run(endpoint.reintroduce)),
+        Effect.raceFirst(Deferred.await(duplicate))
+      )
+  }
+}
+
+const introductionTo = (
+  options: Options,
+  { identity, newcomers }: HandshakeState,
+  peer: NodeId
+): Introduction => {
+  const state = options.state()
+  const peerAddress = options.peerAddress(peer)
+  return {
+    storeId: identity.storeId,
+    runId: options.runId,
+    location: options.location,
+    machines: options.machines,
+    cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
+    bootstrapMembers: ClusterCreation.bootstrapIds(options.membership),
+    restoredFrom: identity.cluster?.isCreated === true ? null : describeOrigin(state.snapshot),
+    peerIs: relationOf(state, peer),
+    ...(peerAddress !== undefined && { peerAddress }),
+    isLeader: state.role._tag === "Leader",
+    admits: newcomers.admitted(peer),
+    term: state.currentTerm,
+    committedConfigurationIndex: lastCommittedAndLater(state)[0]!.index,
+    address: options.address
+  }
+}
+
+const onIntroduced = (
+  options: Options,
+  known: HandshakeState,
+  peer: NodeId,
+  encoded: string,
+  isAlsoConnected: boolean
+): HandshakeRefusal | undefined => {
+  const { introductions, refusals } = known
+  const received = Option.getOrUndefined(ClusterIdentity.decodeIntroduction(encoded))
+  if (received === undefined)
+    return {
+      detail: `node ${peer} sent no valid introduction: it may run another version of effect-raft`,
+      isTemporary: false
+    }
+  const introduction = newerOf(introductions.get(peer), received)
+  const refusal = ClusterCreation.checkPeer(
+    { nodeId: options.self, introduction: introductionTo(options, known, peer) },
+    { nodeId: peer, introduction }
+  )
+  const connected = isAlsoConnected ? introductions.get(peer) : undefined
+  // The connected process stays a peer, whatever another one with its id introduces itself as.
+  if (connected !== undefined && connected.runId !== introduction.runId)
+    return (
+      refusal ??
+      ClusterCreation.secondProcess({ nodeId: peer, introduction: connected }, { nodeId: peer, introduction })
+    )
+  if (refusal === undefined) {
+    introductions.set(peer, introduction)
+    known.disconnected.delete(peer)
+    refusals.delete(peer)
+    if (introduction.address !== null) options.onAddress(peer, introduction.address)
+  } else {
+    introductions.delete(peer)
+    if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
+  }
+  // These two calls come last, because they can resume fibers that call this function again.
+  known.changed.openUnsafe()
+  if (refusal === undefined) known.newcomers.meet(peer, introduction)
+  return refusal
+}
+
+const acceptsMessagesFrom = (
+  { changed, identity: { cluster }, introductions }: HandshakeState,
+  peer: NodeId
+): boolean => {
+  const introduction = introductions.get(peer)
+  if (cluster === null || introduction?.cluster?.id !== cluster.id) return false
+  if (cluster.isCreated) return true
+  // A peer sends messages only after its cluster was created, so this message proves that it was. This node must first
+  // store that, so it drops the message, and the peer repeats it.
+  if (!introduction.cluster.isCreated) {
+    introductions.set(peer, { ...introduction, cluster: { ...introduction.cluster, isCreated: true } })
+    changed.openUnsafe()
+  }
+  return false
+}
+
+/**
+ * The input for the rules of ClusterCreation. Until the cluster has an id, disconnected peers are left out, because
+ * they may return with a new store.
+ */
+const creationOf = (
+  { membership, self }: Options,
+  { disconnected, identity, introductions }: HandshakeState
+) => ({
+  self,
+  identity,
+  membership,
+  introductions:
+    identity.cluster === null
+      ? new Map(Array.from(introductions).filter(([peer]) => !disconnected.has(peer)))
+      : introductions
+})
+
+const missingBootstrapMembers = (options: Options, known: HandshakeState): ReadonlyArray<NodeId> =>
+  known.identity.cluster?.isCreated === true
+    ? []
+    : ClusterCreation.missingBootstrapMembers(creationOf(options, known))
+
+const createCluster = Effect.fnUntraced(function* (
+  options: Options,
+  known: HandshakeState,
+  endpoint: Endpoint
+) {
+  while (known.identity.cluster?.isCreated !== true) {
+    known.changed.closeUnsafe()
+    const cluster = ClusterCreation.next(creationOf(options, known))
+    if (cluster === undefined) {
+      yield* known.changed.await
+      continue
+    }
+    const isFirst = known.identity.cluster === null
+    const identity = { ...known.identity, cluster }
+    yield* options.store.saveIdentity(identity)
+    known.identity = identity
+    if (cluster.isCreated) options.onCreated(cluster)
+    if (isFirst) yield* endpoint.reintroduce
+  }
+  yield* Effect.logDebug(`Belongs to cluster ${known.identity.cluster.id} from now on`)
+})
+
+const reportMissing = Effect.fnUntraced(function* (options: Options, known: HandshakeState) {
+  let reported = ""
+  while (true) {
+    yield* Effect.sleep(reportMillis)
+    const missing = missingBootstrapMembers(options, known)
+    const text = missing.length === 0 ? "" : describeMissing(missing, known.refusals.reasonOf)
+    if (text !== reported && text !== "") yield* Effect.logWarning(ErrorText.escape(text))
+    reported = text
+  }
+})
+
+/**
+ * Of two introductions by one run of a peer, the one with a cluster was sent later. They can arrive in the other order if both
+ * nodes dialled at the same time, because a hello may be under way while the cluster is created over the other connection.
+ */
+const newerOf = (known: Introduction | undefined, received: Introduction): Introduction =>
+  known?.runId === received.runId && known.cluster !== null && received.cluster === null ? known : received
+
+const lastCommittedAndLater = ({ commitIndex, configurations }: NodeState) =>
+  Configurations.lastCommittedAndLater(configurations, commitIndex)
+
+/** A peer counts as a voter while any configuration that may stay in effect contains its vote. */
+const relationOf = (state: NodeState, peer: NodeId): Introduction["peerIs"] => {
+  if (lastCommittedAndLater(state).some(({ membership }) => Membership.isVoter(membership, peer)))
+    return "Voter"
+  return Membership.isMember(state.membership, peer) ? "Learner" : "Unknown"
+}
+
+const describeMissing = (
+  missing: ReadonlyArray<NodeId>,
+  refusalFrom: (peer: NodeId) => string | undefined
+): string =>
+  "The cluster is created when all bootstrap members have answered; missing: " +
+  missing.map((nodeId) => `${nodeId} (${refusalFrom(nodeId) ?? "not connected"})`).join(", ")
+
+/** Names the backup that a node was restored from, with the index: one backup can be restored to different indexes. */
+const describeOrigin = (snapshot: SnapshotMeta | undefined): string | null => {
+  if (snapshot === undefined) return null
+  // A member that was restored without the pause would run the jobs of a copy as soon as it leads.
+  const isPaused = snapshot.machines?.every(({ paused }) => paused === "All") === true
+  return `${snapshot.id} at index ${snapshot.lastIndex}${isPaused ? " with a paused schedule" : ""}`
+}

@@ -1,0 +1,165 @@
+/**
+ * Restores the state machine from a snapshot, chunk by chunk, so that a large snapshot neither blocks the event loop
+ * nor is in memory twice.
+ *
+ * The chunks of a leader's snapshot are decoded while they arrive. The result replaces the state only when the
+ * snapshot is complete, durable and installed. Otherwise the newest snapshot is read from disk: when the node starts,
+ * or when the transfer continued an earlier one, because then the first chunks were not decoded.
+ */
+import * as Effect from "effect/Effect"
+import { MachineFailure, messageOf, BinaryTooOld, EngineMismatch } from "../../../RaftError.ts"
+import * as LocalCause from "../model/LocalCause.ts"
+import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
+import type * as LogIndex from "../model/LogIndex.ts"
+import type { Restoration, SnapshotMeta } from "../model/Snapshot.ts"
+
+/** A chunk of a leader's snapshot. Each one begins where the previous one ended. */
+export interface ReceivedChunk {
+  readonly snapshot: SnapshotMeta
+  readonly offset: number
+  readonly data: Uint8Array
+}
+
+export interface SnapshotRestorer {
+  /** Adds a chunk of a leader's snapshot, which may never be completed. */
+  readonly addChunk: (arrival: ReceivedChunk) => void
+  /** Decodes what `addChunk` has only queued, and lets other fibers run in between. */
+  readonly decodeAdded: Effect.Effect<void>
+  /**
+   * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
+   * the same step, so no other fiber sees the new state with the previous index.
+   */
+  readonly restore: (
+    index: LogIndex.LogIndex,
+    onReplaced: (restored: Restored) => void
+  ) => Effect.Effect<void, Failure>
+  /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
+  readonly forget: (index: LogIndex.LogIndex) => void
+}
+
+/** The optional members are for a state machine that copies the end of a snapshot into files of its own. */
+export interface SnapshotRestoration extends Restoration {
+  /** How many bytes of the snapshot `add` needs, as far as that is known from the chunks so far. Default: all. */
+  readonly neededBytes?: () => number
+  /** Reads the rest, and calls `finish` with the number of bytes that stay in the store. */
+  readonly install?: (
+    snapshot: SnapshotReader,
+    finish: (storedBytes: number) => void
+  ) => Effect.Effect<void, Failure>
+}
+
+export interface Restored {
+  /** The last entry that the state covers. */
+  readonly index: LogIndex.LogIndex
+  /** The size of the stored snapshot. */
+  readonly sizeBytes: number
+}
+
+/** A state that is being restored. */
+interface Prepared {
+  readonly meta: SnapshotMeta
+  readonly restoration: SnapshotRestoration
+  /** The number of bytes that were added. */
+  bytes: number
+}
+
+/** The number of bytes that are read from a snapshot at once. */
+const readBytes = 512 * 1024
+
+export const make = (
+  begin: (meta: SnapshotMeta) => SnapshotRestoration,
+  snapshots: SnapshotStore
+): SnapshotRestorer => {
+  let arriving: Prepared | undefined
+
+  const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: begin(meta), bytes: 0 })
+
+  const take = ({ data, offset, snapshot }: ReceivedChunk): Prepared | undefined => {
+    const isNext = arriving?.meta.id === snapshot.id && arriving.bytes === offset
+    const prepared = isNext ? arriving : offset === 0 ? prepare(snapshot) : undefined
+    if (prepared !== undefined) add(prepared, data)
+    return prepared
+  }
+
+  const read = Effect.fnUntraced(function* (reader: SnapshotReader) {
+    const { meta, sizeBytes } = reader
+    const prepared = yield* attempt(meta, () => prepare(meta))
+    const end = () => Math.min(sizeBytes, prepared.restoration.neededBytes?.() ?? Infinity)
+    while (prepared.bytes < end()) {
+      const chunk = yield* reader.read(prepared.bytes, readBytes)
+      yield* attempt(meta, () => add(prepared, chunk))
+      while (yield* attempt(meta, () => step(prepared))) yield* Effect.yieldNow
+      if (prepared.bytes < end()) yield* Effect.yieldNow
+    }
+    return prepared
+  })
+
+  const restore = Effect.fnUntraced(function* (
+    index: LogIndex.LogIndex,
+    onReplaced: (restored: Restored) => void
+  ) {
+    const reader = yield* openCovering(snapshots, index)
+    const { meta, sizeBytes } = reader
+    const hasArrived = arriving?.meta.id === meta.id && arriving.bytes === sizeBytes
+    const arrived = hasArrived ? arriving : undefined
+    arriving = undefined
+    const { restoration } = arrived ?? (yield* read(reader))
+    const finish = (storedBytes: number): void => {
+      restoration.finish()
+      onReplaced({ index: meta.lastIndex, sizeBytes: storedBytes })
+    }
+    yield* restoration.install?.(reader, finish) ?? attempt(meta, () => finish(sizeBytes))
+  }, Effect.scoped)
+
+  const orForget = <A>(use: () => A): A | undefined => {
+    try {
+      return use()
+    } catch {
+      // If this snapshot is installed later, it is read from disk, and the error is reported then.
+      return (arriving = undefined)
+    }
+  }
+
+  const decodeAdded: Effect.Effect<void> = Effect.suspend(() =>
+    orForget(() => arriving && step(arriving)) === true
+      ? Effect.andThen(Effect.yieldNow, decodeAdded)
+      : Effect.void
+  )
+
+  return {
+    addChunk: (arrival) => {
+      arriving = orForget(() => take(arrival))
+    },
+    decodeAdded,
+    restore,
+    forget: (index) => {
+      if (arriving !== undefined && arriving.meta.lastIndex <= index) arriving = undefined
+    }
+  }
+}
+
+const openCovering = (snapshots: SnapshotStore, index: LogIndex.LogIndex) =>
+  Effect.filterOrFail(
+    snapshots.reader,
+    (reader): reader is SnapshotReader => reader !== undefined && reader.meta.lastIndex >= index,
+    () => new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
+  )
+
+const add = (prepared: Prepared, chunk: Uint8Array): void => {
+  prepared.restoration.add(chunk)
+  prepared.bytes += chunk.byteLength
+}
+
+const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? false
+
+/** Runs a step of the restoration of that snapshot. */
+export const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
+  Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
+
+export type Failure = MachineFailure | BinaryTooOld | EngineMismatch | StorageError
+
+/** The reason for stopping a node after its state machine threw at `index`. */
+export const failure = (index: LogIndex.LogIndex, cause: unknown): Failure =>
+  cause instanceof BinaryTooOld || cause instanceof EngineMismatch || cause instanceof StorageError
+    ? cause
+    : LocalCause.attach(new MachineFailure({ index, detail: messageOf(cause) }), cause)

@@ -1,0 +1,258 @@
+/**
+ * Writes snapshots of this node's state machine to disk (paper, section 7: each server takes its own).
+ *
+ * The applier requests a snapshot after a batch of entries. The state machine returns a cheap view that later
+ * commands do not change, so writing it does not block anything. Only one snapshot is written at a time. If that
+ * fails, a later state is written after a pause (see FailedSnapshots).
+ */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import { messageOf } from "../../../RaftError.ts"
+import * as RaftMetrics from "../trace/RaftMetrics.ts"
+import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
+import * as Configurations from "../consensus/Configurations.ts"
+import type { SnapshotTaken } from "../consensus/Event.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import type { LogEntry } from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { MachineSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
+import * as FailedSnapshots from "./FailedSnapshots.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
+
+/**
+ * The size of the log at which a snapshot is due. Frequent snapshots write more to the disk; a long log takes more
+ * memory, and more time when the node starts. Up to eight times `snapshotAtLeastBytes` the log may become six times
+ * as large as the snapshot, so that snapshots add a sixth to the written bytes. Beyond that it may be twice as large,
+ * which adds half.
+ */
+const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number => {
+  const { snapshotAtLeastBytes: least, snapshotEveryBytes: most } = config
+  return Math.min(most, Math.max(least, Math.min(6 * snapshotBytes, 8 * least), 2 * snapshotBytes))
+}
+
+/**
+ * The bytes of log after which a snapshot is due while there are no writes: half the size of the snapshot. So an idle
+ * node writes at most twice as many bytes as clients had written.
+ */
+const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): number =>
+  Math.min(bytesUntilDue(config, snapshotBytes), Math.max(config.snapshotAtLeastBytes, snapshotBytes / 2))
+
+export interface CapturedSnapshot extends MachineSnapshot {
+  /** Replaces the writer of the store, for a state machine that must make its own files durable first. */
+  readonly writer?: ReturnType<SnapshotStore["writer"]> | undefined
+}
+
+/** What only the state machine knows about the right moment for a snapshot. */
+export interface SnapshotHints {
+  /** The log must not be compacted now. */
+  readonly isLogHeld?: boolean | undefined
+  /** A snapshot is due at once unless one covers this index. */
+  readonly dueIndex?: number
+  /** The size of the state machine's own files, which its snapshots omit. */
+  readonly onDiskBytes?: number | undefined
+}
+
+/** The state machine after the entry at `index`. */
+export interface SnapshotSource extends SnapshotHints {
+  readonly log: RaftLog.RaftLog
+  readonly index: LogIndex.LogIndex
+  /** Captures the current state. */
+  readonly snapshot: () => CapturedSnapshot
+}
+
+export interface Snapshotter {
+  /** Takes a snapshot of this state if one is due and none is being written. */
+  readonly consider: (state: SnapshotSource) => void
+  /** Like `consider`, with the lower threshold for a state that has not changed for a while. */
+  readonly considerIdle: (state: SnapshotSource) => void
+  /** Whether a snapshot is being written, or the pause after a failed one has not ended. */
+  readonly isBusy: () => boolean
+  /** A leader's snapshot was installed, so the next own snapshot is counted from its end. */
+  readonly startAfter: (index: LogIndex.LogIndex) => void
+  /** The state was restored from a snapshot of this size. */
+  readonly restored: (snapshotBytes: number) => void
+  /** The size of the newest snapshot. */
+  readonly sizeBytes: () => number
+  readonly run: Effect.Effect<never>
+}
+
+export const make = (options: {
+  readonly config: ResolvedConfig
+  readonly store: Pick<SnapshotStore, "writer">
+  readonly nowMillis: () => number
+  /** The last index of the newest snapshot on disk. */
+  readonly lastIndex: LogIndex.LogIndex
+  readonly onTaken: (event: SnapshotTaken) => void
+}): Effect.Effect<Snapshotter> =>
+  Effect.gen(function* () {
+    const { config, store } = options
+    const inbox = yield* Queue.dropping<CapturedSnapshot>(1)
+    const failures = FailedSnapshots.make("Take")
+    let lastIndex = options.lastIndex
+    /** The size of the newest snapshot. */
+    let snapshotBytes = 0
+    const stateBytes = ({ onDiskBytes = 0 }: SnapshotHints) => snapshotBytes + onDiskBytes
+    let isBusy = false
+
+    const isDue = ({ dueIndex = 0, index, log }: SnapshotSource, dueBytes: number): boolean =>
+      dueIndex > lastIndex ||
+      index - lastIndex >= config.snapshotEveryEntries ||
+      RaftLog.bytesBetween(log, LogIndex.plus(lastIndex, 1), index) >= dueBytes
+
+    const consider = (state: SnapshotSource, dueBytes: number): void => {
+      if (state.isLogHeld === true) return
+      if (isBusy || !isDue(state, dueBytes)) return
+      // The entry is no longer in the log, because a leader's snapshot has been installed and will replace this state.
+      if (state.index <= state.log.base.index) return
+      isBusy = Queue.offerUnsafe(inbox, state.snapshot())
+    }
+
+    /**
+     * A single generator function for all snapshots. V8 keeps everything that a new `function*` closure references
+     * until a major collection, which would be every snapshot since then.
+     */
+    const write = Effect.fnUntraced(
+      function* ({ meta, chunks, writer: ownWriter }: CapturedSnapshot) {
+        const writer = yield* ownWriter ?? store.writer({ meta, purpose: "Take" })
+        let written = 0
+        let beganMillis = options.nowMillis()
+        for (const chunk of encoded(chunks)) {
+          const encodingMillis = options.nowMillis() - beganMillis
+          yield* writer.write(chunk)
+          written += chunk.byteLength
+          yield* TimeSlice.restAfter(encodingMillis)
+          beganMillis = options.nowMillis()
+        }
+        yield* writer.commit
+        snapshotBytes = written
+        lastIndex = LogIndex.max(lastIndex, meta.lastIndex)
+        failures.onSuccess()
+        options.onTaken({ _tag: "SnapshotTaken", snapshot: meta })
+      },
+      Effect.scoped,
+      Effect.trackDuration(RaftMetrics.snapshotSeconds, Duration.toSeconds),
+      Effect.catchDefect((defect) =>
+        defect instanceof UnencodableState ? Effect.fail(defect) : Effect.die(defect)
+      )
+    )
+
+    const takeNext = Queue.take(inbox).pipe(
+      Effect.flatMap((taken) => Effect.catch(write(taken), failures.onFailure)),
+      Effect.map(() => {
+        isBusy = false
+      })
+    )
+
+    return {
+      consider: (state) => consider(state, bytesUntilDue(config, stateBytes(state))),
+      considerIdle: (state) => consider(state, bytesUntilDueWhenIdle(config, stateBytes(state))),
+      isBusy: () => isBusy,
+      startAfter: (index) => {
+        lastIndex = LogIndex.max(lastIndex, index)
+      },
+      restored: (bytes) => {
+        snapshotBytes = bytes
+      },
+      sizeBytes: () => snapshotBytes,
+      run: Effect.forever(takeNext, { disableYield: true })
+    }
+  })
+
+/** The state machine threw while it encoded its state. Every node has the same problem. */
+class UnencodableState extends Error {
+  override get message() {
+    return (
+      `the state does not match its schema: ${messageOf(this.cause)}. Propose a command that repairs the state, ` +
+      "or give the machine a new version"
+    )
+  }
+}
+
+function* encoded(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+  try {
+    yield* chunks
+  } catch (cause) {
+    throw new UnencodableState(undefined, { cause })
+  }
+}
+
+/** How long no entry must have been applied before an idle snapshot. */
+const idleMillis = 1000
+
+export interface Options {
+  readonly applier: {
+    readonly appliedIndex: () => LogIndex.LogIndex
+    /** Waits until an entry after `index` is applied. */
+    readonly appliedBeyond: (index: LogIndex.LogIndex) => Effect.Effect<unknown>
+  }
+  readonly snapshotter: Pick<Snapshotter, "isBusy">
+  /** Called when a snapshot of the current state should be considered. */
+  readonly onIdle: () => void
+}
+
+/**
+ * Takes a snapshot when the node becomes idle. With many writes, snapshots are rare, because each one writes the
+ * whole state. When writes have stopped, the disk is free, and a snapshot instead of a long log saves memory and
+ * makes the next start three times as fast.
+ */
+export const runIdle = ({ applier, onIdle, snapshotter }: Options): Effect.Effect<never> =>
+  Effect.gen(function* () {
+    let seen = LogIndex.zero
+    while (true) {
+      yield* applier.appliedBeyond(seen)
+      // A snapshot that begins here may fail, and is then considered again.
+      do {
+        do {
+          seen = applier.appliedIndex()
+          yield* Effect.sleep(idleMillis)
+        } while (applier.appliedIndex() > seen || snapshotter.isBusy())
+        onIdle()
+      } while (snapshotter.isBusy())
+    }
+  })
+
+/**
+ * Whether this node knows the members at `index`. A node that joined later may have the log from its beginning,
+ * where no configuration names the bootstrap members.
+ */
+export const hasMembershipAt = (
+  configurations: Configurations.Configurations,
+  index: LogIndex.LogIndex
+): boolean => Configurations.at(configurations, index).voters.length > 0
+
+/** The metadata of a snapshot that ends with the entry `last`. The state machine fills in its own fields. */
+export const makeMeta = (
+  nodeId: NodeId,
+  number: number,
+  configurations: Configurations.Configurations,
+  last: Pick<LogEntry, "index" | "term" | "timestampMillis">
+): SnapshotMeta => ({
+  id: `${nodeId}-${last.index}-${number.toString(36)}`,
+  lastIndex: last.index,
+  lastTerm: last.term,
+  lastTimestampMillis: last.timestampMillis,
+  termStartMillis: 0,
+  membership: Configurations.at(configurations, last.index)
+})
+
+/** A snapshot whose chunks can be read once, while the Scope that made it is open. */
+export interface SnapshotStream {
+  readonly meta: SnapshotMeta
+  readonly chunks: Stream.Stream<Uint8Array, StorageError>
+}
+
+/** One chunk at a time, because all of them together are as large as the state, and take long to encode. */
+export const toStream = ({ chunks, meta }: MachineSnapshot): SnapshotStream => ({
+  meta,
+  chunks: Stream.transformPull(Stream.fromIterable(chunks, { chunkSize: 1 }), (pull) =>
+    Effect.succeed(
+      Effect.flatMap(Effect.timed(pull), ([took, chunk]) =>
+        Effect.as(TimeSlice.restAfter(Duration.toMillis(took)), chunk)
+      )
+    )
+  )
+})

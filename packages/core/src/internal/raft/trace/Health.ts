@@ -1,0 +1,180 @@
+/**
+ * Whether a node is up to date, and whether its disk and its clock work. Streams, the status and the metrics all ask here.
+ *
+ * The *lag* is the age of the applied state: the time since the last contact with a leader whose commit index this node
+ * has applied. So it grows without a leader, and also while a follower hears the leader but does not keep up, whatever
+ * the reason is.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import { Lagging, NoLeader } from "../../../RaftError.ts"
+import type { Event } from "../consensus/Event.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import * as StepDown from "../consensus/StepDown.ts"
+import * as Timestamps from "../consensus/Timestamps.ts"
+import { describeClock, describeHealth, type Health } from "../model/NodeStatus.ts"
+import type { Turn } from "./RaftTrace.ts"
+import { Backlog } from "./Backlog.ts"
+
+/** The limit for the lag and for the age of a write that waits for fsync, in election timeouts. An election takes less. */
+const limitInElectionTimeouts = 4
+
+/** How often the warning about a wrong clock is repeated. */
+const clockWarningIntervalMillis = 3_600_000
+
+export interface Sources {
+  readonly state: () => NodeState
+  readonly appliedIndex: () => number
+  readonly isChecked: () => boolean
+  readonly nowMillis: () => number
+  readonly wallMillis: () => number
+}
+
+export class HealthMonitor {
+  private readonly node: Sources
+  private readonly limitMillis: number
+  /** Entries that a leader has reported as committed. */
+  private readonly unapplied: Backlog
+  /** Writes to the log, by ticket. */
+  private readonly unflushed: Backlog
+  /** The last contact with a quorum in an earlier term as the leader, which the state does not keep. */
+  private quorumContactMillis = Number.NEGATIVE_INFINITY
+  private wasOutdated = false
+  private outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
+  /** The duration of the last write to the log, with its fsync. The log writer sets it. */
+  fsyncMillis = 0
+  /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
+  isDiverged = false
+  /** The state lacks migrations of this binary. The migrator sets it. */
+  isMigrating = false
+
+  constructor(node: Sources) {
+    const { commitIndex, config, durability, startMillis } = node.state()
+    this.node = node
+    this.limitMillis = limitInElectionTimeouts * config.electionTimeoutMillis
+    const resolutionMillis = config.electionTimeoutMillis / 10
+    this.unapplied = new Backlog(resolutionMillis, node.appliedIndex)
+    this.unapplied.add(commitIndex, Number.NEGATIVE_INFINITY)
+    this.unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableTicket)
+    this.unflushed.add(durability.lastTicket, startMillis)
+  }
+
+  onTurn({ after, before, events, nowMillis }: Turn): void {
+    if (before.role._tag === "Leader" && after.role._tag !== "Leader")
+      this.quorumContactMillis = this.contactMillis(before, nowMillis)
+    let committed: number = after.commitIndex
+    if (after.role._tag === "Follower")
+      for (const event of events) committed = Math.max(committed, leaderCommitIn(event, after))
+    // These entries may have been committed at any time since the previous contact.
+    if (committed > this.unapplied.end) this.unapplied.add(committed, this.contactMillis(before, nowMillis))
+    const { lastTicket } = after.durability
+    if (lastTicket > this.unflushed.end) this.unflushed.add(lastTicket, nowMillis)
+  }
+
+  /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
+  readonly leaderCommitIndex = (): number => this.unapplied.end
+
+  /** The age of the applied state; infinite if the node has not been up to date since it started. */
+  readonly lagMillis = (): number => {
+    const nowMillis = this.node.nowMillis()
+    return nowMillis - (this.unapplied.sinceMillis() ?? this.contactMillis(this.node.state(), nowMillis))
+  }
+
+  /** Why the node must not serve streams now. A node that has just started gets the time of the limit to catch up. */
+  readonly whyOutdated = (): NoLeader | Lagging | undefined =>
+    this.node.nowMillis() - this.node.state().startMillis > this.limitMillis ? this.lagProblem() : undefined
+
+  /** Fails when {@link whyOutdated} has a reason, at most an election timeout late. */
+  readonly untilOutdated: Effect.Effect<never, NoLeader | Lagging> = Effect.suspend(() => {
+    const reason = this.whyOutdated()
+    return reason === undefined ? Deferred.await(this.outdated) : Effect.fail(reason)
+  })
+
+  readonly current = (): Health => {
+    const nowMillis = this.node.nowMillis()
+    const lagMillis = this.lagMillis()
+    const unflushedMillis = nowMillis - (this.unflushed.sinceMillis() ?? nowMillis)
+    const checked = this.isMigrating ? "Migrating" : "Healthy"
+    const upToDate = this.isDiverged ? "Diverged" : this.node.isChecked() ? checked : "Checking"
+    const state = this.node.state()
+    const wallMillis = this.node.wallMillis()
+    const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
+    return {
+      // A stalled disk is reported first, because it causes the other problems.
+      state: unflushedMillis > this.limitMillis ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
+      lagMillis: Number.isFinite(lagMillis) ? Math.round(lagMillis) : null,
+      unflushedMillis: Math.round(unflushedMillis),
+      fsyncMillis: Math.round(this.fsyncMillis * 1000) / 1000,
+      clockSkewSeconds: state.clockSkewSeconds,
+      logAheadSeconds: Math.max(0, Math.floor(aheadOfOwnClockMillis / 1000) + state.clockSkewSeconds)
+    }
+  }
+
+  /** Ends the waits of {@link untilOutdated}, and logs when the node falls behind or its disk stalls, and when that ends. */
+  readonly run: Effect.Effect<never> = Effect.gen({ self: this }, function* () {
+    const { electionTimeoutMillis } = this.node.state().config
+    const warnOfClock = makeClockWarning(this.node.nowMillis)
+    let logged: Health["state"] = "Healthy"
+    yield* Effect.sleep(this.limitMillis)
+    while (true) {
+      yield* Effect.sleep(electionTimeoutMillis)
+      const reason = this.whyOutdated()
+      if (reason !== undefined) {
+        const waiting = this.outdated
+        this.outdated = Deferred.makeUnsafe()
+        yield* Deferred.fail(waiting, reason)
+      }
+      const health = this.current()
+      yield* warnOfClock(health)
+      // Lost connections and elections have their own log lines.
+      if (health.state === logged || health.state === "NoLeader") continue
+      logged = health.state
+      const indexes = `applied index ${this.node.appliedIndex()}, the leader's commit index ${this.unapplied.end}`
+      yield* health.state === "Healthy"
+        ? Effect.logInfo(`This node is healthy again (${indexes})`)
+        : Effect.logWarning(`This node is unhealthy: ${describeHealth(health)} (${indexes})`)
+    }
+  })
+
+  private lagProblem(): NoLeader | Lagging | undefined {
+    // Hysteresis: otherwise a node whose lag is near the limit would take streams and end them again and again.
+    this.wasOutdated = this.lagMillis() > (this.wasOutdated ? this.limitMillis / 2 : this.limitMillis)
+    if (!this.wasOutdated) return undefined
+    return this.unapplied.sinceMillis() === undefined || !this.hasContact()
+      ? new NoLeader({ waitedMillis: this.limitMillis })
+      : new Lagging({ appliedIndex: this.node.appliedIndex(), commitIndex: this.unapplied.end })
+  }
+
+  private hasContact(): boolean {
+    const nowMillis = this.node.nowMillis()
+    return nowMillis - this.contactMillis(this.node.state(), nowMillis) <= this.limitMillis
+  }
+
+  private contactMillis(state: NodeState, nowMillis: number): number {
+    return Math.max(this.quorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
+  }
+}
+
+/** Warns only at the second check in a row: after a pause, a leader reads old clocks from the messages that have waited. */
+const makeClockWarning = (nowMillis: () => number) => {
+  let dueMillis: number | undefined
+  return (health: Health): Effect.Effect<void> => {
+    const problem = describeClock(health)
+    if (problem === undefined) dueMillis = undefined
+    else if (dueMillis === undefined) dueMillis = nowMillis()
+    else if (nowMillis() >= dueMillis) {
+      dueMillis = nowMillis() + clockWarningIntervalMillis
+      return Effect.logWarning(`The time is wrong on this node: ${problem}`)
+    }
+    return Effect.void
+  }
+}
+
+/** The commit index that the leader reports, or 0. A follower's own commit index stops at the end of its log. */
+const leaderCommitIn = (event: Event, { currentTerm, role }: NodeState): number => {
+  if (event._tag !== "Received" || role._tag !== "Follower" || event.from !== role.leader) return 0
+  const { message } = event
+  if (message.term !== currentTerm) return 0
+  if (message._tag === "AppendEntries" || message._tag === "CommitNotice") return message.leaderCommit
+  return message._tag === "InstallSnapshot" ? message.snapshot.lastIndex : 0
+}

@@ -1,0 +1,92 @@
+/**
+ * Observes a node: its events and decisions, the messages that it sends, and the entries that it applies.
+ *
+ * The tracer is a `Context.Reference` that does nothing by default. The testing kit checks invariants with it, and
+ * writes its trace. A tracer must be fast. If it throws, the node stops. Functions that a tracer
+ * does not have cost nothing.
+ */
+import * as Context from "effect/Context"
+import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { Action } from "../consensus/Action.ts"
+import type { Event } from "../consensus/Event.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import type { LogEntry } from "../model/LogEntry.ts"
+import type { LogIndex } from "../model/LogIndex.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { RaftMessage } from "../model/RaftMessage.ts"
+
+/** The effect of one event on the state. */
+export interface Step {
+  readonly before: NodeState
+  readonly after: NodeState
+  readonly actions: ReadonlyArray<Action>
+}
+
+/** One turn of the actor: its events and their combined effect. */
+export interface Turn extends Step {
+  readonly nowMillis: number
+  readonly events: ReadonlyArray<Event>
+}
+
+/** The functions are called in the order in which things happen. `onTurn` follows the steps that it summarizes. */
+export interface RaftTracer {
+  /** The node starts with the state from its storage. */
+  readonly onStart?: ((state: NodeState, nowMillis: number) => void) | undefined
+  /**
+   * Called before the rules process an event. Messages that bypass the rules, such as forwarded commands, are also
+   * reported as `Received`.
+   */
+  readonly onEvent?: ((event: Event) => void) | undefined
+  /** Called after the rules have processed an event. */
+  readonly onStep?: ((step: Step) => void) | undefined
+  readonly onTurn?: ((turn: Turn) => void) | undefined
+  /** Called before a message is passed to the transport, which may drop it. */
+  readonly onSend?: ((to: NodeId, message: RaftMessage) => void) | undefined
+  /** The state machine was restored from a snapshot that ends at `index`. */
+  readonly onRestored?: ((index: LogIndex) => void) | undefined
+  /** `reply` is the state machine's reply, or a `SessionAnswer` for a session's entry; otherwise `undefined`. */
+  readonly onApplied?: ((entry: LogEntry, reply: unknown) => void) | undefined
+  /** The node stops, on request or because of a failure. */
+  readonly onStop?: ((reason: RaftErrorReason) => void) | undefined
+}
+
+export const silent: RaftTracer = {}
+
+/** Combines several tracers, which are called in this order. */
+export const all = (tracers: ReadonlyArray<RaftTracer>): RaftTracer => ({
+  onStart: callAllWithTwo(tracers.map((tracer) => tracer.onStart)),
+  onEvent: callAll(tracers.map((tracer) => tracer.onEvent)),
+  onStep: callAll(tracers.map((tracer) => tracer.onStep)),
+  onTurn: callAll(tracers.map((tracer) => tracer.onTurn)),
+  onSend: callAllWithTwo(tracers.map((tracer) => tracer.onSend)),
+  onRestored: callAll(tracers.map((tracer) => tracer.onRestored)),
+  onApplied: callAllWithTwo(tracers.map((tracer) => tracer.onApplied)),
+  onStop: callAll(tracers.map((tracer) => tracer.onStop))
+})
+
+/** Combines functions into one; `undefined` if there are none. */
+const callAll = <A>(
+  calls: ReadonlyArray<((value: A) => void) | undefined>
+): ((value: A) => void) | undefined => {
+  const given = calls.filter((call) => call !== undefined)
+  if (given.length <= 1) return given[0]
+  return (value) => {
+    for (const call of given) call(value)
+  }
+}
+
+/** Combines callbacks with two arguments into one. A rest parameter would allocate an array for each call. */
+const callAllWithTwo = <A, B>(
+  calls: ReadonlyArray<((first: A, second: B) => void) | undefined>
+): ((first: A, second: B) => void) | undefined => {
+  const given = calls.filter((call) => call !== undefined)
+  if (given.length <= 1) return given[0]
+  return (first, second) => {
+    for (const call of given) call(first, second)
+  }
+}
+
+/** Creates the tracer of a node. */
+export const RaftTrace = Context.Reference<(nodeId: NodeId) => RaftTracer>("@effect-raft/core/RaftTrace", {
+  defaultValue: () => () => silent
+})

@@ -1,0 +1,91 @@
+/**
+ * Encodes the messages with which followers forward commands to the leader, and the replies. `MessageCodec` adds the
+ * term.
+ */
+import { OutcomeUnknown, RaftErrorReason } from "../../../RaftError.ts"
+import type { ProposalKind } from "../model/LogEntry.ts"
+import type { ForwardOutcome, ForwardProposal, ForwardReply } from "../model/RaftMessage.ts"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { MalformedMessage, type Reader, textBytes, type Writer } from "./MessageBytes.ts"
+
+const proposalCodes = { Command: 0, Session: 1, Schedule: 4 } as const
+const proposalKinds: Readonly<Record<number, ProposalKind>> = { 0: "Command", 1: "Session", 4: "Schedule" }
+/** Added to the code if the caller's span follows. */
+const withTraceParent = 2
+const outcomeCodes = { Applied: 0, Failed: 1 } as const
+
+const ReasonJson = Schema.fromJsonString(Schema.toCodecJson(RaftErrorReason))
+const encodeReason = Schema.encodeSync(ReasonJson)
+const reasonFromJson = Schema.decodeUnknownOption(ReasonJson)
+
+// --- proposal -----------------------------------------------------------------------------------------
+
+export const proposalBytes = ({ payload, traceParent }: ForwardProposal): number =>
+  16 + payload.byteLength + (traceParent === undefined ? 0 : textBytes(traceParent))
+
+export const encodeProposal = (
+  writer: Writer,
+  { kind, machine, payload, requestId, traceParent }: ForwardProposal
+): void => {
+  writer.natural(requestId)
+  writer.byte(proposalCodes[kind] + (traceParent === undefined ? 0 : withTraceParent))
+  for (const shift of [0, 8, 16]) writer.byte((machine >> shift) & 0xff)
+  if (traceParent !== undefined) writer.text(traceParent)
+  writer.bytestring(payload)
+}
+
+export const decodeProposal = (reader: Reader): Omit<ForwardProposal, "_tag" | "term"> => {
+  const requestId = reader.natural()
+  const code = reader.byte()
+  const kind = proposalKinds[code & ~withTraceParent]
+  if (kind === undefined)
+    throw new MalformedMessage({ detail: `a forwarded command of unknown kind ${code}` })
+  const machine = reader.byte() | (reader.byte() << 8) | (reader.byte() << 16)
+  return (code & withTraceParent) === 0
+    ? { requestId, kind, machine, payload: reader.bytestring() }
+    : { requestId, kind, machine, traceParent: reader.text(), payload: reader.bytestring() }
+}
+
+// --- reply ---------------------------------------------------------------------------------------------
+
+export const replyBytes = ({ outcome }: ForwardReply): number => 9 + outcomeBytes(outcome)
+
+const outcomeBytes = (outcome: ForwardOutcome): number =>
+  outcome._tag === "Applied" ? 20 + outcome.reply.byteLength : textBytes(encodeReason(outcome.reason))
+
+export const encodeReply = (writer: Writer, { outcome, requestId }: ForwardReply): void => {
+  writer.natural(requestId)
+  writer.byte(outcomeCodes[outcome._tag])
+  if (outcome._tag === "Failed") return writer.text(encodeReason(outcome.reason))
+  writer.natural(outcome.index)
+  writer.natural(outcome.term)
+  return writer.bytestring(outcome.reply)
+}
+
+export const decodeReply = (reader: Reader): Pick<ForwardReply, "outcome" | "requestId"> => ({
+  requestId: reader.natural(),
+  outcome: decodeOutcome(reader)
+})
+
+const decodeOutcome = (reader: Reader): ForwardOutcome => {
+  const code = reader.byte()
+  switch (code) {
+    case outcomeCodes.Applied:
+      return { _tag: "Applied", index: reader.logIndex(), term: reader.term(), reply: reader.bytestring() }
+    case outcomeCodes.Failed:
+      return { _tag: "Failed", reason: decodeReason(reader.text()) }
+    default:
+      throw new MalformedMessage({ detail: `an outcome of unknown kind ${code}` })
+  }
+}
+
+/** The leader may run a newer binary, with reasons that this one does not know. */
+const decodeReason = (text: string): RaftErrorReason =>
+  Option.getOrElse(
+    reasonFromJson(text),
+    () =>
+      new OutcomeUnknown({
+        detail: `the leader gave a reason that this version does not know: ${text.slice(0, 200)}`
+      })
+  )

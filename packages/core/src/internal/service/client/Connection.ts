@@ -1,0 +1,196 @@
+/**
+ * A connection to a node, with the calls that were sent on it. Each answer completes the `Deferred` of its call.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import {
+  type ClientAnswer,
+  type ClientConnection,
+  type ClientRequest,
+  type ConnectionHandler,
+  type FailedAnswer,
+  isProposalRequest,
+  type ServerHandshake
+} from "../ports/RaftClientTransport.ts"
+import {
+  CommandTooLarge,
+  fromReason,
+  InvalidQuery,
+  OutcomeUnknown,
+  QueryStalled,
+  type RaftErrorReason,
+  ShuttingDown
+} from "../../../RaftError.ts"
+import { isNodeFault } from "../../raft/errors/Reason.ts"
+import { PendingCalls } from "../../raft/calls/PendingCalls.ts"
+import * as Envelope from "../../machines/model/Envelope.ts"
+import type { Dialer } from "./Dialer.ts"
+import type { Departure } from "./Endpoints.ts"
+
+export interface Call {
+  /** Creates the request with its id on the connection. */
+  readonly request: (id: number) => ClientRequest
+  /** Whether it changes nothing, so that it can be retried after a node has failed. */
+  readonly isQuery: boolean
+  /** The outcome of the current attempt. */
+  answer: Deferred.Deferred<Uint8Array, RaftErrorReason>
+  /** It was sent and not answered yet. */
+  isSent: boolean
+}
+
+/** Why a connection takes no more calls, and where they should go instead, if that is known. */
+export interface Retirement extends Departure {
+  readonly leaderAt?: string | null
+  readonly successor?: Connection
+}
+
+/** Why a request is too large for the node, or `undefined`. */
+export const checkRequestSize = (
+  request: ClientRequest,
+  { maxCommandBytes: maxBytes }: ServerHandshake
+): CommandTooLarge | InvalidQuery | undefined => {
+  const bytes = sizeOf(request)
+  if (bytes <= maxBytes) return undefined
+  return isProposalRequest(request)
+    ? new CommandTooLarge({ bytes, maxBytes })
+    : new InvalidQuery({
+        detail: `it takes ${bytes} bytes; at most ${maxBytes} are allowed (maxCommandBytes)`
+      })
+}
+
+const sizeOf = (request: ClientRequest): number => {
+  switch (request._tag) {
+    case "Propose":
+      return request.command.byteLength
+    case "Session":
+      return Envelope.findCommand({ kind: "Session", payload: request.record })?.byteLength ?? 0
+    case "Query":
+      return request.query.byteLength
+    case "Subscribe":
+      return request.request.byteLength
+    default:
+      return 0
+  }
+}
+
+export class Connection implements ConnectionHandler {
+  readonly endpoint: string
+  /** Completes when the connection takes no more calls. It stays open until the pending ones are answered. */
+  readonly retired = Deferred.makeUnsafe<Retirement>()
+  /** Closed from a call that could not be sent until the next answers. */
+  readonly hasCapacity = Latch.makeUnsafe(true)
+  /** Open while calls are unanswered. */
+  readonly isBusy = Latch.makeUnsafe(false)
+  /** Opened by every answer. */
+  readonly hasAnswered = Latch.makeUnsafe(false)
+  /** Whether a call has succeeded. */
+  hasServed = false
+  private readonly closed = Deferred.makeUnsafe<void>()
+  /** Includes calls whose caller has left, because they count for the node's `maxClientRequests`. */
+  private readonly pending = new PendingCalls<Call>()
+  private wire: ClientConnection | undefined
+  private lastId = 0
+  /** Whether the client needs no particular node, and so leaves one whose release does not understand a query. */
+  private readonly takesAnyNode: boolean
+
+  constructor(endpoint: string, takesAnyNode = false) {
+    this.takesAnyNode = takesAnyNode
+    this.endpoint = endpoint
+  }
+
+  /** What the node has said about itself; `undefined` until `open` has succeeded. */
+  get handshake(): ServerHandshake | undefined {
+    return this.wire?.handshake
+  }
+
+  open(dialer: Dialer) {
+    return Effect.map(
+      dialer.connect(this.endpoint, this, this.closed),
+      (wire) => (this.wire = wire).handshake
+    )
+  }
+
+  /** Sends a call; `false` if it was certainly not sent. If it is too large, it fails as if the node had refused it. */
+  send(call: Call): boolean {
+    const wire = Deferred.isDoneUnsafe(this.retired) ? undefined : this.wire
+    if (wire === undefined || this.pending.size >= wire.handshake.maxClientRequests) {
+      this.hasCapacity.closeUnsafe()
+      return false
+    }
+    const id = (this.lastId = this.pending.add(call))
+    // Ids in messages have 32 bits.
+    const request = call.request(id >>> 0)
+    const excess = checkRequestSize(request, wire.handshake)
+    if (excess === undefined && wire.send(request)) {
+      call.isSent = true
+      this.isBusy.openUnsafe()
+      return true
+    }
+    this.pending.take(id)
+    if (excess !== undefined) Deferred.doneUnsafe(call.answer, Effect.fail(excess))
+    else this.retire({ problem: `the connection with ${this.endpoint} is closing`, state: "Down" })
+    return excess !== undefined
+  }
+
+  /** Takes no more calls. Returns `false` if it was retired before. */
+  retire(retirement: Retirement): boolean {
+    const isFirst = Deferred.doneUnsafe(this.retired, Effect.succeed(retirement))
+    this.checkIdle()
+    return isFirst
+  }
+
+  onAnswers(answers: ReadonlyArray<ClientAnswer>): void {
+    for (const answer of answers) {
+      // Streams have connections of their own.
+      if (answer._tag === "Item" || answer._tag === "End") continue
+      // The last id with these lower 32 bits.
+      const call = this.pending.take(this.lastId - ((this.lastId - answer.id) >>> 0))
+      if (call === undefined) continue
+      call.isSent = false
+      if (answer._tag === "Done") this.hasServed = true
+      // Before the caller continues, because it may send its next call at once.
+      else if (isNodeFault(answer.reason) || (this.takesAnyNode && answer.reason._tag === "ApiMismatch"))
+        this.retire(retirementOf(answer))
+      const outcome = answer._tag === "Done" ? Effect.succeed(answer.bytes) : Effect.fail(answer.reason)
+      Deferred.doneUnsafe(call.answer, outcome)
+    }
+    this.hasAnswered.openUnsafe()
+    this.hasCapacity.openUnsafe()
+    this.checkIdle()
+  }
+
+  onLost(detail: string, options?: Parameters<ConnectionHandler["onLost"]>[1]): void {
+    const problem = `the connection with ${this.endpoint} was lost: ${detail}`
+    if (options?.isEvicted !== true) return this.close(problem, options?.isSilent)
+    this.retire({ problem, state: "Declined" })
+    // The router sends a call again after this reason, also a command.
+    const refusal = Effect.fail(new ShuttingDown())
+    const calls = this.pending.takeWhere(() => true)
+    for (const call of calls) call.isSent = false
+    for (const call of calls) Deferred.doneUnsafe(call.answer, refusal)
+    this.checkIdle()
+  }
+
+  /** Closes the connection without waiting for answers. If the node `isSilent`, one of the queries may be blocking it. */
+  close(problem: string, isSilent = false): void {
+    this.retire({ problem, state: "Down" })
+    const unknown = Effect.fail(new OutcomeUnknown({ detail: problem }))
+    const ofQuery = isSilent ? Effect.fail(new QueryStalled({ detail: problem })) : unknown
+    for (const { answer, isQuery } of this.pending.takeWhere(() => true))
+      Deferred.doneUnsafe<Uint8Array, RaftErrorReason>(answer, isQuery ? ofQuery : unknown)
+    this.checkIdle()
+  }
+
+  private checkIdle(): void {
+    if (this.pending.size > 0) return
+    this.isBusy.closeUnsafe()
+    if (Deferred.isDoneUnsafe(this.retired)) Deferred.doneUnsafe(this.closed, Effect.void)
+  }
+}
+
+const retirementOf = ({ leaderAt, reason }: FailedAnswer): Retirement => ({
+  problem: fromReason(reason).message,
+  state: reason._tag === "NotLeader" && reason.leader === null ? "Leaderless" : "Declined",
+  leaderAt
+})

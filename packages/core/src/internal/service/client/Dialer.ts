@@ -1,0 +1,95 @@
+/**
+ * Opens connections to the nodes of one cluster.
+ */
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as MutableRef from "effect/MutableRef"
+import * as Random from "effect/Random"
+import {
+  type ClientConnection,
+  ConnectFailed,
+  type ConnectionHandler,
+  type RaftClientTransport,
+  checkHello
+} from "../ports/RaftClientTransport.ts"
+import type { ClusterId } from "../../raft/model/ClusterIdentity.ts"
+import type { ClusterName, GroupId } from "../../raft/model/NodeId.ts"
+import { Endpoints } from "./Endpoints.ts"
+
+/** The checked `RemoteChannel.Options`. */
+export interface Settings {
+  readonly transport: RaftClientTransport["Service"]
+  readonly endpoints: ReadonlyArray<string>
+  readonly clusterName: ClusterName
+  /** The configured cluster, or the one to which the client connected first. All its dialers share it. */
+  readonly clusterId: MutableRef.MutableRef<ClusterId | null>
+  readonly groupId: GroupId
+  readonly machineName: string
+  readonly timeoutMillis: number
+  readonly connectTimeoutMillis: number
+  readonly stallTimeoutMillis: number
+  readonly initialBackoffMillis: number
+  readonly maxBackoffMillis: number
+  readonly maxCalls: number
+}
+
+export type Dialer = ReturnType<typeof make>
+
+export const make = (settings: Settings) => {
+  const { clusterName, connectTimeoutMillis, groupId, machineName, transport } = settings
+  const endpoints = new Endpoints(settings.endpoints)
+
+  /** Pauses if all nodes have failed, and returns the endpoint to try next. */
+  const nextEndpoint = Effect.gen(function* () {
+    const millis = endpoints.pauseMillis(settings.initialBackoffMillis, settings.maxBackoffMillis)
+    // Random, so that clients that failed together do not retry together.
+    if (millis > 0) yield* Effect.sleep(yield* Random.nextBetween(millis / 2, millis))
+    return endpoints.next()
+  })
+
+  /** The node has checked the cluster, unless it has none yet or another connection has set the client's meanwhile. */
+  const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
+    // It may create another cluster while the connection is open.
+    if (handshake.clusterId === null) {
+      const detail = `node ${handshake.nodeId} belongs to no cluster yet. Start all bootstrap members, or add it to a cluster`
+      return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
+    }
+    const clusterId = MutableRef.updateAndGet(settings.clusterId, (id) => id ?? handshake.clusterId)
+    const detail = checkHello({ ...handshake, clusterId, machineName }, handshake)
+    return detail === undefined
+      ? Effect.void
+      : Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: true }))
+  }
+
+  /** Connects within the timeout. A fiber holds the connection until `closed` completes or the Scope closes. */
+  const connect = Effect.fnUntraced(function* (
+    endpoint: string,
+    handler: ConnectionHandler,
+    closed: Deferred.Deferred<void>
+  ) {
+    const opened = yield* Deferred.make<ClientConnection, ConnectFailed>()
+    const detail = `no reply within ${connectTimeoutMillis} ms`
+    const clusterId = MutableRef.get(settings.clusterId)
+    yield* transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
+      Effect.timeoutOrElse({
+        duration: connectTimeoutMillis,
+        orElse: () => Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
+      }),
+      Effect.tap((connection) => checkCluster(endpoint, connection)),
+      Effect.tap((connection) => Deferred.succeed(opened, connection)),
+      Effect.andThen(Deferred.await(closed)),
+      Effect.scoped,
+      Effect.onError((cause) => Deferred.failCause(opened, cause)),
+      Effect.tapCauseIf(Cause.hasDies, (cause) =>
+        Effect.logError(`The connection with ${endpoint} failed`, cause)
+      ),
+      Effect.forkScoped({ startImmediately: true })
+    )
+    const connection = yield* Deferred.await(opened)
+    endpoints.connected()
+    return connection
+  })
+
+  return { endpoints, nextEndpoint, connect }
+}

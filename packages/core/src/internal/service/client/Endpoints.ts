@@ -1,0 +1,135 @@
+/**
+ * Selects the node to which a client connects next, and how long it pauses before.
+ *
+ * It cycles through the configured endpoints, and follows redirects to the leader, also to addresses that were not
+ * configured: the handshake checks that the node belongs to the right cluster. A redirect that failed is ignored for a
+ * while, because the other nodes may reach an address that this client cannot.
+ */
+import type { ConnectFailed } from "../ports/RaftClientTransport.ts"
+import { Unreachable } from "../../../RaftError.ts"
+
+/** For how many failures per endpoint a failed redirect is ignored. */
+const ignoredRounds = 2
+
+/** Why a client has left a node. */
+export interface Departure {
+  readonly problem: string
+  /** "Down": it does not respond. "Leaderless": it knows of no leader. "Declined": it cannot serve for another reason. */
+  readonly state: "Down" | "Leaderless" | "Declined"
+}
+
+export class Endpoints {
+  private readonly configured: ReadonlyArray<string>
+  private at = 0
+  /** The number of calls of `otherThan`. */
+  private alternatives = 0
+  private hint: string | undefined
+  /** How often a node was down. Used instead of a clock. */
+  private outages = 0
+  private readonly ignoredUntil = new Map<string, number>()
+  /** Failures since a node last served the client, and how many of the latest ones were refusals. */
+  private failures = 0
+  private refusals = 0
+  /** The last refusal since a node accepted a connection. */
+  private refusal: string | undefined
+  private lastProblem: string | undefined
+  /** The node that last answered that it knows of no leader. */
+  private leaderless: string | undefined
+  /** The leader's last known address, and why the client could not connect to it. */
+  private leaderAt: string | undefined
+  private leaderProblem: string | undefined
+
+  constructor(configured: ReadonlyArray<string>) {
+    this.configured = configured
+  }
+
+  /** The next endpoint to connect to. */
+  next(): string {
+    const hint = this.hint
+    this.hint = undefined
+    const endpoint = hint ?? this.configured[this.at++ % this.configured.length] ?? ""
+    // For a call whose timeout is shorter than that for connecting.
+    this.lastProblem ??= `${endpoint} did not answer`
+    return endpoint
+  }
+
+  /** Another configured endpoint than this one, a different one each time; `undefined` if there is none. */
+  otherThan(endpoint: string): string | undefined {
+    const others = this.configured.filter((configured) => configured !== endpoint)
+    return others[this.alternatives++ % others.length]
+  }
+
+  /**
+   * The pause before the next connection: none while there are nodes that were not tried in this round, and twice as
+   * long after each round.
+   */
+  pauseMillis(firstMillis: number, maxMillis: number): number {
+    const rounds = this.failures / this.configured.length
+    return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
+  }
+
+  /** A node has redirected the client to `endpoint`. Returns whether the redirect will be followed. */
+  follow(endpoint: string): boolean {
+    this.leaderless = undefined
+    this.leaderAt = endpoint
+    if ((this.ignoredUntil.get(endpoint) ?? 0) > this.outages) return false
+    this.hint = endpoint
+    return true
+  }
+
+  /** Returns whether all nodes have refused this client, so that waiting does not help. */
+  cannotConnect({ endpoint, isRefusal, message }: ConnectFailed): boolean {
+    if (isRefusal) this.refusal = message
+    const refusals = isRefusal ? this.refusals + 1 : 0
+    this.left(endpoint, { problem: message, state: "Down" }, false)
+    if (endpoint === this.leaderAt) this.leaderProblem = message
+    // The next call asks all of them again.
+    this.refusals = refusals % this.configured.length
+    return refusals === this.configured.length
+  }
+
+  /** A node has accepted a connection. */
+  connected(): void {
+    this.refusal = undefined
+  }
+
+  /**
+   * The error after waiting for `waitedMillis`. It is permanent if the only nodes that answer refuse the client, as after
+   * the recovery of one node.
+   */
+  unreachable(waitedMillis: number, detail: string): Unreachable {
+    const { refusal } = this
+    return new Unreachable(
+      refusal === undefined ? { waitedMillis, detail } : { waitedMillis: 0, detail: refusal }
+    )
+  }
+
+  /** The client has left a node. If that had served it, earlier failures are forgotten. */
+  left(endpoint: string, { problem, state }: Departure, hasServed: boolean): void {
+    if (hasServed) {
+      this.failures = 0
+      this.leaderless = this.leaderProblem = undefined
+      this.ignoredUntil.delete(endpoint)
+      if (this.configured.includes(endpoint)) this.at = this.configured.indexOf(endpoint) + 1
+    }
+    this.failures += 1
+    this.refusals = 0
+    this.lastProblem = problem
+    if (state === "Leaderless") this.leaderless = endpoint
+    if (state !== "Down") return
+    if (this.leaderless === endpoint) this.leaderless = undefined
+    // If it is the next one in the cycle, skip it.
+    if (this.configured[this.at % this.configured.length] === endpoint) this.at += 1
+    if (this.ignoredUntil.size > this.configured.length * 4) this.ignoredUntil.clear()
+    this.ignoredUntil.set(endpoint, ++this.outages + ignoredRounds * this.configured.length)
+  }
+
+  /** Why requests fail. That other nodes cannot be reached is not the reason while one answers. */
+  explain(problem = this.lastProblem ?? "no node was asked yet"): string {
+    if (this.leaderless !== undefined)
+      return `${this.leaderless} answers, but knows of no leader. Start the other nodes: a majority of the members must be up and connected`
+    return this.leaderProblem === undefined || this.leaderProblem === problem
+      ? problem
+      : `${problem}; the leader was not reached: ${this.leaderProblem}`
+  }
+}

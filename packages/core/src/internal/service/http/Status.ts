@@ -1,0 +1,26 @@
+import type { RaftError } from "../../../RaftError.ts"
+
+/** The HTTP status for a call of a method that has failed with this error. Clients retry 503 and 504. */
+export const toStatus = ({ isRetryable, outcome, reason }: RaftError): number => {
+  switch (reason._tag) {
+    case "InvalidCommand":
+    case "InvalidArgument":
+    case "QueryTooExpensive":
+      return 400
+    case "CommandTooLarge":
+      return 413
+    case "IdempotencyKeyReused":
+      return 422
+    case "Overloaded":
+      return ["idempotencyKeys", "liveQueryBytesPerCaller"].includes(reason.bound) ? 429 : 503
+    case "QuotaExceeded":
+      return 507
+    case "AccessDenied":
+      if (reason.isDefect === true) return 500
+      return reason.kind === "PermissionDenied" ? 403 : 401
+    default:
+      // This includes `InvalidQuery`, whose payload was validated before, and `Forbidden`, whose certificate is the server's own.
+      if (!isRetryable) return 500
+      return outcome === "unknown" ? 504 : 503
+  }
+}

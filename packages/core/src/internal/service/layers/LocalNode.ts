@@ -1,0 +1,86 @@
+/**
+ * Starts a node in this process.
+ */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import {
+  type ClientListener,
+  RaftClientListener,
+  type RaftClientService
+} from "../ports/RaftClientTransport.ts"
+import * as LocalChannel from "../server/LocalChannel.ts"
+import * as RaftOptions from "./RaftOptions.ts"
+import * as LeadershipTransfer from "../../raft/consensus/LeadershipTransfer.ts"
+import * as Wiring from "../node/Wiring.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import * as ClientService from "../server/ClientService.ts"
+import * as ClientStreams from "../server/ClientStreams.ts"
+import type { Machine } from "../../machines/definition/Machine.ts"
+
+/** A node that this process has started, with its entry points for local and remote callers. */
+export interface LocalNode {
+  readonly running: RunningNode
+  /** The channel to each state machine, by its name. */
+  readonly channels: ReadonlyMap<string, LocalChannel.LocalChannel>
+  readonly listener: ClientListener
+  readonly clientService: RaftClientService["Service"]
+  /** What the node tells its peers when they connect. */
+  readonly attributes: Readonly<Record<string, string>>
+}
+
+/**
+ * Starts a node on the `RaftTransport` and `RaftStorage` of the context. If that also has a listener for remote clients,
+ * such as `TcpClientServer`, the listener serves them. When the Scope closes, the node stops and answers all pending calls.
+ */
+export const start = Effect.fnUntraced(function* (
+  machines: ReadonlyArray<Machine>,
+  options: RaftOptions.Options
+) {
+  const listener = yield* RaftClientListener
+  yield* RaftOptions.checkMachines(machines)
+  const checked = ClientService.withAddress(
+    yield* RaftOptions.check(
+      options,
+      machines.some(({ onDisk }) => onDisk !== undefined)
+    ),
+    listener.address
+  )
+  const running = yield* Wiring.make({ machines, ...checked })
+  const streams = yield* ClientStreams.make(running, checked.config)
+  const clientService = ClientService.make(running, streams)
+  yield* listener.serve(clientService)
+  // Finalizers run in reverse order, so here the node still works and its clients are still connected.
+  yield* Effect.addFinalizer((exit) => transferOnShutdown(running, exit))
+  const node: LocalNode = {
+    running,
+    channels: new Map(
+      running.replicas.listed.map((replica) => [
+        replica.machine.name,
+        LocalChannel.make(running, replica, streams)
+      ])
+    ),
+    listener,
+    clientService,
+    attributes: checked.attributes
+  }
+  return node
+})
+
+/**
+ * Transfers leadership when the application closes the node, so that the other nodes do not wait for an election timeout
+ * (thesis, section 3.10). Takes at most one election timeout. Not after a defect.
+ */
+const transferOnShutdown = (node: RunningNode, exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> => {
+  const state = node.state()
+  // The choice of a successor depends only on the monotonic clock.
+  const successor = LeadershipTransfer.bestSuccessor(state, {
+    nowMillis: node.nowMillis(),
+    wallMillis: 0,
+    jitter: 0
+  })
+  return node.stopped() !== undefined || Exit.hasDies(exit) || successor === undefined
+    ? Effect.void
+    : node
+        .transferLeadership(null)
+        .pipe(Effect.timeoutOption(state.config.electionTimeoutMillis), Effect.ignore)
+}

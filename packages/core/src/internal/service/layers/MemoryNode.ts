@@ -1,0 +1,117 @@
+/**
+ * The node behind `layerMemory`: a cluster of one on the storage and transport in memory. It leads at once and has timeouts of
+ * a day, so it needs no time to pass, and works with any clock.
+ */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
+import * as Scheduler from "effect/Scheduler"
+import type { Channel } from "../../machines/sessions/Channel.ts"
+import * as MemoryStorage from "../../raft/memory/MemoryStorage.ts"
+import * as MemoryTransport from "../../raft/memory/MemoryTransport.ts"
+import { until } from "../../raft/model/Condition.ts"
+import * as UpgradeEntry from "../../machines/model/UpgradeEntry.ts"
+import { noListener, RaftClientListener } from "../ports/RaftClientTransport.ts"
+import * as HandlerChecks from "../../machines/definition/HandlerChecks.ts"
+import * as LocalNode from "./LocalNode.ts"
+import { type Machine, intercept } from "../../machines/definition/Machine.ts"
+import * as Versions from "../../machines/definition/Versions.ts"
+
+const dayMillis = 86_400_000
+
+const config = {
+  campaignAtStart: true,
+  electionTimeoutMillis: 2 * dayMillis,
+  heartbeatIntervalMillis: dayMillis,
+  requestTimeoutMillis: dayMillis,
+  sessionTimeoutMillis: dayMillis,
+  consistencyCheckIntervalMillis: Number.MAX_SAFE_INTEGER
+}
+
+const nextTurn = new Scheduler.MixedScheduler("async").setImmediate
+const nextMicrotask = new Scheduler.MixedScheduler("sync").setImmediate
+/** Without a limit, a command that always schedules itself at once would block the event loop. */
+const maxMicrotasksPerTurn = 10_000
+
+/**
+ * `TestClock.adjust` waits only one turn of the event loop for work that was pending before it, but a new timer or job passes
+ * several fibers. In microtasks they all run within that turn, so the clock does not move past them.
+ */
+const inMicrotasks = (): Scheduler.Scheduler => {
+  let inThisTurn = 0
+  return new Scheduler.MixedScheduler("async", (task) => {
+    if (inThisTurn++ === 0) nextTurn(() => (inThisTurn = 0))
+    return inThisTurn > maxMicrotasksPerTurn ? nextTurn(task) : nextMicrotask(task)
+  })
+}
+
+/** Returns when all machines run their newest version, or have their migrations. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
+export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machine>) {
+  const violations: Array<string> = []
+  const onViolation = (message: string) => void violations.push(message)
+  const report = Effect.suspend(() =>
+    violations.length === 0 ? Effect.void : Effect.die(new Error(violations.splice(0)[0]))
+  )
+  const checked = machines.map((machine) => {
+    const options = { machineName: machine.name, isImmutable: Versions.isImmutable(machine), onViolation }
+    return intercept(machine, (backend) => HandlerChecks.withChecks(backend, options))
+  })
+  // A synchronous runtime, such as the simulator, would not wait for a microtask.
+  const current = yield* Scheduler.Scheduler
+  const withScheduler = Effect.provideService(
+    Scheduler.Scheduler,
+    current.executionMode === "async" ? inMicrotasks() : current
+  )
+  const ports = yield* Layer.build(Layer.fresh(Layer.merge(MemoryStorage.layer, MemoryTransport.layer)))
+  const node = yield* LocalNode.start(checked, {
+    nodeId: "memory",
+    members: { memory: "memory" },
+    config
+  }).pipe(
+    Effect.provide(ports),
+    withScheduler,
+    // Several of these nodes may run in a process, also beside a real one.
+    Effect.provideService(RaftClientListener, noListener),
+    Effect.provideService(Metric.MetricRegistry, new Map())
+  )
+  const { running } = node
+  yield* until(running.status, ({ role }) => role === "Leader")
+  yield* running.confirmRead({ mayUseLease: false })
+  for (const { id, version } of machines)
+    if (version > 0) {
+      const replica = running.replicas.get(id)!
+      const upgrade = running.propose({
+        kind: "Upgrade",
+        machine: id,
+        payload: UpgradeEntry.toPayload(version)
+      })
+      // After a migration has stopped the node, its failure says why.
+      yield* Effect.catchTag(upgrade, "OutcomeUnknown", () => running.failure)
+      if (replica.upgradeFailure !== undefined)
+        return yield* Effect.die(new Error(replica.upgradeFailure.error))
+    }
+  yield* running.migrationGate.wait
+  yield* report
+  /** A call that the failure of the node has ended would only say that its outcome is unknown. */
+  const reportFailure = Effect.suspend(() => {
+    const reason = running.stopped()
+    return reason === undefined || reason._tag === "ShuttingDown" ? Effect.void : Effect.die(reason)
+  })
+  const wrap = (channel: Channel): Channel => ({
+    ...channel,
+    withoutCaller: undefined,
+    propose: (command, options) =>
+      Effect.flatMap(Effect.exit(channel.propose(command, options)), (exit) =>
+        report.pipe(Effect.andThen(reportFailure), Effect.andThen(exit))
+      )
+  })
+  const schedulerOf: typeof running.schedulerOf = (replica) => {
+    const scheduler = running.schedulerOf(replica)
+    // Nobody advances a `TestClock` while a test ends, so a grace period would never be over.
+    return {
+      ...scheduler,
+      runJobs: (options) => withScheduler(scheduler.runJobs({ ...options, drainsOnClose: false }))
+    }
+  }
+  return { node: { ...node, running: { ...running, schedulerOf } }, wrap }
+})

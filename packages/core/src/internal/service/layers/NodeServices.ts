@@ -1,0 +1,239 @@
+/**
+ * The public interfaces of a node in this process: `RaftNode`, and the `Node` of each state machine. They validate all
+ * arguments, because a turn trusts its mail.
+ */
+import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Digest from "effect/crypto/Digest"
+import { constVoid } from "effect/Function"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import * as Backup from "../../../Backup.ts"
+import { invalidCommand, tryEager } from "../../machines/sessions/Channel.ts"
+import * as Sender from "../../machines/model/Sender.ts"
+import { fromReason, InvalidArgument, NotLeader, type RaftError } from "../../../RaftError.ts"
+import type { MachineNode, RaftNode } from "../../../RaftNode.ts"
+import * as LogSummary from "../../raft/trace/LogSummary.ts"
+import { validate } from "./Parameters.ts"
+import type { Tagged } from "../../machines/model/Handler.ts"
+import type { RaftStatus } from "../../machines/model/RaftStatus.ts"
+import type { AnnouncedStatus } from "../../raft/model/NodeStatus.ts"
+import * as CommittedCommands from "../../machines/replica/CommittedCommands.ts"
+import * as Node from "../../raft/node/Node.ts"
+import type { RunningNode, MachineService } from "../node/RunningNode.ts"
+import * as ClientService from "../server/ClientService.ts"
+import type { LocalNode } from "./LocalNode.ts"
+import * as NodeState from "../../raft/consensus/NodeState.ts"
+import * as RaftLog from "../../raft/consensus/RaftLog.ts"
+import * as LogIndex from "../../raft/model/LogIndex.ts"
+import * as UpgradeEntry from "../../machines/model/UpgradeEntry.ts"
+import * as ScheduleOperations from "./ScheduleOperations.ts"
+import * as Reads from "../../raft/calls/Reads.ts"
+import { notAnOperator } from "../../machines/definition/Authorization.ts"
+import type { Machine } from "../../machines/definition/Machine.ts"
+import * as Versions from "../../machines/definition/Versions.ts"
+import * as MigrationHistory from "../../machines/database/MigrationHistory.ts"
+import * as ReplicaStatus from "../../machines/replica/ReplicaStatus.ts"
+import { readAs } from "./AuthorizedChannel.ts"
+
+/** A reader that is slow misses changes, but never the latest one. */
+const statusChanges = (node: RunningNode): Stream.Stream<AnnouncedStatus, RaftError> =>
+  SubscriptionRef.changes(node.status).pipe(
+    Stream.takeUntil(({ role }) => role === "Shutdown"),
+    Stream.buffer({ capacity: 1, strategy: "sliding" }),
+    Stream.onEnd(Effect.suspend(() => (node.stopped()?._tag === "ShuttingDown" ? Effect.void : node.failure)))
+  )
+
+const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
+
+export const toRaftNode = (
+  { attributes, channels, clientService, listener, running: node }: LocalNode,
+  services: ReadonlyArray<MachineService> = []
+): RaftNode["Service"] => {
+  const { config, owner } = node
+  const all = node.replicas.listed
+  const present = () => all.filter((replica) => replica.lifecycle() !== "Removed")
+  /** Two removals at once would each count on the other machine to remain. */
+  const removals = Semaphore.makeUnsafe(1)
+
+  const archiveStatus = () => {
+    const observer = node.archive.observer()
+    return observer && { archive: observer.status() }
+  }
+  const toStatus = (announced: AnnouncedStatus): RaftStatus => ({
+    ...announced,
+    ...owner,
+    clusterId: node.clusterId(),
+    missingBootstrapMembers: node.missingBootstrapMembers(),
+    refusals: node.refusals(),
+    ...node.releases.status(),
+    ...archiveStatus(),
+    commitIndex: node.state().commitIndex,
+    appliedIndex: node.appliedIndex(),
+    machines: all.map((replica) => ReplicaStatus.describe(node, replica)),
+    lastIndex: node.state().log.lastIndex,
+    health: node.health.current()
+  })
+  const attributesOf = (nodeId: string) => (nodeId === owner.nodeId ? attributes : node.attributesOf(nodeId))
+  const confirmRead = Effect.mapError(Reads.read(node, constVoid, { mayUseLease: false }), fromReason)
+  /** An operator's change must see the entries of earlier leaders. */
+  const confirmLeadership = Effect.suspend(() =>
+    node.state().role._tag === "Leader"
+      ? confirmRead
+      : Effect.fail(fromReason(node.stopped() ?? new NotLeader({ leader: NodeState.leaderOf(node.state()) })))
+  )
+  const findReplica = (method: string, name: string) => {
+    const found = all.find(({ machine }) => machine.name === name)
+    return found === undefined
+      ? Effect.fail(
+          invalid(
+            method,
+            `this node has no state machine ${name.slice(0, 200)}; expected one of: ${[...channels.keys()].join(", ")}`
+          )
+        )
+      : Effect.succeed(found)
+  }
+
+  return {
+    nodeId: owner.nodeId,
+    groupId: owner.groupId,
+    machineNames: Array.from(channels.keys()),
+    config: {
+      electionTimeout: Duration.millis(config.electionTimeoutMillis),
+      requestTimeout: Duration.millis(config.requestTimeoutMillis),
+      maxCommandBytes: config.maxCommandBytes
+    },
+    status: Effect.sync(() => toStatus(Node.statusOf(node.state(), node.stopped() !== undefined))),
+    statusChanges: Stream.map(statusChanges(node), toStatus),
+    log: Effect.sync(() => LogSummary.of(node.state())),
+    attributesOf,
+    clientAddressOf: (nodeId) => attributesOf(nodeId)[ClientService.clientAttribute],
+    missingBytesOf: (nodeId) => {
+      const { log, role } = node.state()
+      const progress = role._tag === "Leader" ? role.progress.get(nodeId) : undefined
+      if (progress === undefined) return undefined
+      const { matchIndex, snapshotTransfer } = progress
+      const ofSnapshot =
+        matchIndex < log.base.index
+          ? Math.max(0, node.estimateStateBytes() - (snapshotTransfer?.offset ?? 0))
+          : 0
+      return ofSnapshot + RaftLog.bytesBetween(log, LogIndex.plus(matchIndex, 1), log.lastIndex)
+    },
+    catchUp: confirmRead,
+    drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
+      concurrency: "unbounded",
+      discard: true
+    }),
+    requireOperator: Effect.fnUntraced(function* (given, givenOptions) {
+      const { caller, options } = yield* validate("requireOperator", { caller: given, options: givenOptions })
+      if (caller.kind !== "client") return yield* fromReason(notAnOperator(caller))
+      if (!Sender.isChecked(caller)) return
+      // A database that is being added has no tables yet, neither to protect nor for its rule to read.
+      const absent = node.migrationGate.isAdding() ? node.migrationGate.pending!.machine : undefined
+      for (const { lifecycle, machine } of all)
+        if (machine.restrictsOperators && machine !== absent && lifecycle() !== "Removed")
+          yield* readAs(machine, channels.get(machine.name)!.local(), caller)(constVoid, options)
+    }),
+    authenticateWith: (authenticate) => listener.authenticateWith?.(authenticate),
+    changeMembership: (change) =>
+      Effect.flatMapEager(validate("changeMembership", { change }), (valid) =>
+        Effect.mapError(node.changeMembership(valid.change), fromReason)
+      ),
+    transferLeadership: (options) =>
+      Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
+        Effect.mapError(node.transferLeadership(valid.options?.to ?? null), fromReason)
+      ),
+    ...ScheduleOperations.make(node, findReplica, confirmLeadership),
+    removeMachine: Effect.fnUntraced(function* (given) {
+      const found = yield* findReplica(
+        "removeMachine",
+        (yield* validate("removeMachine", { name: given })).name
+      )
+      yield* confirmLeadership
+      if (!present().includes(found)) return
+      const { id, name } = found.machine
+      // A member that lacks the machine would stop at the entry.
+      if (node.admission.isWaiting(found))
+        return yield* invalid(
+          "removeMachine",
+          `${name} is not created yet, so it has no data: take it out of the lists that have it`
+        )
+      if (present().filter((replica) => !node.admission.isWaiting(replica)).length === 1)
+        return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
+      const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
+      yield* Effect.mapError(node.propose({ kind: "Upgrade", machine: id, payload }), fromReason)
+    }, Semaphore.withPermit(removals)),
+    retryMigration: Effect.fnUntraced(function* (given) {
+      const valid = yield* validate("retryMigration", { machine: given })
+      const { machine, migrations } = yield* findReplica("retryMigration", valid.machine)
+      if (machine.migrations === undefined)
+        return yield* invalid("retryMigration", `${machine.name} has no migrations; expected a SQL machine`)
+      yield* confirmLeadership
+      if (migrations().failures.length === 0) return false
+      yield* Effect.mapError(node.propose(MigrationHistory.toEntry(machine, "Retry")), fromReason)
+      return true
+    }),
+    backup: Effect.gen(function* () {
+      yield* confirmRead
+      // A state on disk waits for the log and the applier, which a stopped node no longer runs.
+      const { meta, chunks } = yield* Effect.raceFirst(node.backup, node.ended)
+      const header = {
+        ...owner,
+        takenAtMillis: yield* Clock.currentTimeMillis,
+        estimatedBytes: node.estimateStateBytes(),
+        snapshot: meta
+      }
+      // A simulation cannot wait for the promises of WebCrypto, and brings its own Digest.
+      const digest = Option.match(yield* Effect.serviceOption(Digest.Digest), {
+        onNone: () => Digest.layerWebCrypto,
+        onSome: (service) => Layer.succeed(Digest.Digest, service)
+      })
+      return { header, bytes: Stream.provide(Backup.encode(header, chunks), digest) }
+    }),
+    outdated: node.untilOutdated,
+    failure: node.failure,
+    clientService,
+    "~archive": node.archive,
+    "~machines": services
+  }
+}
+
+export const toMachineNode = (
+  machine: Machine,
+  { channels, running: node }: LocalNode
+): MachineNode<unknown, Tagged> => {
+  const local = channels.get(machine.name)!.local()
+  const replica = node.replicas.get(machine.id)!
+  const submit = (payload: Uint8Array) => {
+    const checked = node.check({ kind: "Command", machine: machine.id, payload })
+    return Effect.mapBoth(
+      "_tag" in checked ? Effect.fail(checked) : node.propose(checked, undefined, "Appended"),
+      { onFailure: fromReason, onSuccess: ({ index, term }) => ({ index, term }) }
+    )
+  }
+  return {
+    status: Effect.sync(() => ReplicaStatus.describe(node, replica)),
+    read: (f, options) =>
+      Effect.flatMapEager(validate("read", { f, options }), (valid) =>
+        local.read((applied) => f(Versions.stateOf(machine, applied.current)), valid.options)
+      ),
+    submit: (command) =>
+      Effect.flatMap(validate("submit", { command }), () =>
+        Effect.flatMapEager(
+          tryEager(() => machine.command.encode(command), invalidCommand),
+          submit
+        )
+      ),
+    committed: (options) =>
+      Stream.unwrap(
+        Effect.map(validate("committed", { options }), (valid) =>
+          CommittedCommands.from(node, machine, valid.options.from)
+        )
+      ),
+    "~runJobs": node.schedulerOf(replica).runJobs
+  }
+}

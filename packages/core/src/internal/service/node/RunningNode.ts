@@ -1,0 +1,97 @@
+/**
+ * The interface of a running node for the modules that implement calls: `calls/`, `server/` and `LocalNode`.
+ */
+import type * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import type * as SubscriptionRef from "effect/SubscriptionRef"
+import type { RaftError, RaftErrorReason } from "../../../RaftError.ts"
+import type { AdminCalls } from "../../raft/calls/AdminCalls.ts"
+import type { AppendedProposals, ForwardingNode } from "../../raft/calls/Proposals.ts"
+import type { ReadingNode, Options as ReadOptions } from "../../raft/calls/Reads.ts"
+import type { LogIndex } from "../../raft/model/LogIndex.ts"
+import type { AnnouncedStatus } from "../../raft/model/NodeStatus.ts"
+import type { StorageError } from "../../raft/ports/RaftStorage.ts"
+import type { Endpoint } from "../../raft/ports/RaftTransport.ts"
+import type { SnapshotStream } from "../../raft/snapshots/Snapshotter.ts"
+import type { Admission } from "../../machines/replica/Admission.ts"
+import type { Applier } from "../../raft/node/Applier.ts"
+import type { ArchiveSource } from "../../machines/host/ArchiveSource.ts"
+import type { Calls } from "../../raft/node/Calls.ts"
+import type { Handshakes } from "../../raft/peers/Handshakes.ts"
+import type { Releases } from "../../machines/database/Releases.ts"
+import type { HealthMonitor } from "../../raft/trace/Health.ts"
+import type { Host } from "../../machines/host/Host.ts"
+import type { MachineApplier } from "../../machines/host/MachineApplier.ts"
+import type { MachineCalls } from "../../machines/host/MachineCalls.ts"
+import type { MigrationGate } from "../../machines/replica/MigrationGate.ts"
+import type { Quota } from "../../machines/replica/Quotas.ts"
+import type { Replica } from "../../machines/replica/Replica.ts"
+import type { Supervisor } from "../../raft/node/Supervisor.ts"
+import type { Scheduler } from "../../machines/schedule/Scheduler.ts"
+import type { AppliedState } from "../../machines/model/AppliedState.ts"
+import type { Subscribe } from "../../machines/model/Handler.ts"
+import type { Machine } from "../../machines/definition/Machine.ts"
+import type { AfterCatchUp } from "../../machines/live/FirstAnswers.ts"
+
+/** The number of calls that wait. */
+export interface Waiting {
+  /** Proposals in this leader's log that are not applied yet. */
+  readonly proposals: number
+  readonly reads: number
+  /** Commands that were forwarded to the leader. */
+  readonly forwarded: number
+}
+
+export interface RunningNode
+  extends
+    ForwardingNode,
+    ReadingNode,
+    Pick<AdminCalls, "changeMembership" | "transferLeadership">,
+    Pick<Applier, "appliedIndex" | "restoredIndex">,
+    Pick<MachineApplier, "tookEffect">,
+    Pick<Calls, "hasHandedOver">,
+    Pick<MachineCalls, "check" | "proposeAll">,
+    Pick<Host, "config" | "owner" | "replicas" | "wallMillis">,
+    Pick<Handshakes, "clusterId" | "missingBootstrapMembers" | "refusals">,
+    Pick<Endpoint, "attributesOf">,
+    Pick<Supervisor, "ended" | "failure" | "fork" | "runFork"> {
+  readonly admission: Admission
+  readonly archive: ArchiveSource
+  readonly releases: Releases
+  readonly migrationGate: MigrationGate
+  /** The size of the newest snapshot, with the current size of a state on disk. */
+  readonly estimateStateBytes: () => number
+  readonly quotaOf: (replica: Replica) => Quota | undefined
+  readonly schedulerOf: (replica: Replica) => Scheduler
+  /** Calls `f` with a replica's state: after a quorum round or under a lease, or without `options` with whatever is applied. */
+  readonly readState: <A>(
+    replica: Replica,
+    f: (applied: AppliedState) => A,
+    options?: ReadOptions
+  ) => Effect.Effect<A, RaftErrorReason>
+  /** A replica's `subscribe`, with a warning for each slow step. */
+  readonly subscribeTo: (replica: Replica) => Subscribe
+  readonly afterCatchUp: AfterCatchUp
+  /** Subscribers have time slices of their own, so that a read does not wait behind thousands of them. */
+  readonly awaitSubscriberTurn: Effect.Effect<void>
+  /** Calls `read` at once, and reports it if it is slow. */
+  readonly timeRead: <A>(read: () => A) => A
+  readonly appendedMillis: AppendedProposals["appendedMillis"]
+  /** The applied state, or a later one, when it has passed its check. */
+  readonly backup: Effect.Effect<SnapshotStream, RaftError | StorageError, Scope.Scope>
+  readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
+  readonly health: Pick<HealthMonitor, "current" | "lagMillis" | "whyOutdated">
+  /** Fails when the node stops or is not up to date. */
+  readonly untilOutdated: Effect.Effect<never, RaftError>
+  readonly waiting: () => Waiting
+  /** Waits until an entry after `index` is applied. The wait fails like `untilOutdated`. */
+  readonly appliedBeyond: (index: LogIndex) => Effect.Effect<void, RaftError>
+}
+
+/** What `RaftNode` tells the HTTP server and the dashboard about each of its state machines. */
+export interface MachineService {
+  readonly machine: Machine
+  readonly methods: object
+  readonly node: RunningNode
+  readonly replica: Replica
+}

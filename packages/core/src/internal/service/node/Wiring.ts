@@ -1,0 +1,206 @@
+/**
+ * Starts a node with its state machines. Raft forks its own fibers (see `raft/Raft.ts`), and these run beside them:
+ *
+ * | fiber | waits for |
+ * | --- | --- |
+ * | handover, for a state on disk | a command that needs another release |
+ * | reads | readers that have found their time slice used up |
+ * | subscribers | subscribers of live queries in this process that open, have a new answer, or close |
+ * | evaluator, for a state on disk | commands whose handlers it runs, while this node leads |
+ * | committer, for a state on disk | applied entries that are not committed |
+ * | consistency check, check entries | digests to compute or compare; a request from a node that has started |
+ * | start check, recorder | the end of the replay, and the digests of the peers; digests to save for the next start |
+ * | quota, for the disk and for the heap | applied entries, which may have changed the size |
+ * | machine upgrade, for each machine | the moment when all members have it, or support a new version |
+ * | migrator, migration entries | the migrations of this binary; a request for one, while this node leads |
+ * | engine, for a state on disk | this node to become the leader after one with a different version of SQLite |
+ * | scheduler, for each machine | the next command that is due, while this node leads |
+ * | crons, for each machine | the next cron that is due, while this node leads |
+ *
+ * If any of them fails, the node stops (see Supervisor).
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Scope from "effect/Scope"
+import { fromReason } from "../../../RaftError.ts"
+import type { StartError } from "../../../RaftNode.ts"
+import * as Reads from "../../raft/calls/Reads.ts"
+import * as Host from "../../machines/host/Host.ts"
+import * as Machines from "../../machines/host/Machines.ts"
+import * as FirstAnswers from "../../machines/live/FirstAnswers.ts"
+import * as Requests from "../../machines/live/Requests.ts"
+import * as Versions from "../../machines/definition/Versions.ts"
+import * as TimeSlice from "../../raft/model/TimeSlice.ts"
+import type { RaftStorage } from "../../raft/ports/RaftStorage.ts"
+import type { RaftTransport } from "../../raft/ports/RaftTransport.ts"
+import * as MachineUpgrade from "../../machines/replica/MachineUpgrade.ts"
+import * as Quotas from "../../machines/replica/Quotas.ts"
+import * as SlowSteps from "../../machines/replica/SlowSteps.ts"
+import * as Attempts from "../../machines/schedule/Attempts.ts"
+import * as Scheduler from "../../machines/schedule/Scheduler.ts"
+import * as ArchiveSource from "../../machines/host/ArchiveSource.ts"
+import * as Migrator from "../../machines/host/Migrator.ts"
+import * as NodeMetrics from "./NodeMetrics.ts"
+import * as Raft from "../../raft/Raft.ts"
+import type { RunningNode } from "./RunningNode.ts"
+import * as Supervisor from "../../raft/node/Supervisor.ts"
+
+/** Starts a node, which runs until the Scope closes or the node fails. */
+export const make = (
+  options: Host.Options
+): Effect.Effect<RunningNode, StartError, RaftStorage | RaftTransport | Scope.Scope> =>
+  NodeMetrics.withAttributes(
+    options,
+    Effect.gen(function* () {
+      const supervisor = yield* Supervisor.make(options.nodeId)
+      const { metrics, running } = yield* Scope.provide(start(options, supervisor), supervisor.scope)
+      // The metrics live in the caller's Scope, so that they also show a node that has failed.
+      yield* NodeMetrics.register(running, metrics)
+      return running
+    })
+  )
+
+const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Supervisor.Supervisor) {
+  const { fork } = supervisor
+  const node = yield* Host.make(options, supervisor)
+  const { admission, migrationGate, raft, releases, replicas, slowSteps } = node
+  const { applier, peers, statusWatch } = raft
+  const { application, calls, checks, migrationRequests, snapshots, tookEffect } = yield* Machines.make(node)
+  const quotas = yield* Quotas.make(node, applier, calls)
+  const slices = yield* TimeSlice.makeShared(node.nowMillis)
+  const subscriberSlices = yield* TimeSlice.makeShared(node.nowMillis, TimeSlice.subscriberSliceMillis)
+
+  const untilOutdated = Effect.raceFirst(
+    supervisor.ended,
+    Effect.mapError(node.health.untilOutdated, fromReason)
+  )
+  const catchUp = Effect.suspend(() => Reads.read(running, constVoid, { mayUseLease: false }))
+  const running: RunningNode = {
+    replicas,
+    admission,
+    releases,
+    migrationGate,
+    quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),
+    schedulerOf: (replica) => schedulers.get(replica)!,
+    readState: (replica, f, readOptions) => {
+      if (replica === migrationGate.pending)
+        return Effect.flatMap(migrationGate.wait, () => running.readState(replica, f, readOptions))
+      const { checkRemoved, view } = replica
+      const read = () => f(view())
+      return readOptions === undefined
+        ? running.readApplied(read, checkRemoved)
+        : Reads.read(running, read, readOptions, checkRemoved)
+    },
+    awaitSubscriberTurn: subscriberSlices.awaitTurn,
+    timeRead: (read) => slowSteps.time("a read", read),
+    afterCatchUp: FirstAnswers.make(catchUp, supervisor.runFork),
+    subscribeTo: (replica) =>
+      Requests.withLiveQueryChecks(
+        replica.machine,
+        releases.checkExact,
+        running.afterCatchUp,
+        SlowSteps.timedSubscribe(replica, slowSteps.time)
+      ),
+    appendedMillis: (index) => node.proposals.appendedMillis(index),
+    owner: node.owner,
+    config: node.config,
+    state: node.state,
+    status: node.status,
+    nextStatus: statusWatch.next,
+    nowMillis: node.nowMillis,
+    wallMillis: node.wallMillis,
+    health: node.health,
+    untilOutdated,
+    clusterId: peers.handshakes.clusterId,
+    missingBootstrapMembers: peers.handshakes.missingBootstrapMembers,
+    refusals: peers.handshakes.refusals,
+    attributesOf: peers.endpoint.attributesOf,
+    propose: calls.propose,
+    proposeAll: calls.proposeAll,
+    hasHandedOver: raft.calls.hasHandedOver,
+    check: calls.check,
+    forward: calls.forward,
+    confirmRead: raft.calls.confirmRead,
+    changeMembership: raft.calls.admin.changeMembership,
+    transferLeadership: raft.calls.admin.transferLeadership,
+    waiting: () => ({
+      proposals: node.proposals.size,
+      reads: node.reads.size,
+      forwarded: raft.calls.forwarder.size()
+    }),
+    readApplied: (read, check) =>
+      Effect.flatten(
+        slices.run(() => {
+          const reason = supervisor.stopped() ?? check?.()
+          return reason === undefined ? Effect.succeed(slowSteps.time("a read", read)) : Effect.fail(reason)
+        })
+      ),
+    backup: Effect.suspend(() =>
+      node.checked.isOpen()
+        ? snapshots.backup
+        : Effect.andThen(Effect.raceFirst(node.checked.await, untilOutdated), snapshots.backup)
+    ),
+    archive: ArchiveSource.make(node, yield* Effect.context()),
+    estimateStateBytes: snapshots.sizeBytes,
+    appliedIndex: applier.appliedIndex,
+    appliedBeyond: (index) =>
+      Effect.suspend(() =>
+        applier.appliedIndex() > index
+          ? Effect.void
+          : Effect.raceFirst(applier.appliedBeyond(index), untilOutdated)
+      ),
+    restoredIndex: applier.restoredIndex,
+    tookEffect,
+    fork,
+    runFork: supervisor.runFork,
+    stopped: supervisor.stopped,
+    ended: supervisor.ended,
+    failure: supervisor.failure
+  }
+  const isolation = Attempts.makeIsolation()
+  const schedulers = new Map(
+    replicas.listed.map((replica) => [replica, Scheduler.make(running, replica, isolation)])
+  )
+
+  const forkFibers = Effect.gen(function* () {
+    yield* fork("reads", slices.serve)
+    yield* fork("subscribers", subscriberSlices.serve)
+    for (const quota of quotas) yield* fork("quota", quota.run)
+    yield* checks.start(catchUp)
+    const database = migrationGate.pending
+    if (database !== undefined) {
+      yield* fork("engine", Migrator.announceEngine(node, calls, database))
+      yield* fork("migrationEntries", Migrator.serve(calls, database, migrationRequests))
+      yield* fork("migrator", Migrator.run(node, database, migrationRequests))
+    }
+    for (const [replica, scheduler] of schedulers) {
+      // After an upgrade, the previous binary could not start.
+      yield* fork("machineUpgrade", node.checked.whenOpen(MachineUpgrade.run(running, replica)))
+      yield* fork("scheduler", Effect.andThen(checks.replayed, scheduler.runCommands))
+      const activeVersion = () =>
+        replica.lifecycle() === "Removed" ||
+        running.admission.isWaiting(replica) ||
+        running.migrationGate.pending === replica
+          ? undefined
+          : Versions.at(replica.machine, replica.version())
+      yield* fork("crons", Effect.andThen(checks.replayed, scheduler.runCrons(activeVersion)))
+      yield* fork(
+        "liveQueries",
+        replica.liveQueries().run((f) => running.readState(replica, f))
+      )
+    }
+  })
+  yield* Raft.start(raft, application, forkFibers)
+
+  // No call may see a state that the replay has changed. `failure` reports why else the node may have stopped.
+  yield* Effect.catch(Effect.raceFirst(checks.replayed, supervisor.ended), ({ reason }) =>
+    reason._tag === "HistoryChanged" ? Effect.fail(reason) : Effect.void
+  )
+  const metrics = {
+    proposals: node.proposals,
+    connected: peers.connected,
+    snapshotBytes: snapshots.sizeBytes,
+    initialTerm: node.recovered.term
+  }
+  return { running, metrics }
+})

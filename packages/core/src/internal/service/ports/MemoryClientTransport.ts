@@ -1,0 +1,135 @@
+/**
+ * A client transport within one process.
+ *
+ * A node listens at an address, and clients of the same transport can connect to it. Requests and answers are passed
+ * on in batches, by one fiber for each direction, so that client and node do not call each other synchronously. Tests
+ * can cut the connections to an address.
+ */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Queue from "effect/Queue"
+import type * as Scope from "effect/Scope"
+import {
+  type ClientAnswer,
+  type ClientConnection,
+  type RaftClientService,
+  type ClientRequest,
+  ConnectFailed,
+  type ConnectionHandler,
+  type ConnectOptions,
+  RaftClientTransport,
+  checkHello
+} from "./RaftClientTransport.ts"
+
+/** A network of clients and nodes in one process. */
+export interface MemoryClientTransport {
+  readonly transport: RaftClientTransport["Service"]
+  /** Makes a node available to clients at `address`, until the Scope closes. */
+  readonly listen: (
+    address: string,
+    clientService: RaftClientService["Service"]
+  ) => Effect.Effect<void, never, Scope.Scope>
+  /** Breaks every connection to `address`; messages in flight are lost. Returns the number of connections. */
+  readonly cut: (address: string, options?: { readonly isSilent: boolean }) => number
+  /** The number of open connections. */
+  readonly connections: () => number
+}
+
+interface Connection {
+  readonly address: string
+  readonly disconnect: ConnectionHandler["onLost"]
+}
+
+export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
+  const services = new Map<string, RaftClientService["Service"]>()
+  const connections = new Set<Connection>()
+
+  const cut: MemoryClientTransport["cut"] = (address, options) => {
+    const broken = Array.from(connections).filter((connection) => connection.address === address)
+    for (const connection of broken) connection.disconnect("it was cut", options)
+    return broken.length
+  }
+
+  const listen: MemoryClientTransport["listen"] = (address, clientService) =>
+    Effect.asVoid(
+      Effect.acquireRelease(
+        Effect.sync(() => services.set(address, clientService)),
+        () =>
+          Effect.sync(() => {
+            if (services.get(address) === clientService) services.delete(address)
+            cut(address)
+          })
+      )
+    )
+
+  const connect = (options: ConnectOptions): Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope> =>
+    Effect.gen(function* () {
+      const { endpoint, handler } = options
+      const refuse = (detail: string, isRefusal: boolean) =>
+        new ConnectFailed({ endpoint, detail, isRefusal })
+      const clientService = services.get(endpoint)
+      if (clientService === undefined) return yield* refuse("no node listens there", false)
+      const handshake = clientService.handshake()
+      const refusal = checkHello(options, handshake)
+      if (refusal !== undefined) return yield* refuse(refusal, true)
+      const requests = yield* Queue.unbounded<ClientRequest>() // bounded by `maxClientRequests` of the handshake
+      const answers = yield* Queue.unbounded<ClientAnswer>()
+      let isOpen = true
+      const accepted = clientService.accept({
+        machineName: options.machineName,
+        answer: (answer) => {
+          if (isOpen) Queue.offerUnsafe(answers, answer)
+        }
+      })
+      const close = () => {
+        isOpen = false
+        connections.delete(connection)
+        accepted.end()
+      }
+      const connection: Connection = {
+        address: endpoint,
+        disconnect: (detail, options) => {
+          close()
+          handler.onLost(detail, options)
+        }
+      }
+      connections.add(connection)
+      yield* Effect.addFinalizer(() => Effect.sync(() => isOpen && close()))
+      yield* deliverBatches(requests, (batch) => isOpen && accepted.take(batch))
+      yield* deliverBatches(answers, (batch) => isOpen && handler.onAnswers(batch))
+      return { handshake, send: (request) => isOpen && Queue.offerUnsafe(requests, request) }
+    })
+
+  return {
+    transport: RaftClientTransport.of({ validateAddress: () => undefined, connect }),
+    listen,
+    cut,
+    connections: () => connections.size
+  }
+})
+
+const deliverBatches = <A>(queue: Queue.Queue<A>, deliver: (batch: ReadonlyArray<A>) => unknown) =>
+  Queue.takeAll(queue).pipe(
+    Effect.map(deliver),
+    Effect.forever,
+    Effect.annotateLogs({ fiber: "memory client connection" }),
+    Effect.forkScoped
+  )
+
+/** The network as a service, for tests. */
+export class MemoryClients extends Context.Service<MemoryClients, MemoryClientTransport>()(
+  "@effect-raft/core/MemoryClientTransport"
+) {}
+
+/**
+ * The transport and its network.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer: Layer.Layer<MemoryClients | RaftClientTransport> = Layer.effectContext(
+  Effect.map(make, (network) =>
+    Context.make(MemoryClients, network).pipe(Context.add(RaftClientTransport, network.transport))
+  )
+)

@@ -1,0 +1,456 @@
+/**
+ * The interface between remote clients and nodes.
+ *
+ * A connection carries requests in one direction and answers in the other, in batches: requests that are sent in the
+ * same turn of the event loop may be written together. If the connection breaks, the outcome of all unanswered
+ * requests is unknown, and the client decides what to do about each.
+ */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import type { Caller } from "../../../Caller.ts"
+import type { CertificateRole } from "../../../CertificateRole.ts"
+import { AnswerTooLarge, type Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
+import type { ClusterId } from "../../raft/model/ClusterIdentity.ts"
+import { type ClusterName, groupCountOf, type GroupId, type NodeId } from "../../raft/model/NodeId.ts"
+import type { TraceParent } from "../../raft/model/Spans.ts"
+
+/**
+ * The client could not connect. Nothing was sent.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class ConnectFailed extends Schema.TaggedError<ConnectFailed>()("ConnectFailed", {
+  endpoint: Schema.String,
+  detail: Schema.String,
+  /** The node refuses this client, so another attempt does not help. */
+  isRefusal: Schema.Boolean
+}) {
+  override get message() {
+    return this.isRefusal
+      ? `${this.endpoint} refuses this client: ${this.detail}`
+      : `Cannot connect to ${this.endpoint}: ${this.detail}`
+  }
+}
+
+/**
+ * The functions of a client that the transport calls. All are synchronous and fast, and never throw.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ConnectionHandler {
+  /** Answers arrived. Their bytes may be views of a buffer, which is never modified afterwards. */
+  readonly onAnswers: (answers: ReadonlyArray<ClientAnswer>) => void
+  /** The connection broke. Called at most once; no other function is called afterwards. */
+  readonly onLost: (
+    detail: string,
+    options?: {
+      /** The node has closed an idle connection, and guarantees that requests without an answer have had no effect. */
+      readonly isEvicted?: boolean
+      /** The transport has given up because the node sent nothing. A query may be blocking it, so none is sent again. */
+      readonly isSilent?: boolean
+    }
+  ) => void
+}
+
+/**
+ * The node to connect to, and the expected cluster, group and state machine.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ConnectOptions {
+  /** A node's address for clients, in the format of the transport ("127.0.0.1:7201"). */
+  readonly endpoint: string
+  readonly clusterName: ClusterName
+  /** The cluster to which the client was connected before; `null` at first. */
+  readonly clusterId: ClusterId | null
+  readonly groupId: GroupId
+  readonly machineName: string
+  readonly handler: ConnectionHandler
+}
+
+/**
+ * The client's end of an open connection.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ClientConnection {
+  readonly handshake: ServerHandshake
+  /** Queues a request and returns immediately; `false` if it will certainly not be sent. */
+  readonly send: (request: ClientRequest) => boolean
+}
+
+/**
+ * The service that an adapter provides to clients. It connects to the endpoint of a node.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class RaftClientTransport extends Context.Service<
+  RaftClientTransport,
+  {
+    /** Why an address has an invalid format, or `undefined`. */
+    readonly validateAddress: (endpoint: string) => string | undefined
+    /** Connects. The connection is closed with the Scope; the handler is not called any more after that. */
+    readonly connect: (options: ConnectOptions) => Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope>
+  }
+>()("@effect-raft/core/RaftClientTransport") {}
+
+/**
+ * A client's connection on the side of the node. The listener passes requests to it and sends the answers.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface AcceptedConnection {
+  /**
+   * Accepts requests and returns immediately. Each request gets exactly one answer, unless the connection ends
+   * before or the request concerns a stream. The bytes may be views of a buffer, which must not be modified afterwards.
+   */
+  readonly take: (requests: ReadonlyArray<ClientRequest>) => void
+  /**
+   * The client has received earlier answers, so queries for which `room` returned "Later" can be answered now, and items
+   * can be sent for which `isDrained` returned `false`.
+   */
+  readonly resume: () => void
+  /** The connection has ended, so no more answers are needed. */
+  readonly end: () => void
+}
+
+/**
+ * Whether a query can be answered now. Answers may be large, so they are only created when there is room for them.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Capacity = "Now" | "Later" | Overloaded
+
+/**
+ * How a listener takes the answers for one connection.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface AcceptOptions {
+  /** The state machine that the client has asked for: one of the handshake's `machineNames`. */
+  readonly machineName: string
+  /**
+   * Called before each query is answered. After "Later", the listener must call {@link AcceptedConnection.resume}.
+   * Default: always "Now".
+   */
+  readonly room?: () => Capacity
+  /**
+   * Called before items of streams are sent. They wait while earlier answers are on their way, so that a client that does
+   * not read uses little memory. After `false`, the listener must call {@link AcceptedConnection.resume}. Default: always
+   * `true`.
+   */
+  readonly isDrained?: () => boolean
+  /**
+   * Whether there is memory for a command's reply of this size. A committed command cannot wait for its client as a query
+   * does, so after `false` the reply is dropped, and the request fails with `OutcomeUnknown`. Also called with 0 before
+   * the reply is encoded. Default: always `true`.
+   */
+  readonly admitReply?: (sizeBytes: number) => boolean
+  /** The largest reply, answer or item. The request or stream of a larger one fails. Default: no limit. */
+  readonly maxAnswerBytes?: number
+  /**
+   * The role of the client's certificate. Requests that need another one (`neededRoles`) fail with `Forbidden`. Default: all
+   * are allowed.
+   */
+  readonly role?: CertificateRole
+  /** Who the client has proved to be. Default: anonymous. */
+  readonly caller?: Caller
+  /** Called for every answer, possibly before `take` has returned. Must be fast and must not throw. */
+  readonly answer: (answer: ClientAnswer) => void
+}
+
+/** Why `bytes` cannot be sent, or `undefined`. `isApplied`: they are the reply to a command. */
+export const checkSize = (
+  bytes: Uint8Array,
+  { maxAnswerBytes }: Pick<AcceptOptions, "maxAnswerBytes">,
+  isApplied: boolean
+): AnswerTooLarge | undefined =>
+  maxAnswerBytes === undefined || bytes.byteLength <= maxAnswerBytes
+    ? undefined
+    : new AnswerTooLarge({ bytes: bytes.byteLength, maxBytes: maxAnswerBytes, isApplied })
+
+/**
+ * The node's side: it serves the connections that a listener accepts.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class RaftClientService extends Context.Service<
+  RaftClientService,
+  {
+    /** The identity of this node and the current leader. */
+    readonly handshake: () => ServerHandshake
+    readonly accept: (options: AcceptOptions) => AcceptedConnection
+  }
+>()("@effect-raft/core/RaftClientService") {}
+
+/**
+ * A listener for remote clients.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ClientListener {
+  /** The address at which clients reach it, to which other nodes redirect them; `null` if there is none. */
+  readonly address: string | null
+  /** Serves the clients of a node until the Scope closes; then their connections are closed. */
+  readonly serve: (service: RaftClientService["Service"]) => Effect.Effect<void, never, Scope.Scope>
+  /**
+   * Sets the function that identifies clients which connect with credentials, if the transport carries any. `owner` is the
+   * caller that the client's certificate proves, and the result while credentials are ignored. If the function fails, the
+   * client connects again.
+   */
+  readonly authenticateWith?: (
+    authenticate: (login: {
+      readonly authorization: string
+      readonly owner: Caller
+      /** The client's IP address. */
+      readonly address: string | undefined
+    }) => Effect.Effect<Caller, { readonly message: string }>
+  ) => void
+}
+
+export const noListener: ClientListener = { address: null, serve: () => Effect.void }
+
+/**
+ * The listener that serves a node. Without one, it has no remote clients.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export const RaftClientListener = Context.Reference<ClientListener>("@effect-raft/core/RaftClientListener", {
+  defaultValue: () => noListener
+})
+
+/*
+ * The messages between a client and a node.
+ *
+ * A client numbers its requests and may have many pending ones. Each answer contains the id of its request; answers may
+ * arrive in any order. Commands, replies, queries and their answers are encoded by the state machine's codecs. The
+ * transport encodes the messages themselves.
+ *
+ * A stream is opened by `Subscribe`. The node sends its items until the client cancels it or the node ends it. Streams
+ * have their own ids, so a call and a stream may have the same one.
+ */
+
+/** How recent the state must be that a query sees; see `Raft.Consistency`. */
+export type QueryConsistency = "linearizable" | "stale"
+
+interface WithTraceParent {
+  /** The caller's span, if there is a trace. */
+  readonly traceParent?: TraceParent
+}
+
+/** Replicate a command, and answer with the state machine's reply. */
+export interface ProposeRequest extends WithTraceParent {
+  readonly _tag: "Propose"
+  readonly id: number
+  readonly command: Uint8Array
+}
+
+/** Read the state. */
+export interface QueryRequest {
+  readonly _tag: "Query"
+  readonly id: number
+  readonly consistency: QueryConsistency
+  readonly query: Uint8Array
+}
+
+/** Open a session with the limits of the node's configuration. The answer is a `SessionAnswer`. */
+export interface OpenSessionRequest extends WithTraceParent {
+  readonly _tag: "OpenSession"
+  readonly id: number
+}
+
+/** Apply a session record other than `Open`. The answer is a `SessionAnswer`. */
+export interface SessionRequest extends WithTraceParent {
+  readonly _tag: "Session"
+  readonly id: number
+  /** An encoded `SessionRecord`. */
+  readonly record: Uint8Array
+}
+
+/**
+ * Wait until the leader is another node than `otherThan`, which does not respond. The answer is the address of that
+ * leader for clients, in UTF-8, or empty if the answering node is the leader.
+ */
+export interface AwaitLeaderRequest {
+  readonly _tag: "AwaitLeader"
+  readonly id: number
+  readonly otherThan: NodeId
+}
+
+/** Open a stream of items. */
+export interface SubscribeRequest {
+  readonly _tag: "Subscribe"
+  readonly id: number
+  /** The first credit; see {@link CreditRequest}. */
+  readonly creditBytes: number
+  /** What the state machine's `subscribe` gets. */
+  readonly request: Uint8Array
+}
+
+/**
+ * Allow the node to send so many more bytes on a stream. The node sends an item whenever the stream has any credit left,
+ * and subtracts {@link creditOf} the item, so an item may be larger than the credit.
+ */
+export interface CreditRequest {
+  readonly _tag: "Credit"
+  readonly id: number
+  readonly creditBytes: number
+}
+
+/** End a stream. Items that were already sent may still arrive. */
+export interface CancelRequest {
+  readonly _tag: "Cancel"
+  readonly id: number
+}
+
+/** Requests that concern a stream. They are not answered like others. */
+export type StreamRequest = SubscribeRequest | CreditRequest | CancelRequest
+
+/**
+ * Requests that are proposed as log entries.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ProposalRequest = ProposeRequest | OpenSessionRequest | SessionRequest
+
+/**
+ * What a client sends to a node.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ClientRequest = ProposalRequest | QueryRequest | AwaitLeaderRequest | StreamRequest
+
+/**
+ * Whether a request appends to the log.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const isProposalRequest = (request: ClientRequest): request is ProposalRequest =>
+  request._tag === "Propose" || request._tag === "OpenSession" || request._tag === "Session"
+
+/**
+ * Whether a request opens, continues or cancels a stream.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const isStreamRequest = (request: ClientRequest): request is StreamRequest =>
+  request._tag === "Subscribe" || request._tag === "Credit" || request._tag === "Cancel"
+
+/** The role that a client needs for a request. Streams only read, so every role may open them. */
+export const neededRoles = {
+  Propose: "writer",
+  OpenSession: "writer",
+  Session: "writer",
+  Query: "reader",
+  AwaitLeader: "reader"
+} as const satisfies Record<Exclude<ClientRequest, StreamRequest>["_tag"], CertificateRole>
+
+/** The reply to a command, the answer to a query, a `SessionAnswer`, or the leader's address. */
+export interface DoneAnswer {
+  readonly _tag: "Done"
+  readonly id: number
+  readonly bytes: Uint8Array
+}
+
+/** Why the request failed. */
+export interface FailedAnswer {
+  readonly _tag: "Failed"
+  readonly id: number
+  readonly reason: RaftErrorReason
+  /** The leader's address for clients, if another node leads and this node knows the address. */
+  readonly leaderAt: string | null
+}
+
+/** The next item of a stream. */
+export interface ItemAnswer {
+  readonly _tag: "Item"
+  readonly id: number
+  readonly bytes: Uint8Array
+}
+
+/** The node has ended a stream. */
+export interface EndAnswer {
+  readonly _tag: "End"
+  readonly id: number
+  readonly reason: RaftErrorReason
+}
+
+/**
+ * What a node sends to a client: a result, an error, or an item or the end of a stream.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ClientAnswer = DoneAnswer | FailedAnswer | ItemAnswer | EndAnswer
+
+/** Both ends need memory for each item, also for an empty one. */
+const itemOverheadBytes = 64
+
+/** The credit that an item uses. */
+export const creditOf = (item: Uint8Array): number => item.byteLength + itemOverheadBytes
+
+/**
+ * What a node sends to a client that has connected.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ServerHandshake {
+  readonly clusterName: ClusterName
+  /** The id of the cluster; `null` while the node belongs to none. */
+  readonly clusterId: ClusterId | null
+  readonly groupId: GroupId
+  /** The state machines that the node runs. A connection is for one of them. */
+  readonly machineNames: ReadonlyArray<string>
+  readonly nodeId: NodeId
+  /** The largest number of pending requests on one connection. Further ones fail with `Overloaded`. */
+  readonly maxClientRequests: number
+  /** The size of the largest command or other request. The client sends no larger ones. */
+  readonly maxCommandBytes: number
+  /** The leader's address for clients; `null` if this node is the leader, or does not know it. */
+  readonly leaderAt: string | null
+}
+
+/**
+ * Why a client that expects this cluster, group and state machine is refused, or `undefined`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const checkHello = (
+  wanted: Pick<ConnectOptions, "clusterId" | "clusterName" | "groupId" | "machineName">,
+  { clusterId, clusterName, groupId, machineNames, nodeId }: ServerHandshake
+): string | undefined => {
+  if (wanted.clusterName !== clusterName)
+    return `node ${nodeId} belongs to cluster ${clusterName}, but the client expects cluster ${wanted.clusterName}`
+  if (wanted.clusterId !== null && clusterId !== null && wanted.clusterId !== clusterId)
+    return `node ${nodeId} belongs to cluster ${clusterId}, but the client expects cluster ${wanted.clusterId}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
+  if (wanted.groupId !== groupId) return describeOtherGroup(wanted.groupId, nodeId, groupId)
+  return machineNames.includes(wanted.machineName)
+    ? undefined
+    : `group ${groupId} of node ${nodeId} runs the state machine ${machineNames.join(", ")}, but the client expects ${wanted.machineName}. Set the client's groupId to a group that runs ${wanted.machineName}, or check the endpoints`
+}
+
+const describeOtherGroup = (wanted: string, nodeId: string, served: string): string => {
+  const [expected, found] = [groupCountOf(wanted), groupCountOf(served)]
+  return expected === undefined || found === undefined || expected === found
+    ? `the client expects group ${wanted}, but node ${nodeId} belongs to group ${served}`
+    : `the client expects ${expected} groups, but the cluster of node ${nodeId} has ${found}. Set the client's count to ${found}, or check the endpoints`
+}

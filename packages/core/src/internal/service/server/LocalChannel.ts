@@ -1,0 +1,188 @@
+/**
+ * The channel to the node of this process. Its commands pass the same check as those of remote clients, but a node that
+ * does not lead forwards them. Its subscriptions are served like theirs, in the same turns.
+ */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
+import type { Caller } from "../../../Caller.ts"
+import {
+  type Answer,
+  type AskOptions,
+  invalidQuery,
+  type LocalState,
+  tryEager
+} from "../../machines/sessions/Channel.ts"
+import * as Proposals from "../../raft/calls/Proposals.ts"
+import type { ProposalKind } from "../../raft/model/LogEntry.ts"
+import type { LogIndex } from "../../raft/model/LogIndex.ts"
+import type { Subscribe } from "../../machines/model/Handler.ts"
+import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { Replica } from "../../machines/replica/Replica.ts"
+import { encodeApplied, toSessionAnswer } from "../../machines/replica/Replies.ts"
+import { creditOf } from "../ports/RaftClientTransport.ts"
+import { fromReason, type RaftError, type RaftErrorReason } from "../../../RaftError.ts"
+import type { NodeChannel } from "../../machines/sessions/Session.ts"
+import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
+import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
+import * as LocalSubscribers from "./LocalSubscribers.ts"
+import type { Machine } from "../../machines/definition/Machine.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import * as Requests from "../../machines/live/Requests.ts"
+import * as Envelope from "../../machines/model/Envelope.ts"
+
+export interface LocalChannel extends NodeChannel {
+  /** With a `caller`, the state machine's rules decide whether it may ask. */
+  readonly query: (
+    query: Uint8Array,
+    options?: AskOptions,
+    caller?: Caller
+  ) => Effect.Effect<Answer, RaftError>
+  readonly local: () => LocalState
+}
+
+export const make = (node: RunningNode, replica: Replica, streams: ClientStreams): LocalChannel => {
+  const { machine } = replica
+  const { config, owner } = node
+  const local: LocalState = {
+    read: (f, { consistency } = {}) =>
+      Effect.mapError(
+        node.readState(
+          replica,
+          f,
+          consistency === "stale" ? undefined : { mayUseLease: consistency === "lease" }
+        ),
+        fromReason
+      ),
+    follow: LocalSubscribers.make(node, replica),
+    view: replica.view,
+    isRetry: (command, caller) => replica.keys.has(Envelope.parse(command).key, caller),
+    apisDiffer: node.releases.apisDiffer
+  }
+  const channel: LocalChannel = {
+    propose: (command) => Effect.map(proposeCommand(node, machine, command), ({ reply }) => reply),
+    proposeRecord: (record) =>
+      Effect.mapBoth(
+        propose(
+          node,
+          machine,
+          "Session",
+          SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
+        ),
+        { onFailure: fromReason, onSuccess: toSessionAnswer }
+      ),
+    query: makeQuery(machine, local, config),
+    subscribe: ({ request }) =>
+      Stream.unwrap(
+        Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) =>
+          subscribe(streams, node.subscribeTo(replica), bytes)
+        )
+      ),
+    local: () => local,
+    attributes: () => ({ "raft.group": owner.groupId, "raft.node": owner.nodeId })
+  }
+  return replica === node.migrationGate.pending
+    ? afterMigrations(channel, Effect.mapError(node.migrationGate.wait, fromReason))
+    : channel
+}
+
+/** Lets streams wait for the migrations of this binary. Reads wait in `readState`, and commands in `propose`. */
+const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
+  const local: LocalState = {
+    ...channel.local(),
+    follow: (query, caller) => Stream.unwrap(Effect.as(wait, channel.local().follow(query, caller)))
+  }
+  return {
+    ...channel,
+    subscribe: (options) => Stream.unwrap(Effect.as(wait, channel.subscribe(options))),
+    local: () => local
+  }
+}
+
+const propose = (
+  node: RunningNode,
+  machine: Machine,
+  kind: ProposalKind,
+  payload: Uint8Array
+): Effect.Effect<Proposals.Applied, RaftErrorReason> =>
+  Effect.suspend(() => {
+    const { pending, wait } = node.migrationGate
+    if (pending?.machine.id === machine.id) return Effect.andThen(wait, propose(node, machine, kind, payload))
+    const checked = node.check({ kind, machine: machine.id, payload })
+    return "_tag" in checked ? Effect.fail(checked) : Proposals.propose(node, checked)
+  })
+
+/**
+ * Proposes a command without a session, and returns the reply with its index. A forwarded reply arrives encoded. A local
+ * one is encoded too, so that a reply that violates its Schema fails the call on every node.
+ */
+export const proposeCommand = (
+  node: RunningNode,
+  machine: Machine,
+  command: Uint8Array
+): Effect.Effect<{ readonly index: LogIndex; readonly reply: Uint8Array }, RaftError> =>
+  Effect.matchEffect(propose(node, machine, "Command", command), {
+    onFailure: (reason) => Effect.fail(fromReason(reason)),
+    onSuccess: (applied) => {
+      const reply = encodeApplied(machine, applied)
+      return reply instanceof Uint8Array
+        ? Effect.succeed({ index: applied.index, reply })
+        : Effect.fail(fromReason(reply))
+    }
+  })
+
+/** Answers queries from a state in this process, with the size limit that a remote client has. */
+const makeQuery =
+  (machine: Machine, { read }: LocalState, { maxCommandBytes }: ResolvedConfig): LocalChannel["query"] =>
+  (query, options, caller) => {
+    if (query.byteLength > maxCommandBytes)
+      return Effect.fail(
+        invalidQuery(
+          `it takes ${query.byteLength} bytes; at most ${maxCommandBytes} are allowed (maxCommandBytes)`
+        )
+      )
+    const ask = options?.definition === machine.definition ? Requests.askInProcess : Requests.ask
+    return Effect.flatten(
+      read((applied) => tryEager(() => ask(machine, applied, query, caller), invalidQuery), options)
+    )
+  }
+
+/** How much is taken from the state machine before the consumer asks for it. */
+const windowBytes = 64 * 1024
+
+/** Each has a connection of its own, so the number of streams is not limited. */
+const id = 1
+
+const subscribe = (
+  streams: ClientStreams,
+  open: Subscribe,
+  request: Uint8Array
+): Stream.Stream<Uint8Array, RaftError> =>
+  Stream.suspend(() => {
+    let connection: ConnectionStreams
+    return Stream.callback<Uint8Array, RaftError>((queue) =>
+      Effect.acquireRelease(
+        Effect.sync(() => {
+          connection = streams.accept(
+            {
+              answer: (answer) => {
+                if (answer._tag === "Item") Queue.offerUnsafe(queue, answer.bytes)
+                else if (answer._tag === "End")
+                  Queue.failCauseUnsafe(queue, Cause.fail(fromReason(answer.reason)))
+              }
+            },
+            open
+          )
+          connection.take({ _tag: "Subscribe", id, creditBytes: windowBytes, request })
+        }),
+        () => Effect.sync(() => connection.closeAll())
+      )
+    ).pipe(
+      Stream.mapArray((items) => {
+        const creditBytes = items.reduce((total, item) => total + creditOf(item), 0)
+        connection.take({ _tag: "Credit", id, creditBytes })
+        return items
+      })
+    )
+  })
