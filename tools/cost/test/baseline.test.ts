@@ -25,7 +25,7 @@ it("a count that is 3 % above the baseline passes", () => {
 it("a count that is higher fails with the case, the counter and the files whose calls rose", () => {
   const [failure] = Baseline.compare(baseline(), baseline({ fibers: 2, [applier]: 23 })).failures
   expect(failure).toContain("put-64: fibers per operation rose from 1 to 2")
-  expect(failure).toMatch(/\+3 +packages\/core\/src\/internal\/replica\/Applier.ts/)
+  expect(failure).toMatch(/\+3 +packages\/core\/src\/internal\/raft\/node\/Applier.ts/)
   expect(failure).not.toContain("Queue.js")
 })
 

@@ -1,0 +1,51 @@
+/** Runs the linter with the rules of the floors on small files that import upward and downward. */
+import { spawnSync } from "node:child_process"
+import * as fs from "node:fs"
+import * as os from "node:os"
+import * as path from "node:path"
+import { expect, it, onTestFinished } from "vitest"
+import { overrides } from "../floors.ts"
+
+const upward = {
+  "internal/raft/node/A.ts": "../../machines/replica/Replica.ts",
+  "internal/raft/node/B.ts": "../../../StateMachine.ts",
+  "internal/raft/node/C.ts": "../../../Caller.ts",
+  "internal/raft/node/D.ts": "@effect-raft/core/StateMachine",
+  "internal/raft/consensus/A.ts": "../node/Node.ts",
+  "internal/raft/unlisted/A.ts": "../../service/node/Wiring.ts",
+  "internal/raft/A.ts": "../../RaftNode.ts",
+  "internal/machines/host/A.ts": "../../service/node/Wiring.ts",
+  "internal/machines/host/B.ts": "../../../RaftNode.ts",
+  "internal/service/node/A.ts": "../../../index.ts",
+  "RaftError.ts": "./internal/machines/model/Handler.ts",
+  "Monotonic.ts": "./StateMachine.ts",
+  "../test/register.test.ts": "../src/StateMachine.ts"
+}
+
+const downward = {
+  "internal/raft/node/Z.ts": "../../../RaftError.ts",
+  "internal/machines/model/Z.ts": "../../raft/node/Node.ts",
+  "internal/service/ports/Z.ts": "../../raft/node/Node.ts",
+  "internal/service/node/Z.ts": "../../../RaftNode.ts",
+  "Caller.ts": "./CertificateRole.ts"
+}
+
+it("the linter refuses each import of a type from above, also by way of a public module", () => {
+  const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "floors-")))
+  onTestFinished(() => fs.rmSync(root, { recursive: true }))
+  const toPath = (file: string) => path.join(root, "packages/core/src", file)
+  fs.writeFileSync(path.join(root, ".oxlintrc.json"), JSON.stringify({ overrides }))
+  for (const [file, target] of Object.entries({ ...upward, ...downward })) {
+    fs.mkdirSync(path.dirname(toPath(file)), { recursive: true })
+    fs.writeFileSync(toPath(file), `import type { A } from "${target}"\nexport type B = A\n`)
+  }
+  const linter = path.join(import.meta.dirname, "../../../node_modules/oxlint/bin/oxlint")
+  const { stdout } = spawnSync(process.execPath, [linter, "--format", "json"], {
+    cwd: root,
+    encoding: "utf8"
+  })
+  const { diagnostics } = JSON.parse(stdout) as { diagnostics: Array<{ filename: string }> }
+  expect(new Set(diagnostics.map(({ filename }) => path.resolve(root, filename)))).toEqual(
+    new Set(Object.keys(upward).map(toPath))
+  )
+})
