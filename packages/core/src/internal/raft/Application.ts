@@ -47,7 +47,7 @@ export interface Application {
   readonly copyForPeer?: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
 
   /** A batch is applied. No snapshot has removed its entries yet, and no caller has its reply, so none has stopped the node. */
-  readonly onApplied?: (log: RaftLog, appliedIndex: LogIndex, beganMillis: number) => void
+  readonly onApplied?: (log: RaftLog, appliedIndex: LogIndex, beganMillis: number, endMillis: number) => void
   /** The actor has completed a turn, and sent its messages. */
   readonly onTurn?: (turn: Turn) => void
   /** Gets each message that does not concern the rules. Returns `false` to leave it to Raft. */

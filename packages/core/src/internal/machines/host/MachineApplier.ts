@@ -135,9 +135,9 @@ export const make = (
 
   return {
     apply: applyCommitted,
-    onApplied: (log, appliedIndex, beganMillis) => {
+    onApplied: (log, appliedIndex, beganMillis, endMillis) => {
       // A slow command uses up the time slice, so it is the last one of its batch.
-      node.slowSteps.check("a command", beganMillis, node.nowMillis())
+      node.slowSteps.check("a command", beganMillis, endMillis)
       node.archive.current?.onApplied(log, appliedIndex)
       startCheck.onBatchEnd()
       for (const index of notApplied) {

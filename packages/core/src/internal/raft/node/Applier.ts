@@ -90,6 +90,7 @@ export class Applier {
     const last = LogIndex.min(commitIndex, LogIndex.plus(first, maxBatchEntries - 1))
     const answers: Array<readonly [PendingProposal, Applied]> = []
     const beganMillis = nowMillis()
+    let endMillis = beganMillis
     try {
       for (const block of RaftLog.blocksBetween(log, first, last)) {
         const blockEnd = LogEntry.lastIndex(block)
@@ -102,12 +103,13 @@ export class Applier {
           const proposal = proposals.take(entry, beganMillis)
           if (proposal !== undefined) answers.push([proposal, { index, term: entry.term, reply }])
           tracer.onApplied?.(entry, reply)
-          if (nowMillis() - beganMillis >= TimeSlice.sliceMillis) return undefined
+          endMillis = nowMillis()
+          if (endMillis - beganMillis >= TimeSlice.sliceMillis) return undefined
         }
       }
       return undefined
     } finally {
-      application.onApplied?.(log, this.applied, beganMillis)
+      application.onApplied?.(log, this.applied, beganMillis, endMillis)
       // Callers are answered after the batch, because completing a Deferred runs them. They get their answers even if
       // the machine has failed on a later entry.
       for (const [{ outcome }, applied] of answers) {
