@@ -5,6 +5,7 @@
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { build } from "rolldown"
+import { childPlugin } from "./child.ts"
 import { writeLicences } from "./licences.ts"
 import { buildLearn, dashboardModule } from "./site.ts"
 
@@ -31,6 +32,7 @@ const { output } = await build({
   platform: "node",
   logLevel: "warn",
   plugins: [
+    childPlugin,
     {
       name: "dashboard",
       load: (id) =>

@@ -18,6 +18,7 @@
 import type * as Contract from "@effect-raft/core/Contract"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import { Feature } from "@effect-raft/core/unstable"
+import type * as Duration from "effect/Duration"
 import type * as Schema from "effect/Schema"
 import * as MigrationFolder from "./internal/files/MigrationFolder.ts"
 import * as Drizzle from "./internal/sql/Drizzle.ts"
@@ -152,11 +153,17 @@ export const Service =
       /** As in `StateMachine.Service`. */
       readonly crons?: NoInfer<StateMachine.Crons<StateMachine.Items<CN, CP> | StateMachine.Items<JN, JP>>>
       /**
-       * How many rows of tables and recursions one query may visit before it fails with `QueryTooExpensive`. Default:
-       * 250,000. It also limits the reading statements of a command, and an `allow`, which denies the call beyond it. The
-       * guide lists what is not counted.
+       * How many rows of tables and recursions a query may visit on the event loop before it fails with `QueryTooExpensive`.
+       * Default: 250,000. A statement that visits more than 5,000 rows usually continues in a child process, where only
+       * `queryTimeout` applies. Live queries cannot do that. Neither can the reading statements of a command, nor an `allow`,
+       * which denies the call beyond the limit.
        */
       readonly maxQueryRows?: number
+      /**
+       * How long a query with slow statements may take, with its wait for the child process, before it fails with
+       * `QueryTooExpensive`. Default: 10 seconds; at most an hour.
+       */
+      readonly queryTimeout?: Duration.Input
       /**
        * Deterministic functions for statements that only read, not for a write or a migration. Names are in lower case.
        */

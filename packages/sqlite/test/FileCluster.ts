@@ -20,7 +20,23 @@ export const make = Effect.fnUntraced(function* (
   config?: RaftConfig.RaftConfig
 ) {
   const root = yield* temporaryDirectory
-  const transport = Layer.succeedContext(yield* Layer.build(Layer.fresh(RaftTransport.layerMemory)))
+  const network = Context.get(
+    yield* Layer.build(Layer.fresh(RaftTransport.layerMemory)),
+    RaftTransport.RaftTransport
+  )
+  /** The nodes that lose all messages to them. */
+  const deaf = new Set<string>()
+  const transport = Layer.succeed(RaftTransport.RaftTransport, {
+    ...network,
+    open: ({ handler, ...options }) =>
+      network.open({
+        ...options,
+        handler: {
+          ...handler,
+          onMessage: (from, message) => deaf.has(options.nodeId) || handler.onMessage(from, message)
+        }
+      })
+  })
   const parent = yield* Effect.scope
   const members = Object.fromEntries(nodeIds.map((id) => [id, id]))
   const running = new Map<
@@ -78,5 +94,5 @@ export const make = Effect.fnUntraced(function* (
     (id) => running.get(id!)!.node
   )
 
-  return { directoryOf, hanging, start, stop, leader }
+  return { deaf, directoryOf, hanging, start, stop, leader }
 })

@@ -25,7 +25,7 @@ const raftAdvice: Record<RaftTag, string> = {
   InvalidQuery: "Fix the caller.",
   InvalidReply: "Update the caller.",
   ApiMismatch: "Finish the deploy; retry.",
-  QueryTooExpensive: "Add an index.",
+  QueryTooExpensive: "Add an index, or ask for less.",
   IdempotencyKeyReused: "Use a new key.",
   QueryStalled: "Retry only a fast query.",
   InvalidArgument: "Fix the caller.",

@@ -81,9 +81,25 @@ export const limits = (): string =>
       ["SQL result size", limit("sqlite/sql/Values", "maxResultBytes"), "statement fails"],
       ["SQL recursion rows", limit("sqlite/sql/Recursion", "maxRows"), "statement fails"],
       [
-        "rows visited by a SQL handler, by default",
+        "rows visited by a SQL handler on the event loop (`maxQueryRows`), by default",
         limit("sqlite/sql/RowBudget", "defaultMaxRows"),
         "call fails"
+      ],
+      [
+        "rows visited by one statement of a query",
+        limit("sqlite/sql/QueryRuns", "slowRows"),
+        "continues in the child process"
+      ],
+      [
+        "slow statements per query",
+        limit("sqlite/sql/QueryRuns", "maxSlowStatements"),
+        "run on the event loop"
+      ],
+      ["slow queries per node", limit("sqlite/files/SlowQueries", "maxSlowQueries"), "`Overloaded`"],
+      [
+        "milliseconds of a slow query (`queryTimeout`), by default",
+        limit("sqlite/sql/Machine", "defaultQueryTimeoutMillis"),
+        "`QueryTooExpensive`"
       ],
       ["statements per SQL command", limit("sqlite/sql/Recording", "maxStatements"), "command fails"],
       ["database growth per SQL command", limit("sqlite/sql/Recording", "maxGrowthBytes"), "command fails"],

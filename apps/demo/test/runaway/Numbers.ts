@@ -7,6 +7,7 @@ export class Numbers extends SqlMachine.Service<Numbers>()("test/Numbers", {
     `CREATE TABLE t (id INTEGER PRIMARY KEY, v INT);
     WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 100000) INSERT INTO t SELECT i, i FROM n`
   ],
+  queryTimeout: "1 second",
   commands: {
     Add: {
       apply: (sql) => {

@@ -154,6 +154,16 @@ describe("a leader whose own disk hangs", () => {
     expect(leadsFor(node, 20).role).toBe("Follower")
   })
 
+  it("does not count the time in which slow queries block its event loop, but still notices a disk that hangs", () => {
+    const node = leader({ term: 4 }).withSlowDisk().heartbeatDue().proposes("a")
+    const isBlocked = () =>
+      node
+        .waits(70)
+        .receives("n2", Build.accepted({ term: 4, match: 1 }))
+        .heartbeatDue().role
+    expect(Array.from({ length: 5 }, isBlocked)).toEqual(["Leader", "Leader", "Leader", "Leader", "Follower"])
+  })
+
   it("keeps its role while there is nothing to write", () => {
     expect(leadsFor(leader({ term: 4 }).withSlowDisk(), 1000).role).toBe("Leader")
   })

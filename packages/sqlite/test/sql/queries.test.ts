@@ -75,15 +75,15 @@ const Numbers = define("Numbers", {
     }
   }
 })
-const count = { text: "SELECT count(*) FROM t" }
+const count = { text: "SELECT count(id) FROM t" }
 
 it.effect("local and remote callers and subscribers get the error, and allow has its own budget", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Numbers, { size: 1 })
-    const reason = new QueryTooExpensive({ bound: "maxQueryRows", limit: 100 })
+    const reason = { _tag: "QueryTooExpensive", bound: "maxQueryRows", limit: 100, method: "Ask" }
     for (const { Ask } of [cluster.at(Numbers, "n1"), cluster.remote(Numbers, "n1")])
       for (const call of [Ask(count), Stream.runDrain(Ask.changes(count))])
-        expect((yield* cluster.drive(Effect.flip(call))).reason).toEqual(reason)
+        expect((yield* cluster.drive(Effect.flip(call))).reason).toMatchObject(reason)
     const asAnn = Effect.provideService(Caller.Current, { kind: "client", id: "ann" })
     expect(yield* asAnn(cluster.at(Numbers, "n1").Ask({ text: `${count.text} WHERE id <= 60` }))).toBe(60)
   })

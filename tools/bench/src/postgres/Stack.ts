@@ -1,4 +1,5 @@
 /** All servers of one side: three bundled Node processes that serve `Api.ts`, and on PostgreSQL's side the database. */
+import type { Plugin } from "rolldown"
 import * as Effect from "effect/Effect"
 import { sumAll } from "effect/Number"
 import * as NodePath from "node:path"
@@ -32,10 +33,14 @@ export interface Stack {
 const bundle = (directory: string, name: string) =>
   Effect.promise(async () => {
     const { build } = await import("rolldown")
+    // The build tools are not part of this TypeScript project.
+    const tool = new URL("../../../build/child.ts", import.meta.url).href
+    const { childPlugin } = (await import(tool)) as { readonly childPlugin: Plugin }
     const dir = NodePath.join(directory, name)
     await build({
       input: NodePath.join(import.meta.dirname, `${name}.ts`),
       platform: "node",
+      plugins: [childPlugin],
       // graphile-worker loads it only for a configuration file in TypeScript.
       external: ["typescript"],
       output: { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }

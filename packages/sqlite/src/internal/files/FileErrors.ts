@@ -45,6 +45,8 @@ export const toStorageError =
     return ioFailed(operation, location, explanation === undefined ? message : `${explanation} (${message})`)
   }
 
+export const isDamage = (cause: unknown): boolean => damageCodes.includes(codeOf(cause))
+
 /** Whether SQLite could not read this node's copy, so that another node may well answer. */
 export const isUnreadable = (cause: unknown): boolean => [10, ...damageCodes].includes(codeOf(cause))
 

@@ -20,6 +20,7 @@ import * as Disk from "./Disk.ts"
 import { attempt, damaged, isUnreadable, toStorageError } from "./FileErrors.ts"
 import * as Generation from "./Generation.ts"
 import * as Position from "./Position.ts"
+import * as SlowQueries from "./SlowQueries.ts"
 
 export const onDisk = (limits: Generation.WalLimits = Generation.defaultLimits): OnDisk<Database> => ({
   open: (directory) => open(directory, limits)
@@ -96,12 +97,16 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
     copying.withPermit(Effect.andThen(Scope.close(scope, Exit.void), Disk.orWarn(Disk.removeDatabase(path))))
   // A Scope that is being closed here is not closed again at the end, so the end has to wait for it.
   yield* Queue.take(replaced).pipe(
+    // Windows cannot remove a file that a slow query still reads.
+    Effect.tap(({ readers }) => readers.awaitNone),
     Effect.flatMap((generation) => Effect.uninterruptible(retire(generation))),
     Effect.forever,
     Effect.forkScoped
   )
   /** A generation that `install` has made durable, and that is not in use yet. */
   let installed: typeof current | undefined
+
+  database.onSlowQuery = yield* SlowQueries.make(database, () => current)
 
   let temporaries = 0
   /** A name whose files are removed when the Scope closes. */

@@ -9,6 +9,7 @@ import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
+import type * as Scope from "effect/Scope"
 import * as Sqlite from "../sql/Sqlite.ts"
 import * as ComputedIndexes from "./ComputedIndexes.ts"
 import * as Copies from "./Copies.ts"
@@ -21,8 +22,21 @@ import * as Thread from "./Thread.ts"
 export interface WalLimits {
   /** A checkpoint begins at this size. Commands wait for it when the WAL has grown by twice as much again. */
   readonly checkpointFrames: number
-  /** Commands wait for a copy at this size. */
+  /** Commands wait for a copy or a slow query at this size. */
   readonly maxFramesDuringCopy: number
+}
+
+/** For connections that read an earlier commit while commands continue. Until they end, the WAL can only grow. */
+export interface Readers {
+  /** Registers a reader until the Scope closes. */
+  readonly pin: Effect.Effect<void, never, Scope.Scope>
+  readonly awaitNone: Effect.Effect<void>
+  readonly isWalLarge: () => boolean
+  /**
+   * Readers that follow each other without a gap would keep the WAL from ever being reset, so each runs this first. Only commits
+   * advance a checkpoint, and an idle node makes none by itself.
+   */
+  readonly resetLargeWal: (commit: Effect.Effect<void>) => Effect.Effect<void>
 }
 
 /** 16 MiB and 1 GiB. */
@@ -51,26 +65,30 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
     attempt("open", path, () => new (Sqlite.load().DatabaseSync)(path, { timeout: 10_000 })),
     (opened) => Disk.orWarn(attempt("close", path, () => opened.close()))
   )
-  // Large sorts and the journals of large commands spill into unnamed files. Their directory is one for the whole process.
-  const spill = `PRAGMA temp_store_directory = '${Disk.join(path, "..").replaceAll("'", "''")}'`
+  const spill = Sqlite.spillBeside(path)
   yield* attempt("open", path, () => db.exec(`${settings}; PRAGMA cache_size = -${cacheKibibytes}; ${spill}`))
   // It stays open, because only a descriptor that was open when a write failed is told so.
   const wal = yield* Disk.open(`${path}-wal`, "r+")
-  const notCopying = yield* Latch.make(true)
+  const unpinned = yield* Latch.make(true)
+  let pins = 0
+  /** The size of the WAL after the last commit. */
+  let frames = 0
   let running: { readonly fiber: Fiber.Fiber<void, StorageError>; readonly beganAtFrames: number } | undefined
 
   const pragma = (text: string, column: string) => Number(db.prepare(`PRAGMA ${text}`).get()?.[column])
   const pageBytes = yield* attempt("open", path, () => pragma("page_size", "page_size"))
+
+  const readFrames = attempt("checkpoint", path, () => (frames = pragma("wal_checkpoint(NOOP)", "log")))
 
   /**
    * The first write after a complete checkpoint resets the WAL and fsyncs it. That must not happen on the event loop, and
    * it cannot while the transaction of the commands is older than the checkpoint: `begin` opens it.
    */
   const boundWal = Effect.fnUntraced(function* (begin: () => void) {
-    const frames = yield* attempt("checkpoint", path, () => pragma("wal_checkpoint(NOOP)", "log"))
+    yield* readFrames
     if (running === undefined) {
-      if (frames >= limits.maxFramesDuringCopy) yield* notCopying.await
-      if (frames < limits.checkpointFrames || !notCopying.isOpen()) return
+      if (frames >= limits.maxFramesDuringCopy) yield* unpinned.await
+      if (frames < limits.checkpointFrames || !unpinned.isOpen()) return
       yield* attempt("checkpoint", path, begin)
       running = { fiber: yield* Effect.forkIn(thread.exec(checkpoint), scope), beganAtFrames: frames }
       return
@@ -79,12 +97,31 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
     if (fiber.pollUnsafe() === undefined && frames < beganAtFrames + 2 * limits.checkpointFrames) return
     yield* Fiber.join(fiber)
     running = undefined
-    if (!db.isTransaction) yield* thread.exec(`${checkpoint}; ${Position.rewrite}`)
+    if (db.isTransaction) return
+    yield* thread.exec(`${checkpoint}; ${Position.rewrite}`)
+    yield* readFrames
   })
+
+  const readers: Readers = {
+    pin: Effect.acquireRelease(
+      Effect.sync(() => void (pins++ === 0 && unpinned.closeUnsafe())),
+      () => Effect.sync(() => --pins === 0 && unpinned.openUnsafe())
+    ),
+    awaitNone: unpinned.await,
+    isWalLarge: () => frames >= limits.checkpointFrames,
+    resetLargeWal: Effect.fnUntraced(function* (commit) {
+      // The first commit begins a checkpoint, unless one is running, and the next one completes it.
+      for (let commits = 0; commits < 2 && pins === 0 && readers.isWalLarge(); commits++) {
+        if (running !== undefined) yield* Fiber.await(running.fiber)
+        yield* commit
+      }
+    })
+  }
 
   return {
     db,
     boundWal,
+    readers,
     /** Run it before the first transaction. The position stays, and from then on names this version of SQLite. */
     rebuildIndexes: (writtenBy: Engine, position: Uint8Array) =>
       ComputedIndexes.rebuild(thread, writtenBy, thread.get(Position.write, ...Position.toValues(position))),
@@ -97,10 +134,6 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
     flush: wal.sync,
     /** One at a time. */
     copyTo: (target: string, onPinned?: Effect.Effect<void>) =>
-      Effect.acquireUseRelease(
-        notCopying.close,
-        () => Copies.copyLastCommit(path, target, onPinned),
-        () => notCopying.open
-      )
+      Effect.scoped(Effect.andThen(readers.pin, Copies.copyLastCommit(path, target, onPinned)))
   }
 })

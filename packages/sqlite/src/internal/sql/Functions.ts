@@ -1,8 +1,6 @@
 /** Replaces SQLite's functions for time and random numbers with ones that return the same on every node, and adds those of the machine. */
 import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from "node:sqlite"
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
-import * as Clock from "effect/Clock"
-import * as Fiber from "effect/Fiber"
 import * as Rules from "./Rules.ts"
 import type { Value } from "./Sql.ts"
 import * as Sqlite from "./Sqlite.ts"
@@ -14,8 +12,8 @@ export type Entry = Pick<ApplyMeta, "timestampMillis"> & { readonly index: numbe
 export interface Environment {
   /** The log entry that is being applied; `undefined` in a query. */
   entry: Entry | undefined
-  /** The running query, and its time once it has asked for it. */
-  query: { readonly isLive: boolean; nowMillis?: number } | undefined
+  /** The running query. Its time is the same in all its statements. */
+  query: { readonly nowMillis: () => number } | undefined
   /** How many random numbers it has taken. */
   draws: number
   /** The functions that an index or a generated column calls. */
@@ -60,12 +58,7 @@ export const replace = (db: DatabaseSync, environment: Environment): void => {
     const { entry, query } = environment
     if (entry !== undefined) return entry.timestampMillis
     if (query === undefined) throw new Error("only a command or a query can use the current time")
-    if (query.isLive)
-      throw new Error(
-        "a live query cannot use the current time, because its answer would go stale; put the time into its payload"
-      )
-    const clock = Fiber.getCurrent()?.getRef(Clock.Clock) ?? Clock.Clock.defaultValue()
-    return (query.nowMillis ??= clock.currentTimeMillisUnsafe())
+    return query.nowMillis()
   }
   const now = () => new Date(nowMillis()).toISOString()
   /** 64 bits by SplitMix64. They are not secret. */

@@ -2,7 +2,9 @@
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { type Migration, Feature } from "@effect-raft/core/unstable"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
@@ -40,6 +42,7 @@ export interface Definition {
   readonly queries?: Readonly<Record<string, Query>>
   readonly functions?: Readonly<Record<string, (...values: Array<never>) => Value>>
   readonly maxQueryRows?: number
+  readonly queryTimeout?: Duration.Input
 }
 
 const definitionKeys = [
@@ -50,8 +53,11 @@ const definitionKeys = [
   "crons",
   "queries",
   "functions",
-  "maxQueryRows"
+  "maxQueryRows",
+  "queryTimeout"
 ]
+
+const defaultQueryTimeoutMillis = 10_000
 
 const reportsKey = "~effect-raft/sqlite/reports"
 
@@ -77,6 +83,7 @@ export const make = (name: string, definition: Definition): object => {
     )
   if (typeof maxQueryRows !== "number" || !(maxQueryRows >= 1))
     throw new Error(`${name}: maxQueryRows must be a number of at least 1, or Infinity`)
+  const timeoutMillis = toTimeoutMillis(name, definition.queryTimeout ?? defaultQueryTimeoutMillis)
   const migrations = toMigrations(name, definition.migrations)
   const functions = toFunctions(name, definition.functions)
   /** The statements that each handler has run in this process. */
@@ -85,6 +92,7 @@ export const make = (name: string, definition: Definition): object => {
     const texts = new Set<string>()
     statements.set(tag, texts)
     return {
+      name: tag,
       functions,
       onPrepared: (text) => {
         if (texts.size < maxStatements) texts.add(text)
@@ -119,7 +127,7 @@ export const make = (name: string, definition: Definition): object => {
     crons,
     [Feature.cronsKey]: definition[Feature.cronsKey],
     queries: Record.map(queries, (query, tag) => {
-      const handler = makeHandler(tag)
+      const handler = { ...makeHandler(tag), timeoutMillis }
       return {
         ...query,
         allow: toRule(`${tag}.allow`, query.allow),
@@ -144,6 +152,12 @@ export const make = (name: string, definition: Definition): object => {
     return Scans.findDependencies(scripts, mayBeLive, functions)
   }
   return Object.assign(machine, { [reportsKey]: { fullScans, dependencies } satisfies Reports })
+}
+
+const toTimeoutMillis = (machine: string, given: Duration.Input): number => {
+  const millis = Option.match(Duration.fromInput(given), { onNone: () => 0, onSome: Duration.toMillis })
+  if (millis >= 1 && millis <= 3_600_000) return millis
+  throw new Error(`${machine}: queryTimeout must be a duration from 1 ms to 1 hour, such as "30 seconds"`)
 }
 
 const isNamedMigration = Schema.is(Schema.Struct({ name: Schema.String, sql: Schema.String }))

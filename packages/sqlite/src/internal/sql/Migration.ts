@@ -12,7 +12,7 @@ import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
 import * as Sqlite from "./Sqlite.ts"
 import type { Interceptor, Prepared } from "./Statements.ts"
-import * as Values from "./Values.ts"
+import * as Errors from "./Errors.ts"
 
 export interface Connection {
   readonly db: DatabaseSync
@@ -41,7 +41,7 @@ export const run = (connection: Connection, scripts: ReadonlyArray<string>): voi
     try {
       if (script !== "") runAndCheck(connection, script)
     } catch (cause) {
-      throw Values.isFault(cause) ? cause : new ScriptFailed(at, cause)
+      throw Errors.isFault(cause) ? cause : new ScriptFailed(at, cause)
     }
   }
 }
@@ -151,7 +151,7 @@ const runStatement = (
     if (keyword === "ALTER" && /\bAS\s*\(/i.test(Rules.mask(text))) checkGeneratedColumns(connection.db)
     return text.length
   } catch (cause) {
-    if (Values.isFault(cause)) throw cause
+    if (Errors.isFault(cause)) throw cause
     const start = text
       .slice(masked.search(/[^\s;]/))
       .replaceAll(/\s+/g, " ")

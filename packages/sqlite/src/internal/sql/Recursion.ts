@@ -14,7 +14,7 @@ const maxRows = 1_000_000
 const [start, step] = [`${Rules.reservedPrefix}start`, `${Rules.reservedPrefix}step`]
 
 /** In a query, the rows of all recursions also count against its `budget`. */
-export const install = (db: DatabaseSync, budget: RowBudget): void => {
+export const install = (db: DatabaseSync, budget?: RowBudget): void => {
   /** For each recursion of the running statement, by its number. */
   const rows: Array<number> = []
   db.function(start, { directOnly: true }, (number) => {
@@ -22,7 +22,7 @@ export const install = (db: DatabaseSync, budget: RowBudget): void => {
     return null
   })
   db.function(step, { directOnly: true }, (number) => {
-    budget.spend()
+    budget?.spend()
     if (++rows[number as number]! <= maxRows) return 0
     throw new Error(
       `a recursion has more than ${maxRows} rows; if the data can have a cycle, use UNION instead of UNION ALL, or limit the depth`

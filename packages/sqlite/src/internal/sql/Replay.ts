@@ -9,7 +9,7 @@ import type { Difference } from "@effect-raft/core/unstable"
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { Database } from "./Database.ts"
 import * as DeferredKeys from "./DeferredKeys.ts"
-import * as Values from "./Values.ts"
+import * as Errors from "./Errors.ts"
 import * as Writes from "./Writes.ts"
 
 type OnDifference = (difference: Difference) => void
@@ -73,8 +73,8 @@ const runStatement = (database: Database, { draws, text, values }: Writes.Write)
   } catch (thrown) {
     const cause = database.toOwnMistake(thrown)
     // If SQLite has ended the transaction, earlier commands are undone.
-    if (Values.isFault(cause) || !database.db.isTransaction) throw cause
-    const violation = Values.violationOf(cause)
+    if (Errors.isFault(cause) || !database.db.isTransaction) throw cause
+    const violation = Errors.violationOf(cause)
     return violation === 0
       ? { error: messageOf(cause) }
       : { violation, changes: database.transaction.lastChanges(), checksum: capture.checksum }

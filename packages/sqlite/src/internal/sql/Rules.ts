@@ -169,6 +169,7 @@ export interface Findings {
   isSearching: boolean
   /** It reads a column named `rank`, as FTS5 tables have one. */
   readsRank: boolean
+  readsVirtualTable: boolean
   writes: boolean
   refusal: string | undefined
 }

@@ -15,6 +15,10 @@ export const describeEngine = (): Engine => ({
   runtime: `Node.js ${process.versions.node}`
 })
 
+/** Large sorts and the journals of large commands spill into unnamed files. Their directory is one for the whole process. */
+export const spillBeside = (path: string): string =>
+  `PRAGMA temp_store_directory = '${process.getBuiltinModule("node:path").dirname(path).replaceAll("'", "''")}'`
+
 interface Runtime {
   readonly version?: string
   readonly versions?: Readonly<Record<string, string | undefined>>

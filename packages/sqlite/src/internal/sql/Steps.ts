@@ -70,3 +70,9 @@ export const expand = (
   )
   return { source: String.raw({ raw: text }, ...lists.map(toPlaceholders)), values: lists.flat() }
 }
+
+/** Stands in for a statement whose rows are known. Each use gets its own copy, because a handler may change what it gets. */
+export const fromRows = (rows: ReadonlyArray<Values.Row>): StatementSync => {
+  const copy = (row: Values.Row) => row.map((value) => (value instanceof Uint8Array ? value.slice() : value))
+  return { get: () => rows[0] && copy(rows[0]), iterate: () => rows.map(copy).values() } as never
+}

@@ -47,6 +47,8 @@ export interface DiskSnapshots {
   readonly isLogHeld: () => boolean
   /** Commits what is applied, when the log is durable up to there. */
   readonly commit: Effect.Effect<void, StorageError>
+  /** Like `commit`, but also if no entry was applied since the last one. */
+  readonly commitAgain: Effect.Effect<void, StorageError>
   /** Call it after every turn: wakes a commit that waits for the log to be durable. */
   readonly onTurn: () => void
   /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
@@ -89,17 +91,19 @@ export const make = (
     return Effect.andThen(persisted.await, awaitDurableLog)
   })
 
-  const position = () => {
+  const position = (isRepeated = false) => {
     const { configurations, log } = node.state()
     const index = applier.appliedIndex()
     // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer known.
     const isKnown = index >= log.base.index && Snapshotter.hasMembershipAt(configurations, index)
-    return isKnown && index > disk.index ? replicas.position(describe) : undefined
+    return isKnown && (index > disk.index || (isRepeated && index === disk.index))
+      ? replicas.position(describe)
+      : undefined
   }
 
   /** Commits, and runs `then` before the next entry is applied. */
-  const commitThen = <A>(then: () => A) =>
-    disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(position)), Effect.map(then)))
+  const commitThen = <A>(then: () => A, current = position) =>
+    disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(current)), Effect.map(then)))
   const commit = committing.withPermit(commitThen(() => undefined))
 
   const commitLater = Effect.gen(function* () {
@@ -159,6 +163,12 @@ export const make = (
     })),
     copyForPeer,
     commit,
+    commitAgain: committing.withPermit(
+      commitThen(
+        () => undefined,
+        () => position(true)
+      )
+    ),
     isLogHeld: () => {
       if (copiesForPeers === 0) return false
       const { config, log } = node.state()

@@ -41,20 +41,22 @@ export const onHeartbeatDue = (before: NodeState, context: StepContext): NodeSta
 /**
  * After a pause of the whole process, its timers fire before it reads the messages that arrived meanwhile. The pause
  * must not count as silence of the peers or the disk. It is detected by a heartbeat that is an election timeout late.
+ * For the disk a shorter block counts too, because a write needs several turns of the event loop, and each may be blocked.
  */
 const withoutPause = (state: NodeState, context: Readings): NodeState => {
   const { role, config } = state
   if (role._tag !== "Leader") return state
   const pausedMillis = context.nowMillis - role.heartbeatMillis - config.heartbeatIntervalMillis
-  if (pausedMillis <= config.electionTimeoutMillis) return state
-  const progress = role.progress.map((known) => ({
-    ...known,
-    contactMillis: Math.min(context.nowMillis, known.contactMillis + pausedMillis)
-  }))
+  if (pausedMillis <= config.heartbeatIntervalMillis / 2) return state
   const disk = {
     ...role.disk,
     sinceMillis: Math.min(context.nowMillis, role.disk.sinceMillis + pausedMillis)
   }
+  if (pausedMillis <= config.electionTimeoutMillis) return { ...state, role: { ...role, disk } }
+  const progress = role.progress.map((known) => ({
+    ...known,
+    contactMillis: Math.min(context.nowMillis, known.contactMillis + pausedMillis)
+  }))
   return { ...state, role: { ...role, progress, disk } }
 }
 

@@ -153,12 +153,19 @@ export class AnswerTooLarge extends Schema.TaggedError<AnswerTooLarge>()("Answer
  * @since 0.1.0
  */
 export class QueryTooExpensive extends Schema.TaggedError<QueryTooExpensive>()("QueryTooExpensive", {
-  /** The name of the limit. */
+  /** The name of the limit: `maxQueryRows`, or `queryTimeout` in milliseconds. */
   bound: Schema.String,
-  limit: Schema.Finite
+  limit: Schema.Finite,
+  /** The name of the query. */
+  method: Schema.optionalKey(Schema.String),
+  /** For `maxQueryRows`: why the query had to run on the event loop. */
+  detail: Schema.optionalKey(Schema.String)
 }) {
   override get message() {
-    return `The query has exceeded ${this.bound}, which is ${this.limit}. Check its join conditions, add an index, or ask for less`
+    const query = this.method === undefined ? "The query" : `The query ${this.method}`
+    const limit = this.bound === "queryTimeout" ? `${this.limit} ms` : this.limit
+    const why = this.detail === undefined ? "" : ` That limit applies because ${this.detail}.`
+    return `${query} has exceeded ${this.bound}, which is ${limit}.${why} Check its join conditions, add an index, or ask for less`
   }
 
   get outcome(): Outcome {

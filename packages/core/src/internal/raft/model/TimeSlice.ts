@@ -59,16 +59,20 @@ export interface Shared {
 
 /**
  * Creates time slices that keep many fibers from blocking the event loop together. `nowMillis` is a monotonic clock.
+ * After a slow piece of work the others wait for as long again, up to `maxRestMillis`. A write takes several turns of the event
+ * loop, and without that rest each of them would wait for another slow piece.
  *
  * @category constructors
  * @since 0.1.0
  */
 export const makeShared = Effect.fnUntraced(function* (
   nowMillis: () => number,
-  lengthMillis: number = sliceMillis
+  lengthMillis: number = sliceMillis,
+  maxRestMillis: number = 0
 ): Effect.fn.Return<Shared> {
   const waiting = yield* Queue.unbounded<Deferred.Deferred<void>>()
   let spentMillis = 0
+  let restUntilMillis = 0
   let hasEnded = false
 
   const timed = <A>(work: () => A): A => {
@@ -76,7 +80,10 @@ export const makeShared = Effect.fnUntraced(function* (
     try {
       return work()
     } finally {
-      spentMillis += nowMillis() - beganMillis
+      const endMillis = nowMillis()
+      const tookMillis = endMillis - beganMillis
+      spentMillis += tookMillis
+      if (tookMillis >= slowStepMillis) restUntilMillis = endMillis + Math.min(tookMillis, maxRestMillis)
     }
   }
 
@@ -99,7 +106,8 @@ export const makeShared = Effect.fnUntraced(function* (
         // It stays in the queue until it has run, so that an interruption of this fiber cannot lose it.
         const mayRun = yield* Queue.peek(waiting)
         if (spentMillis >= lengthMillis) {
-          yield* Effect.yieldNow
+          const restMillis = restUntilMillis - nowMillis()
+          yield* restMillis > 0 ? Effect.sleep(restMillis) : Effect.yieldNow
           spentMillis = 0
         }
         const sliceBeganMillis = nowMillis() - spentMillis

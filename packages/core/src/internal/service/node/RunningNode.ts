@@ -22,6 +22,7 @@ import type { Releases } from "../../machines/database/Releases.ts"
 import type { HealthMonitor } from "../../raft/trace/Health.ts"
 import type { Host } from "../../machines/host/Host.ts"
 import type { MachineApplier } from "../../machines/host/MachineApplier.ts"
+import type { FinishSlowQuery } from "../../machines/host/SlowQueries.ts"
 import type { MachineCalls } from "../../machines/host/MachineCalls.ts"
 import type { MigrationGate } from "../../machines/replica/MigrationGate.ts"
 import type { Quota } from "../../machines/replica/Quotas.ts"
@@ -69,6 +70,7 @@ export interface RunningNode
     f: (applied: AppliedState) => A,
     options?: ReadOptions
   ) => Effect.Effect<A, RaftErrorReason>
+  readonly finishSlowQuery: FinishSlowQuery
   /** A replica's `subscribe`, with a warning for each slow step. */
   readonly subscribeTo: (replica: Replica) => Subscribe
   readonly afterCatchUp: AfterCatchUp

@@ -27,6 +27,7 @@ import type { StartError } from "../../../RaftNode.ts"
 import * as Reads from "../../raft/calls/Reads.ts"
 import * as Host from "../../machines/host/Host.ts"
 import * as Machines from "../../machines/host/Machines.ts"
+import * as SlowQueries from "../../machines/host/SlowQueries.ts"
 import * as FirstAnswers from "../../machines/live/FirstAnswers.ts"
 import * as Requests from "../../machines/live/Requests.ts"
 import * as Versions from "../../machines/definition/Versions.ts"
@@ -67,7 +68,11 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   const { applier, peers, statusWatch } = raft
   const { application, calls, checks, migrationRequests, snapshots, tookEffect } = yield* Machines.make(node)
   const quotas = yield* Quotas.make(node, applier, calls)
-  const slices = yield* TimeSlice.makeShared(node.nowMillis)
+  const slices = yield* TimeSlice.makeShared(
+    node.nowMillis,
+    TimeSlice.sliceMillis,
+    node.config.heartbeatIntervalMillis / 2
+  )
   const subscriberSlices = yield* TimeSlice.makeShared(node.nowMillis, TimeSlice.subscriberSliceMillis)
 
   const untilOutdated = Effect.raceFirst(
@@ -91,6 +96,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
         ? running.readApplied(read, checkRemoved)
         : Reads.read(running, read, readOptions, checkRemoved)
     },
+    finishSlowQuery: SlowQueries.make(node, snapshots.onDisk, (f, check) => running.readApplied(f, check)),
     awaitSubscriberTurn: subscriberSlices.awaitTurn,
     timeRead: (read) => slowSteps.time("a read", read),
     afterCatchUp: FirstAnswers.make(catchUp, supervisor.runFork),

@@ -56,6 +56,7 @@ import * as ClientGuard from "./ClientGuard.ts"
 import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
 import * as DefectLog from "./DefectLog.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
+import { SlowQuery } from "../../machines/model/SlowQuery.ts"
 import * as Requests from "../../machines/live/Requests.ts"
 
 /** The attribute by which a node tells its peers the address at which its clients connect. */
@@ -357,13 +358,9 @@ class ServedConnection implements AcceptedConnection {
           this.writable.closeUnsafe()
           break
         }
-        const { id, query } = requests[answered++]!
-        const answer =
-          capacity === "Now"
-            ? evaluate(node, this.replica.machine, view, query, this.identity, this.caller)
-            : capacity
-        if (answer instanceof Uint8Array) this.done(id, answer)
-        else this.failed(id, answer)
+        const request = requests[answered++]!
+        if (capacity === "Now") this.answerOne(request, view)
+        else this.failed(request.id, capacity)
       } while (answered < requests.length && !isOver())
       return requests.slice(answered)
     }
@@ -371,6 +368,29 @@ class ServedConnection implements AcceptedConnection {
       onSuccess: (left) => (left.length === 0 ? Effect.void : this.writable.whenOpen(this.answer(left))),
       onFailure: (reason) => Effect.sync(() => requests.forEach(({ id }) => this.failed(id, reason)))
     })
+  }
+
+  /** A slow query continues in a fiber of its own, so that the client's other queries do not wait for it. */
+  private answerOne({ id, query }: QueryRequest, view: AppliedState): void {
+    const { caller, identity, node, replica } = this
+    let answer: Uint8Array
+    try {
+      answer = evaluate(node, replica.machine, view, query, identity, caller)
+    } catch (cause) {
+      if (!(cause instanceof SlowQuery)) return this.failed(id, invalidQuery(cause).reason)
+      const ask = (snapshot: AppliedState) =>
+        evaluate(node, replica.machine, snapshot, query, identity, caller)
+      return this.fork(
+        Effect.match(node.finishSlowQuery(cause, ask), {
+          onSuccess: (bytes) => {
+            const capacity = this.client.room?.()
+            return typeof capacity === "object" ? this.failed(id, capacity) : this.done(id, bytes)
+          },
+          onFailure: (reason) => this.failed(id, reason)
+        })
+      )
+    }
+    return this.done(id, answer)
   }
 
   resume(): void {
@@ -437,6 +457,7 @@ const replyDropped = ({ index, term }: Applied) =>
       "Send fewer commands with large replies at a time"
   })
 
+/** Answers a query, or throws. */
 const evaluate = (
   { releases }: RunningNode,
   machine: Machine,
@@ -444,17 +465,14 @@ const evaluate = (
   bytes: Uint8Array,
   client: Caller,
   checked: Caller | undefined
-): Uint8Array | RaftErrorReason => {
-  try {
-    const { body: query, caller: named } = Envelope.parse(bytes)
-    const sender = ClientGuard.findSender(client, named)
-    if (sender === undefined) throw new Error(ClientGuard.onlyWebUsers)
-    const caller = sender === client ? checked : sender
-    const mismatch = machine.api && releases.checkExact(machine, "query", query)
-    return mismatch ?? Requests.ask(machine, view, query, caller)
-  } catch (cause) {
-    return invalidQuery(cause).reason
-  }
+): Uint8Array => {
+  const { body: query, caller: named } = Envelope.parse(bytes)
+  const sender = ClientGuard.findSender(client, named)
+  if (sender === undefined) throw new Error(ClientGuard.onlyWebUsers)
+  const caller = sender === client ? checked : sender
+  const mismatch = machine.api && releases.checkExact(machine, "query", query)
+  if (mismatch !== undefined) throw mismatch
+  return Requests.ask(machine, view, query, caller)
 }
 
 /** Converts a request to a proposal, or returns why it is invalid. */

@@ -11,14 +11,14 @@ import {
   type Answer,
   type AskOptions,
   invalidQuery,
-  type LocalState,
-  tryEager
+  type LocalState
 } from "../../machines/sessions/Channel.ts"
 import * as Proposals from "../../raft/calls/Proposals.ts"
 import type { ProposalKind } from "../../raft/model/LogEntry.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { Subscribe } from "../../machines/model/Handler.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { AppliedState } from "../../machines/model/AppliedState.ts"
+import { SlowQuery } from "../../machines/model/SlowQuery.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import { encodeApplied, toSessionAnswer } from "../../machines/replica/Replies.ts"
 import { creditOf } from "../ports/RaftClientTransport.ts"
@@ -72,7 +72,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
         ),
         { onFailure: fromReason, onSuccess: toSessionAnswer }
       ),
-    query: makeQuery(machine, local, config),
+    query: makeQuery(machine, local, node),
     subscribe: ({ request }) =>
       Stream.unwrap(
         Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) =>
@@ -134,7 +134,11 @@ export const proposeCommand = (
 
 /** Answers queries from a state in this process, with the size limit that a remote client has. */
 const makeQuery =
-  (machine: Machine, { read }: LocalState, { maxCommandBytes }: ResolvedConfig): LocalChannel["query"] =>
+  (
+    machine: Machine,
+    { read }: LocalState,
+    { config: { maxCommandBytes }, finishSlowQuery }: RunningNode
+  ): LocalChannel["query"] =>
   (query, options, caller) => {
     if (query.byteLength > maxCommandBytes)
       return Effect.fail(
@@ -143,9 +147,18 @@ const makeQuery =
         )
       )
     const ask = options?.definition === machine.definition ? Requests.askInProcess : Requests.ask
-    return Effect.flatten(
-      read((applied) => tryEager(() => ask(machine, applied, query, caller), invalidQuery), options)
-    )
+    const answer = (applied: AppliedState): Effect.Effect<Answer, RaftError> => {
+      try {
+        return Effect.succeed(ask(machine, applied, query, caller))
+      } catch (cause) {
+        if (!(cause instanceof SlowQuery)) return Effect.fail(invalidQuery(cause))
+        return Effect.mapError(
+          finishSlowQuery(cause, (view) => ask(machine, view, query, caller)),
+          fromReason
+        )
+      }
+    }
+    return Effect.flatten(read(answer, options))
   }
 
 /** How much is taken from the state machine before the consumer asks for it. */

@@ -1,0 +1,64 @@
+/** The node's part in a query that its database has taken off the event loop (see `model/SlowQuery`). */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { ReadingNode } from "../../raft/calls/Reads.ts"
+import { AppliedState } from "../model/AppliedState.ts"
+import type { SlowQuery } from "../model/SlowQuery.ts"
+import { invalidQuery } from "../sessions/Channel.ts"
+import type { DiskSnapshots } from "./DiskSnapshots.ts"
+import type { Host } from "./Host.ts"
+
+/** Call it in the step in which `ask` has thrown `slow`. */
+export type FinishSlowQuery = <A>(
+  slow: SlowQuery,
+  ask: (view: AppliedState) => A
+) => Effect.Effect<A, RaftErrorReason>
+
+/** How long a query waits for a commit that it can do without. */
+const optionalCommitMillis = 500
+
+export const make = (
+  node: Host,
+  onDisk: DiskSnapshots | undefined,
+  readApplied: ReadingNode["readApplied"]
+): FinishSlowQuery => {
+  const { config, disk, replicas, supervisor } = node
+  const untilStopped = Effect.mapError(supervisor.ended, ({ reason }) => reason)
+  let committing: Fiber.Fiber<void> | undefined
+
+  /** The commit has a fiber of its own, because a caller's interruption must not end it halfway. */
+  const commitWithin = (timeoutMillis: number): Effect.Effect<void> =>
+    Effect.suspend(() => {
+      // Before its start check a node saves no state.
+      if (!node.checked.isOpen()) return Effect.void
+      // The committer stops the node if a commit fails.
+      if (committing === undefined || committing.pollUnsafe() !== undefined)
+        committing = supervisor.runFork(Effect.ignore(onDisk!.commitAgain))
+      return Effect.asVoid(Effect.timeoutOption(Fiber.await(committing), timeoutMillis))
+    })
+
+  return (slow, ask) => {
+    const seenIndex = node.raft.applier.appliedIndex()
+    const commit = Effect.gen(function* () {
+      // The first wait may be for a commit that has begun too early.
+      for (let attempts = 0; attempts < 2 && disk!.index < seenIndex; attempts++)
+        yield* commitWithin(config.requestTimeoutMillis / 2)
+      return disk!.index >= seenIndex
+    })
+    const finished = slow.finish({
+      ask: (state) => {
+        try {
+          return Exit.succeed(ask(new AppliedState(state)))
+        } catch (cause) {
+          return Exit.fail(invalidQuery(cause).reason)
+        }
+      },
+      inTimeSlice: (work) => readApplied(work, replicas.onDisk!.checkRemoved),
+      commit,
+      commitAgain: commitWithin(optionalCommitMillis)
+    })
+    return Effect.raceFirst(finished, untilStopped)
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * Finishes the queries that have a slow statement, one at a time (see docs/decisions/slow-sql.md).
+ *
+ * The node commits, and opens that commit twice: here, and in the child process. `allow` and the handler run again on the
+ * connection here, and the child computes each slow statement for them (see `sql/QueryRuns`). So the whole answer is from one
+ * state, which is no older than that of the first run, while commands go on in the main connection.
+ */
+import { messageOf, Overloaded } from "@effect-raft/core/RaftError"
+import { type QueryHost, SlowQuery } from "@effect-raft/core/unstable"
+import * as Clock from "effect/Clock"
+import * as Data from "effect/Data"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Hash from "effect/Hash"
+import * as RcRef from "effect/RcRef"
+import * as Result from "effect/Result"
+import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as Child from "../child/Child.ts"
+import { readCommitId } from "../child/Reader.ts"
+import { Database } from "../sql/Database.ts"
+import * as Errors from "../sql/Errors.ts"
+import { QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
+import * as Sqlite from "../sql/Sqlite.ts"
+import type { Handler } from "../sql/Statements.ts"
+import { isDamage } from "./FileErrors.ts"
+import type { Readers } from "./Generation.ts"
+
+/** The queries that may have or wait for the child. */
+const maxSlowQueries = 64
+
+/** The child ends after this time without a query. */
+const childIdleMillis = 30_000
+
+/** After a failed start, slow statements run on the event loop for this time. */
+const startBackoffMillis = 10_000
+
+/** How often a query tries to open one commit twice, or to get a child that survives it. */
+const [maxOpenings, maxChildren] = [10, 2]
+
+/** How many statements are remembered that have exceeded `maxQueryRows`. */
+const maxRemembered = 1000
+
+/** The query must run on the event loop. `because` completes its error if it is too expensive for that. */
+class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> {}
+
+/** `current` returns the file that the main connection uses. The result is its `onSlowQuery`. */
+export const make = Effect.fnUntraced(function* (
+  main: Database,
+  current: () => { readonly path: string; readonly readers: Readers }
+) {
+  const shared = yield* RcRef.make({ acquire: Child.start, idleTimeToLive: childIdleMillis })
+  const turn = yield* Semaphore.make(1)
+  let queued = 0
+  let failedStart: { readonly error: NoChild; readonly untilMillis: number } | undefined
+  /** The hashes of slow statements, with their values, for which an attempt on the event loop would be in vain. */
+  const tooExpensive = new Set<number>()
+
+  const askOn = <A>(host: QueryHost<A>, database: Database, runs: QueryRuns) =>
+    host.inTimeSlice(() => {
+      database.continued = runs
+      const answer = host.ask(database)
+      database.continued = undefined
+      return answer
+    })
+
+  const askOnEventLoop = <A>(host: QueryHost<A>, because: string) =>
+    Effect.flatten(askOn(host, main, new QueryRuns(false, because)))
+
+  const acquireChild = Effect.gen(function* () {
+    const nowMillis = yield* Clock.currentTimeMillis
+    if (failedStart !== undefined && nowMillis < failedStart.untilMillis) return yield* failedStart.error
+    const child = yield* Effect.catch(RcRef.get(shared), ({ message }) => {
+      const error = new NoChild({ because: "this node cannot start its child process; its log says why" })
+      failedStart = { error, untilMillis: nowMillis + startBackoffMillis }
+      const warning = `Slow queries run on the event loop, under maxQueryRows, because the child process cannot start: ${message}`
+      return Effect.andThen(Effect.logWarning(warning), error)
+    })
+    yield* Effect.addFinalizer(() => (child.isRunning() ? Effect.void : RcRef.invalidate(shared)))
+    return child
+  })
+
+  /** Opens the last commit here and in the child. `undefined` if another commit came between the two, which never waits for them. */
+  const openTwice = Effect.fnUntraced(function* (child: Child.Child, nowMillis: number) {
+    const { path, readers } = current()
+    yield* readers.pin
+    const cannotOpen = (cause: unknown) =>
+      new NoChild({ because: `this node cannot open a snapshot: ${messageOf(cause)}` })
+    // A child that does not close its connection in time is killed, which closes it too.
+    yield* Effect.addFinalizer(() => Effect.exit(Effect.timeout(child.call("closeSnapshot"), "1 second")))
+    const childsId = yield* Effect.catchTag(
+      child.call("openSnapshot", { path, nowMillis }),
+      "CallFailed",
+      cannotOpen
+    )
+    const db = yield* Effect.acquireRelease(
+      Effect.try({
+        try: () => new (Sqlite.load().DatabaseSync)(path, { readOnly: true }),
+        catch: cannotOpen
+      }),
+      (opened) => Effect.sync(() => opened.close())
+    )
+    return yield* Effect.try({
+      try: () => {
+        const snapshot = new Database(db)
+        snapshot.onFault = main.onFault
+        snapshot.countMillis = main.countMillis
+        db.exec("BEGIN")
+        // The main connection is compared too, so that no query sees a file or a commit that the node has not applied.
+        return readCommitId(db) === childsId && readCommitId(main.db) === childsId ? snapshot : undefined
+      },
+      catch: cannotOpen
+    })
+  })
+
+  const openSnapshot = Effect.fnUntraced(function* (child: Child.Child, nowMillis: number) {
+    for (let attempts = 0; attempts < maxOpenings; attempts++) {
+      const scope = yield* Scope.fork(yield* Effect.scope)
+      const snapshot = yield* Scope.provide(openTwice(child, nowMillis), scope)
+      if (snapshot !== undefined) return snapshot
+      yield* Scope.close(scope, Exit.void)
+    }
+    return yield* new NoChild({ because: "the child process gets too little CPU time to follow the commits" })
+  })
+
+  const askWithChild = Effect.fnUntraced(function* <A>(host: QueryHost<A>) {
+    const child = yield* acquireChild
+    if (!(yield* host.commit))
+      return yield* new NoChild({
+        because: "this node cannot commit now: it is starting or catching up, or its disk is slow"
+      })
+    yield* current().readers.resetLargeWal(host.commitAgain)
+    const runs = new QueryRuns(false)
+    const snapshot = yield* openSnapshot(child, runs.nowMillis())
+    while (true) {
+      const answer = yield* askOn(host, snapshot, runs)
+      if (runs.pending === undefined) return yield* answer
+      const { isFirstOnly, prepared, values } = runs.pending
+      const computed = yield* child
+        .call("compute", { text: prepared.rewritten, values, isFirstOnly })
+        .pipe(
+          Effect.catchTag("CallFailed", (failed) =>
+            Effect.succeed({ error: toError(failed), tookMillis: Infinity })
+          )
+        )
+      runs.resolve(snapshot, computed, computed.tookMillis)
+    }
+  }, Effect.scoped)
+
+  const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, { key }: SlowStatement) {
+    const hash = Hash.string(key)
+    // What the event loop can answer does not wait behind a report.
+    if ((queued > 0 || current().readers.isWalLarge()) && !tooExpensive.has(hash)) {
+      const tried = yield* Effect.result(askOnEventLoop(host, "the child process is busy"))
+      if (Result.isSuccess(tried) || tried.failure._tag !== "QueryTooExpensive")
+        return yield* Effect.fromResult(tried)
+      if (tooExpensive.size >= maxRemembered) tooExpensive.clear()
+      tooExpensive.add(hash)
+    }
+    if (queued >= maxSlowQueries)
+      return yield* new Overloaded({ bound: "maxSlowQueries", limit: maxSlowQueries })
+    const inTurn = askWithChild(host).pipe(
+      Effect.tapErrorTag("ChildEnded", ({ message }) =>
+        Effect.logWarning(`The child process for slow queries is lost: ${message}`)
+      ),
+      Effect.retry({ times: maxChildren - 1, while: ({ _tag }) => _tag === "ChildEnded" }),
+      Semaphore.withPermit(turn)
+    )
+    return yield* Effect.acquireUseRelease(
+      Effect.sync(() => queued++),
+      () => inTurn,
+      () => Effect.sync(() => queued--)
+    ).pipe(
+      Effect.catchTags({
+        NoChild: ({ because }) => askOnEventLoop(host, because),
+        ChildEnded: ({ message }) => askOnEventLoop(host, `the child process was lost twice (${message})`)
+      })
+    )
+  })
+
+  return (handler: Handler, slow: SlowStatement): Error =>
+    new SlowQuery((host) =>
+      Effect.timeoutOrElse(finish(host, slow), {
+        duration: handler.timeoutMillis!,
+        orElse: () => timedOut(handler)
+      })
+    )
+})
+
+/** A damaged page stops the node, as in the main connection. A child that runs out of memory or of temporary space does not. */
+const toError = ({ errcode, message }: Child.CallFailed): Error =>
+  Object.assign(new Error(message), Errors.isFault({ errcode }) && !isDamage({ errcode }) ? {} : { errcode })
