@@ -49,6 +49,7 @@ const group = {
   clusterName: ClusterName.make("paper"),
   groupId: defaultGroup,
   membership: Membership.ofVoters({ a: "a", b: "b", c: "c" }),
+  // Peers compare this when they connect.
   machines: [{ name: "register", signatureHashes: [] }],
   config: new ResolvedConfig({
     snapshotEveryEntries: 5,

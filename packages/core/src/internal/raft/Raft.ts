@@ -16,6 +16,8 @@
  * | health | the next check of the lag and the disk |
  *
  * If any of them fails, the node stops (see Supervisor).
+ *
+ * "The labs" in the comments of this folder are those of MIT 6.824, in which students write Raft in Go.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"

@@ -1,6 +1,6 @@
 /**
  * A state machine as it runs on one node: its state, its version, its schedule, its live queries, and the sessions of its
- * clients, which decide whether a command is applied. Its `StateBackend` changes and saves the state.
+ * clients. Its `StateBackend` changes and saves the state.
  *
  * Sessions belong to a machine, not to the log. Their limits depend on the sizes of replies, and a node that replays the
  * log past a state on disk lacks those.

@@ -34,14 +34,14 @@ export interface Proposal extends CheckedEntry {
   readonly machine: MachineId
 }
 
-/** The result of a proposal. `reply` is the state machine's reply, or a `SessionAnswer` for a session's entry. */
+/** The result of a proposal. `reply` is what `Application.apply` has returned, or its bytes if the proposal was forwarded. */
 export interface Applied extends EntryId {
   readonly reply: unknown
 }
 
 export type Outcome = Exit.Exit<Applied, RaftErrorReason>
 
-/** An entry that is proposed. The node itself also proposes entries, of the kinds `Upgrade`, `Schedule`, `Check` and `Alarm`. */
+/** An entry that is proposed. Besides commands, the application may propose kinds of its own. */
 export interface PendingProposal extends CheckedEntry {
   /** With "Appended", the call ends without a reply when the entry is in this leader's log. */
   readonly until: "Appended" | "Applied"

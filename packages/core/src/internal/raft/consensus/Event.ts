@@ -26,7 +26,7 @@ export interface HeartbeatDue {
 }
 
 /**
- * Entries that callers propose: commands, session records and upgrades. All that one turn takes from the mailbox form one
+ * Entries that callers propose. Up to a limit on their size, all that one turn takes from the mailbox form one
  * event.
  */
 export interface Proposed {

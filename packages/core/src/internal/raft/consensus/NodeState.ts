@@ -228,7 +228,7 @@ export interface Readings {
 export interface StepContext extends Readings {
   /** The last entry that this node's state machine had applied when the turn began. */
   readonly appliedIndex: LogIndex.LogIndex
-  /** This node's state has not passed the check of its start yet (see machines/checks/StartCheck). */
+  /** The application has not checked its state yet (see `Node.checked`). */
   readonly isUnchecked?: boolean
   /**
    * Adds an action. The actor carries out the actions of all events at the end of the turn, one kind after the other (see

@@ -10,7 +10,7 @@
  * the allowance of lease reads, and allows more.
  *
  * Only the first entry of a new leader may be far ahead of the entry before it, because the time without a leader is
- * unknown. Leases and sessions do not count that gap (`ApplyMeta.uptimeMillis`), and `ClockSkew` keeps a wrong clock
+ * unknown. An application can leave that gap out of its timeouts, and `ClockSkew` keeps a wrong clock
  * from causing one.
  */
 import type { LogTime, NodeState, Readings } from "./NodeState.ts"

@@ -202,7 +202,7 @@ const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context
     case "RequestCheck":
     case "RequestMigration":
     case "StateDigest":
-      // The term check has handled StaleTerm. Wiring handles the others, which never get here.
+      // The term check has handled StaleTerm. The others never get here (see `readInbox` in Raft.ts).
       return state
   }
 }

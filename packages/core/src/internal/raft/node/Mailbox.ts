@@ -12,7 +12,7 @@ import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"
 import type { Event, MembershipRequested, TransferRequested } from "../consensus/Event.ts"
 
-/** A call of a client, of an operator, or of the node itself (`MachineUpgrade`). */
+/** A call of a client, of an operator, or of the application. */
 export type Request =
   | { readonly _tag: "Propose"; readonly proposal: PendingProposal }
   | { readonly _tag: "Read"; readonly readId: number; readonly mayUseLease: boolean }

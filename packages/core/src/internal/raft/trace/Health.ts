@@ -45,7 +45,7 @@ export class HealthMonitor {
   fsyncMillis = 0
   /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
   isDiverged = false
-  /** The state lacks migrations of this binary. The migrator sets it. */
+  /** The state lacks migrations of this binary. The application sets it. */
   isMigrating = false
 
   constructor(node: Sources) {

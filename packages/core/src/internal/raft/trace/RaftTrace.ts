@@ -44,7 +44,7 @@ export interface RaftTracer {
   readonly onSend?: ((to: NodeId, message: RaftMessage) => void) | undefined
   /** The state machine was restored from a snapshot that ends at `index`. */
   readonly onRestored?: ((index: LogIndex) => void) | undefined
-  /** `reply` is the state machine's reply, or a `SessionAnswer` for a session's entry; otherwise `undefined`. */
+  /** `reply` is what `Application.apply` has returned. */
   readonly onApplied?: ((entry: LogEntry, reply: unknown) => void) | undefined
   /** The node stops, on request or because of a failure. */
   readonly onStop?: ((reason: RaftErrorReason) => void) | undefined
