@@ -104,7 +104,10 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
 
   const readers: Readers = {
     pin: Effect.acquireRelease(
-      Effect.sync(() => void (pins++ === 0 && unpinned.closeUnsafe())),
+      Effect.sync(() => {
+        pins += 1
+        unpinned.closeUnsafe()
+      }),
       () => Effect.sync(() => --pins === 0 && unpinned.openUnsafe())
     ),
     awaitNone: unpinned.await,
