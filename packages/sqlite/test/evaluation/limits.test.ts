@@ -8,6 +8,8 @@ import { onAll, start } from "./Notes.ts"
 
 const recurse = (sql: Sql): number => sql.all`SELECT 1`.length + recurse(sql)
 
+const alone = { size: 1, config: { requestTimeoutMillis: 250 } }
+
 const runaways: ReadonlyArray<readonly [string, string, (sql: Sql) => unknown]> = [
   ["overflows the stack", "call stack", recurse],
   [
@@ -53,10 +55,7 @@ it.effect("the failure that the leader logs and returns has the stack of the han
 
 it.effect("a command that has overrun its time is not run again for a minute", () =>
   Effect.gen(function* () {
-    const { add, block, cluster, proposeAll, runs } = yield* start(
-      { slow: (): void => block(260) },
-      { size: 1 }
-    )
+    const { add, block, cluster, proposeAll, runs } = yield* start({ slow: (): void => block(260) }, alone)
     expect(String(yield* proposeAll(add("slow")))).toContain("too much time")
     expect(String(yield* proposeAll(add("slow")))).toContain("an earlier attempt")
     yield* proposeAll(add("a"))
@@ -73,7 +72,7 @@ it.effect("a pause of the process fails neither a command nor the retry of one t
       paused()
       throw new Error("a bug")
     }
-    const { add, block, proposeAll, runs, texts } = yield* start({ paused, buggy }, { size: 1 })
+    const { add, block, proposeAll, runs, texts } = yield* start({ paused, buggy }, alone)
     for (const text of ["paused", "buggy", "buggy"]) yield* proposeAll(add(text))
     expect([yield* texts, runs.join()]).toEqual([["paused"], "paused,buggy,buggy"])
   })
@@ -89,7 +88,7 @@ it.effect("a timer survives one overrun, and fails if it overruns twice", () =>
         paused: (): void => block(pauses.pop() ?? 0),
         slow: (): void => block(260)
       },
-      { size: 1 }
+      alone
     )
     yield* proposeAll(add("a"))
     expect([yield* texts, runs.join()]).toEqual([["a,paused"], "a,paused,paused,slow,slow"])
@@ -130,7 +129,7 @@ it.effect("a call that has waited for the request timeout fails without effect",
 
 it.effect("the time in which the node prepares a large schema does not count against the first command", () =>
   Effect.gen(function* () {
-    const { add, block, proposeAll, texts } = yield* start({}, { size: 1 })
+    const { add, block, proposeAll, texts } = yield* start({}, alone)
     const spy = vi.spyOn(Database.prototype, "useGuards")
     spy.mockImplementation(function (this: Database, isOverQuota) {
       spy.mockRestore()
@@ -139,5 +138,20 @@ it.effect("the time in which the node prepares a large schema does not count aga
     })
     yield* proposeAll(add("a"))
     expect(yield* texts).toEqual(["a"])
+  })
+)
+
+it.effect.each([
+  { size: 3, millis: 240, fails: false },
+  { size: 3, millis: 260, fails: true },
+  { size: 1, millis: 2900, fails: false },
+  { size: 1, millis: 3100, fails: true }
+])("with $size voters, a command of $millis ms fails: $fails", ({ fails, millis, size }) =>
+  Effect.gen(function* () {
+    const config = { requestTimeoutMillis: 3000 }
+    const { add, block, proposeAll } = yield* start({ a: (): void => block(millis) }, { size, config })
+    const [outcome] = yield* proposeAll(add("a"))
+    const advice = /command Add has taken too much time.*in parts.*migration.*electionTimeout/
+    expect(outcome).toMatchObject(fails ? { detail: expect.stringMatching(advice) } : { isError: false })
   })
 )

@@ -18,7 +18,13 @@ const options = Effect.try({
       detail: `set this variable to the node's options as JSON, as in deploy.md (${String(error)})`
     })
 })
-const node = Layer.unwrap(Effect.map(options, (json) => NodeRaft.layer(Shop, json)))
+
+// A command may take half of the election timeout. A leader that crashes is replaced sooner, because its connections close.
+const node = Layer.unwrap(
+  Effect.map(options, (json) =>
+    NodeRaft.layer(Shop, { ...json, config: { electionTimeout: "2 seconds", ...json.config } })
+  )
+)
 
 const archive = Layer.unwrap(
   Effect.gen(function* () {

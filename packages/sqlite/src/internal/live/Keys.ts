@@ -81,6 +81,8 @@ export interface Capture {
   listener: Listener | undefined
   /** The checksum of the rows that were written since it was set to 0. */
   checksum: number
+  /** Set only while a statement is evaluated, which it ends by throwing. A replay must run to its end, however long it takes. */
+  deadline?: { onRow(): void } | undefined
 }
 
 const report = `${Rules.reservedPrefix}key`
@@ -88,6 +90,7 @@ const report = `${Rules.reservedPrefix}key`
 export const install = (db: DatabaseSync, capture: Capture): void => {
   // Takes the table's id and the row's values, and returns whether the row's keys are wanted.
   db.function(Rules.onRow, { varargs: true, useBigIntArguments: true }, (...values) => {
+    capture.deadline?.onRow()
     capture.checksum = values.reduce(Checksum.add, capture.checksum)
     return capture.listener?.onRow(Number(values[0])) === true ? 1 : 0
   })

@@ -8,7 +8,7 @@ import type { CaptureContext, Evaluation } from "@effect-raft/core/unstable"
 import { QueryTooExpensive, QuotaExceeded } from "@effect-raft/core/RaftError"
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import type { Batch, Database } from "./Database.ts"
-import { Recording, toLimitError } from "./Recording.ts"
+import { Recording } from "./Recording.ts"
 import { replay, replayStatements } from "./Replay.ts"
 import { defaultMaxRows } from "./RowBudget.ts"
 import * as Sqlite from "./Sqlite.ts"
@@ -48,7 +48,7 @@ const capture = (database: Database, context: CaptureContext, run: () => boolean
     if (cause instanceof CommandDefect || cause instanceof QuotaExceeded) throw cause
     throw new CommandDefect(
       cause instanceof QueryTooExpensive
-        ? toLimitError(`has read more than ${cause.limit} rows (maxQueryRows)`)
+        ? recording.toLimitError(`has read more than ${cause.limit} rows (maxQueryRows)`)
         : cause
     )
   } finally {

@@ -7,18 +7,24 @@ import * as Writes from "./Writes.ts"
 
 /** Ends an endless loop also where the clock stands still, as in a test. */
 const maxStatements = 100_000
-/** A short statement can write much, as with INSERT … SELECT. SQLite cannot be interrupted, so it is found afterwards. */
+/** A short statement can write much, as with INSERT … SELECT. That is found afterwards. */
 const maxGrowthBytes = 64 * 2 ** 20
 /** Reading the size of the database costs as much as a statement. */
 const writesPerSizeCheck = 32
 /** See `admitStatement`. */
 const statementsPerPhase = 1000
+/** Reading the clock costs about as much as writing a small row. */
+const rowsPerTimeCheck = 32
 
-export const toLimitError = (excess: string): Error =>
-  new LimitExceeded(`the command ${excess}; do less in one command, and schedule another for the rest`)
+const splitAdvice = "do less in one command, and schedule another for the rest"
+const timeAdvice =
+  "delete or update in parts, and schedule a command for the rest; use a migration for a backfill; " +
+  "or raise electionTimeout, half of which a command may take (on the only voter, requestTimeout)"
 
 export class Recording {
   readonly entry: Functions.Entry
+  /** The name of the command, once its handler has begun. */
+  method: string | undefined
   /** Why the command fails, whatever its handler returns. */
   failure: unknown
   /** The handler has returned an error or has thrown. */
@@ -31,6 +37,7 @@ export class Recording {
   private statements = 0
   private statementsAfterFailure = 0
   private writes = 0
+  private rows = 0
 
   constructor(context: CaptureContext, measureGrowth: () => number) {
     this.context = context
@@ -61,6 +68,11 @@ export class Recording {
     this.checkBytes(bytes)
   }
 
+  /** The row triggers call it within a statement, also for the rows of a cascade. Throws at the command's deadline. */
+  onRow(): void {
+    if (++this.rows % rowsPerTimeCheck === 0) this.check()
+  }
+
   add(write: Writes.Write): void {
     const { overQuota, seed, timestampMillis } = this.context
     this.encoder ??= new Writes.Encoder({ timestampMillis, seed, isOverQuota: overQuota !== undefined })
@@ -77,9 +89,14 @@ export class Recording {
     return this.encoder.finish()
   }
 
+  toLimitError(excess: string, advice = splitAdvice): Error {
+    const command = this.method === undefined ? "the command" : `the command ${this.method}`
+    return new LimitExceeded(`${command} ${excess}; ${advice}`)
+  }
+
   private check(): void {
     if (this.failure !== undefined) throw this.failure
-    if (this.context.isOverdue()) this.exceed("has taken too much time")
+    if (this.context.isOverdue()) this.exceed("has taken too much time", timeAdvice)
   }
 
   private checkBytes(bytes: number): void {
@@ -92,7 +109,7 @@ export class Recording {
       this.exceed(`has made the database grow by more than ${maxGrowthBytes} bytes`)
   }
 
-  private exceed(excess: string): never {
-    throw (this.failure ??= toLimitError(excess))
+  private exceed(excess: string, advice?: string): never {
+    throw (this.failure ??= this.toLimitError(excess, advice))
   }
 }

@@ -125,10 +125,7 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
     })
   })
 
-  const isOnlyVoter = () => {
-    const voters = Membership.votingSets(node.state().membership).flat()
-    return voters.length > 0 && voters.every((voter) => voter === owner.nodeId)
-  }
+  const isOnlyVoter = () => Membership.isOnlyVoter(node.state().membership, owner.nodeId)
 
   const isOver = (round: ConsistencyCheck.Round) =>
     ConsistencyCheck.isOver(round, nowMillis(), config.electionTimeoutMillis)

@@ -6,6 +6,7 @@ import * as Formatter from "effect/Formatter"
 import * as Predicate from "effect/Predicate"
 import { fromReason, messageOf, QuotaExceeded } from "../../../RaftError.ts"
 import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
+import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import * as Authorization from "../definition/Authorization.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { ReplayCheck } from "../definition/ReplayCheck.ts"
@@ -15,6 +16,7 @@ import type { Envelope } from "../model/Envelope.ts"
 import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from "../model/Handler.ts"
 import { toCall } from "../model/IdempotencyKey.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import * as Membership from "../../raft/model/Membership.ts"
 import * as Sender from "../model/Sender.ts"
 import type { SessionCommand } from "../model/SessionHeader.ts"
 import type { StateName } from "../../raft/model/Snapshot.ts"
@@ -52,6 +54,7 @@ export interface EvaluatedReplica {
 export interface Options {
   readonly replica: EvaluatedReplica
   readonly config: ResolvedConfig
+  readonly state: () => NodeState
   readonly nowMillis: () => number
   readonly randomNumber: () => number
   /** Warns about a slow handler. */
@@ -67,6 +70,8 @@ interface Batch {
   readonly planner: Planner
   /** Read once for the batch, because it takes a system call. Earlier commands add at most a time slice. */
   readonly beganCpuMillis: number
+  /** The time limit of each command. */
+  readonly maxMillis: number
   /** The name of the state after its commands so far. */
   stateName: StateName
 }
@@ -85,11 +90,17 @@ const noEffects: Effects = {
 }
 
 /** Returns a function that makes the entries for the first proposals, at least for one. It throws only a fault of this node. */
-export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }: Options) => {
+export const make = ({
+  checkDuration,
+  config,
+  nowMillis,
+  randomNumber,
+  replica,
+  state: nodeState
+}: Options) => {
   const { machine } = replica
   const evaluation = machine.evaluation!
   const maxBytes = Limits.maxPartBytes(config)
-  const maxMillis = Limits.maxMillis(config)
   const overruns = new Limits.Overruns()
   const cpuMillis = () => evaluation.cpuMillis?.() ?? nowMillis()
   let changes = 0
@@ -202,8 +213,8 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     // After the preparation of the state, which is slow for a large schema.
     const onBegin = () => void (beganMillis = nowMillis())
     const isOverdue = () =>
-      nowMillis() - beganMillis > maxMillis &&
-      cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * maxMillis
+      nowMillis() - beganMillis > batch.maxMillis &&
+      cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * batch.maxMillis
     const effects = runHandler(proposal, envelope, batch, isOverdue, onBegin)
     const endMillis = nowMillis()
     checkDuration("a command", beganMillis, endMillis)
@@ -218,11 +229,13 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
 
   return (proposals: ReadonlyArray<CheckedEntry>, clock: LogClock): ReadonlyArray<CheckedEntry> => {
     const { state, version } = replica.view().current
+    const { membership, self } = nodeState()
     const schedule = new PlannedSchedule(replica.schedule)
     const batch: Batch = {
       clock: { ...clock, machineVersion: version },
       planner: new Planner(machine, schedule),
       beganCpuMillis: cpuMillis(),
+      maxMillis: Limits.maxMillis(config, Membership.isOnlyVoter(membership, self)),
       stateName: replica.stateName()!
     }
     const willRun = makePrediction(replica, schedule, batch.clock)

@@ -13,7 +13,6 @@ import { OutcomeUnknown, Overloaded, type RaftErrorReason } from "../../../RaftE
 import type { TimedCalls } from "../../raft/calls/PendingCalls.ts"
 import type { AppendedProposals, CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
 import * as Reasons from "../../raft/calls/Reasons.ts"
-import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import * as EntryResult from "../sessions/EntryResult.ts"
@@ -24,7 +23,6 @@ import { hasCommand } from "./EvaluatedCommand.ts"
 
 /** What the evaluator needs of its node. */
 interface EvaluatingNode extends Batch.Options {
-  readonly state: () => NodeState
   readonly wallMillis: () => number
   readonly disk: DiskState | undefined
   readonly proposals: AppendedProposals

@@ -10,8 +10,9 @@ const mebibyte = 1024 * 1024
 export const maxPartBytes = ({ maxCommandBytes }: ResolvedConfig): number =>
   Math.min(31 * mebibyte, Math.max(4 * mebibyte, 2 * maxCommandBytes))
 
-/** The leader sends no heartbeat while a handler runs. */
-export const maxMillis = ({ electionTimeoutMillis }: ResolvedConfig): number => electionTimeoutMillis / 2
+/** The leader sends no heartbeat while a handler runs. Nobody can depose the only voter, so there only the callers' patience counts. */
+export const maxMillis = (config: ResolvedConfig, isOnlyVoter: boolean): number =>
+  isOnlyVoter ? config.requestTimeoutMillis : config.electionTimeoutMillis / 2
 
 /** A command fails only if it has computed for this share of its time limit. Otherwise its process was paused or starved. */
 export const minCpuShare = 0.5
@@ -20,8 +21,8 @@ const maxOverruns = 256
 const rememberMillis = 60_000
 
 /**
- * The calls that have overrun their time on this node. A statement cannot be interrupted, so a slow one may cost the leadership
- * before its failure is committed. The retries of that call would then depose one leader after the other, without end.
+ * The calls that have overrun their time on this node. A statement can be ended only where it writes a row, so a slow one may cost
+ * the leadership before its failure is committed. The retries of that call would then depose one leader after the other.
  */
 export class Overruns {
   private readonly calls = new Map<string, { readonly count: number; readonly untilMillis: number }>()

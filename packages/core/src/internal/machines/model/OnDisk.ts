@@ -133,7 +133,7 @@ export interface CaptureContext {
   readonly overQuota?: ApplyMeta["overQuota"] | undefined
   /** The limit on the size of the returned bytes. */
   readonly maxBytes: number
-  /** Is asked before each statement and at the end. Once it has returned `true`, the command fails. */
+  /** Is asked before each statement, while one writes rows, and at the end. Once it has returned `true`, the command fails. */
   readonly isOverdue: () => boolean
 }
 

@@ -126,6 +126,11 @@ export const sortedVoterIds = (membership: Membership): ReadonlyArray<NodeId.Nod
 /** Cached, because a follower needs it for every message of its leader. */
 const knownVotersByName = new WeakMap<Membership, ReadonlyArray<NodeId.NodeId>>()
 
+export const isOnlyVoter = (membership: Membership, id: NodeId.NodeId): boolean => {
+  const voters = sortedVoterIds(membership)
+  return voters.length === 1 && voters[0] === id
+}
+
 const votingSetsIn = (membership: Membership): VotingSets => {
   const ids = (members: ReadonlyArray<Member>) => members.map((member) => member.id)
   return membership._tag === "Joint"
