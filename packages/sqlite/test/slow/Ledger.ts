@@ -18,11 +18,15 @@ export const runaway =
 const sumAbove = (sql: SqlMachine.ReadSql, least: number) =>
   sql.get<{ sum: number }>`SELECT sum(sum) AS sum FROM accounts WHERE sum > ${least}`!.sum
 
-export const makeLedger = (queryTimeout: Duration.Input = "1 minute", later: ReadonlyArray<string> = []) => {
+export const makeLedger = (
+  queryTimeout: Duration.Input = "1 minute",
+  later: ReadonlyArray<string> = [],
+  maxQueryRows = 12_000
+) => {
   let runs = 0
   class Ledger extends SqlMachine.Service<Ledger>()("test/Ledger", {
     migrations: [schema, ...later],
-    maxQueryRows: 12_000,
+    maxQueryRows,
     queryTimeout,
     functions: { twice: (value: number) => 2 * value },
     commands: {

@@ -245,3 +245,12 @@ it.live(
       expect(Children.isRunning(child)).toBe(true)
     })
 )
+
+it.live("even without maxQueryRows, endless queries that find the child busy leave the event loop", () =>
+  Effect.gen(function* () {
+    const { ledger } = yield* withFiles(makeLedger("2 seconds", [], Infinity))
+    const calls = [1, 2, 3].map((digit) => messageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
+    for (const message of yield* Effect.all(calls, { concurrency: 3 }))
+      expect(message).toContain("queryTimeout")
+  })
+)

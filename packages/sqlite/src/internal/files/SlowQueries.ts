@@ -12,8 +12,8 @@ import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Hash from "effect/Hash"
+import * as Option from "effect/Option"
 import * as RcRef from "effect/RcRef"
-import * as Result from "effect/Result"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Child from "../child/Child.ts"
@@ -38,7 +38,10 @@ const startBackoffMillis = 10_000
 /** How often a query tries to open one commit twice, or to get a child that survives it. */
 const [maxOpenings, maxChildren] = [10, 2]
 
-/** How many statements are remembered that have exceeded `maxQueryRows`. */
+/** While the child is busy, a query may try the event loop for this long. After a long trial the next one waits three times as long. */
+const [maxTrialMillis, longTrialMillis, restFactor] = [100, 20, 3]
+
+/** How many statements are remembered whose trial has failed. */
 const maxRemembered = 1000
 
 /** The query must run on the event loop. `because` completes its error if it is too expensive for that. */
@@ -51,21 +54,46 @@ export const make = Effect.fnUntraced(function* (
 ) {
   const shared = yield* RcRef.make({ acquire: Child.start, idleTimeToLive: childIdleMillis })
   const turn = yield* Semaphore.make(1)
+  const trying = yield* Semaphore.make(1)
+  let restUntilMillis = 0
   let queued = 0
   let failedStart: { readonly error: NoChild; readonly untilMillis: number } | undefined
   /** The hashes of slow statements, with their values, for which an attempt on the event loop would be in vain. */
   const tooExpensive = new Set<number>()
 
-  const askOn = <A>(host: QueryHost<A>, database: Database, runs: QueryRuns) =>
-    host.inTimeSlice(() => {
-      database.continued = runs
-      const answer = host.ask(database)
-      database.continued = undefined
-      return answer
-    })
+  const askOn = <A>(host: QueryHost<A>, database: Database, runs: QueryRuns) => {
+    database.continued = runs
+    const answer = host.ask(database)
+    database.continued = undefined
+    return answer
+  }
 
   const askOnEventLoop = <A>(host: QueryHost<A>, because: string) =>
-    Effect.flatten(askOn(host, main, new QueryRuns(false, because)))
+    Effect.flatten(host.inTimeSlice(() => askOn(host, main, new QueryRuns(false, because))))
+
+  const isWorthTrying = (hash: number) =>
+    (queued > 0 || current().readers.isWalLarge()) && !tooExpensive.has(hash)
+
+  /** What the event loop can answer does not wait behind a report. `undefined` if the query needs the child. */
+  const tryOnEventLoop = Effect.fnUntraced(function* <A>(host: QueryHost<A>, hash: number) {
+    const restMillis = restUntilMillis - performance.now()
+    if (restMillis > 0 && isWorthTrying(hash)) yield* Effect.sleep(restMillis)
+    if (!isWorthTrying(hash)) return undefined
+    return yield* host.inTimeSlice(() => {
+      const runs = new QueryRuns(false, "the child process is busy")
+      const beganMillis = performance.now()
+      runs.giveUpAtMillis = beganMillis + maxTrialMillis
+      const answer = askOn(host, main, runs)
+      const tookMillis = performance.now() - beganMillis
+      if (tookMillis >= longTrialMillis) restUntilMillis = performance.now() + restFactor * tookMillis
+      const hasFailed =
+        runs.pending !== undefined ||
+        Option.exists(Exit.findErrorOption(answer), ({ _tag }) => _tag === "QueryTooExpensive")
+      if (tooExpensive.size >= maxRemembered) tooExpensive.clear()
+      if (hasFailed || tookMillis > maxTrialMillis) tooExpensive.add(hash)
+      return hasFailed ? undefined : answer
+    })
+  }, Semaphore.withPermit(trying))
 
   const acquireChild = Effect.gen(function* () {
     const nowMillis = yield* Clock.currentTimeMillis
@@ -133,7 +161,7 @@ export const make = Effect.fnUntraced(function* (
     const runs = new QueryRuns(false)
     const snapshot = yield* openSnapshot(child, runs.nowMillis())
     while (true) {
-      const answer = yield* askOn(host, snapshot, runs)
+      const answer = yield* host.inTimeSlice(() => askOn(host, snapshot, runs))
       if (runs.pending === undefined) return yield* answer
       const { isFirstOnly, prepared, values } = runs.pending
       const computed = yield* child
@@ -149,14 +177,8 @@ export const make = Effect.fnUntraced(function* (
 
   const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, { key }: SlowStatement) {
     const hash = Hash.string(key)
-    // What the event loop can answer does not wait behind a report.
-    if ((queued > 0 || current().readers.isWalLarge()) && !tooExpensive.has(hash)) {
-      const tried = yield* Effect.result(askOnEventLoop(host, "the child process is busy"))
-      if (Result.isSuccess(tried) || tried.failure._tag !== "QueryTooExpensive")
-        return yield* Effect.fromResult(tried)
-      if (tooExpensive.size >= maxRemembered) tooExpensive.clear()
-      tooExpensive.add(hash)
-    }
+    const tried = isWorthTrying(hash) ? yield* tryOnEventLoop(host, hash) : undefined
+    if (tried !== undefined) return yield* tried
     if (queued >= maxSlowQueries)
       return yield* new Overloaded({ bound: "maxSlowQueries", limit: maxSlowQueries })
     const inTurn = askWithChild(host).pipe(

@@ -62,6 +62,8 @@ const abandon = (): never => {
 export class QueryRuns {
   /** The statement at which the last run was abandoned. A handler cannot hide that by catching the error. */
   pending: SlowStatement | undefined
+  /** By `performance.now()`. After it, even a statement that would stay on the event loop abandons its run. */
+  giveUpAtMillis = Infinity
   private readonly isLive: boolean
   private readonly staysBecause: string | undefined
   /** Why a slow statement of the last run has stayed on the event loop. */
@@ -110,7 +112,7 @@ export class QueryRuns {
           abandon()
         budget.alarmRows = slowAt
         budget.onAlarm = abandon
-      }
+      } else if (this.giveUpAtMillis < Infinity) budget.watchClock(this.giveUpAtMillis, abandon)
       return step(prepared.isBareCount ? runCount(connection, prepared) : metered, values, prepared)
     } catch (cause) {
       if (cause === abandoned)
@@ -137,11 +139,9 @@ export class QueryRuns {
     const { isFirstOnly, prepared, values } = this.pending!
     const beganMillis = performance.now()
     const dueMillis = beganMillis + (handler?.timeoutMillis ?? Infinity) - this.inPlaceMillis
-    budget.alarmRows = slowRows
-    budget.onAlarm = () => {
-      budget.alarmRows += slowRows
-      if (performance.now() > dueMillis) throw timedOut(handler!)
-    }
+    budget.watchClock(dueMillis, () => {
+      throw timedOut(handler!)
+    })
     let result: Computed
     try {
       const statement = prepared.metered ?? prepared.statement
