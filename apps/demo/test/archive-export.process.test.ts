@@ -76,7 +76,7 @@ it.live("the log shows an operator's statement and a gap in plain words", () =>
     const store = yield* ObjectStore.open(url)
     const archiveStatement = Effect.gen(function* () {
       const node = yield* RaftNode
-      const request = { name: "~SqlWrite", payload: { statement: "INSERT INTO orders VALUES (NULL)" } }
+      const request = { name: "~SqlWrite", payload: { statements: ["INSERT INTO orders VALUES (NULL)"] } }
       yield* JsonCall.call(node["~machines"], request).pipe(
         Effect.provideService(Caller.Current, { kind: "client", id: "ann", role: "operator" })
       )

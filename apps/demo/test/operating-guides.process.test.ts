@@ -1,6 +1,11 @@
 /** The shell blocks of the guides to operating, TLS and backups. */
+import * as Archive from "@effect-raft/archive/Archive"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import { scenario } from "./Command.ts"
 import * as ArchivedShop from "./archive/ArchivedShop.ts"
 import * as Shell from "./Shell.ts"
@@ -49,32 +54,63 @@ const loseAllMachines = Effect.fnUntraced(function* (guide: { readonly next: () 
   expect((yield* paste("effect-raft archive list file:archive")).output.match(/^history/gm)).toHaveLength(2)
 }, Effect.scoped)
 
-const bringRowsBack = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
+const orders = "CREATE TABLE orders (seat TEXT PRIMARY KEY, price INT, note TEXT)"
+
+class Shop extends SqlMachine.Service<Shop>()("test/Shop", { migrations: [orders] }) {}
+class LaterShop extends SqlMachine.Service<LaterShop>()("test/Shop", {
+  migrations: [orders, "ALTER TABLE orders ADD COLUMN paid INT NOT NULL DEFAULT 0"]
+}) {}
+
+const bringRowsBackAndDevelop = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
   const { address, directory, paste, untilReady, url } = yield* Shell.open()
+  const http = address(101)
   const options = {
+    clusterName: "production",
     nodeId: "n1",
     members: { n1: address(1) },
     directory: `${directory}/n1`,
-    http: address(101)
+    http
   }
-  yield* ArchivedShop.start(`file:${directory}/archive`, options)
-  yield* untilReady(1)
-  yield* ArchivedShop.awaitArchived([url(1)])
+  const archive = Archive.layer({ url: `file:${directory}/archive` })
   const write = (statement: string) => paste(`effect-raft sql --write "${statement}"`)
-  yield* write(
-    "INSERT INTO orders VALUES ('A1', 1, ''), ('A2', 2, 'two' || char(10) || 'lines'), ('B1', 4, '')"
-  )
-  yield* write("DELETE FROM orders WHERE seat LIKE 'A%'")
-  const variables = `ARCHIVE=file:archive TIME=${new Date().toISOString()}`
-  yield* write("INSERT INTO orders VALUES ('C1', 8, '')")
-  yield* ArchivedShop.awaitArchived([url(1)])
+  const expectAllRows = Effect.gen(function* () {
+    const total = yield* paste('effect-raft sql --json "SELECT sum(price + paid) AS total FROM orders"')
+    expect(JSON.parse(total.output)).toEqual([{ total: 15 }])
+  })
 
-  const { output } = yield* paste(`${variables}\n${guide.next()}`)
-  const mistake = /^(\d+) .*rows: 2$/m
-  expect(output).toMatch(mistake)
-  yield* paste(`${variables} INDEX=${mistake.exec(output)![1]}\n${guide.next()}`)
-  const total = yield* paste('effect-raft sql --json "SELECT sum(price) AS total FROM orders"')
-  expect(JSON.parse(total.output)).toEqual([{ total: 15 }])
+  yield* Effect.gen(function* () {
+    yield* untilReady(1)
+    yield* ArchivedShop.awaitArchived([url(1)])
+    yield* write(
+      "INSERT INTO orders VALUES ('A1', 1, ''), ('A2', 2, 'two;' || char(10) || 'lines'), ('B1', 4, '')"
+    )
+    yield* write("DELETE FROM orders WHERE seat LIKE 'A%'")
+    yield* write("INSERT INTO orders VALUES ('C1', 8, '')")
+    yield* ArchivedShop.awaitArchived([url(1)])
+  }).pipe(Effect.provide(Layer.provide(archive, NodeRaft.layer(Shop, options))))
+
+  yield* Effect.gen(function* () {
+    yield* untilReady(1)
+    const variables = `ARCHIVE=file:archive TIME=${new Date().toISOString()}`
+    const { output } = yield* paste(`${variables}\n${guide.next()}`)
+    const mistake = /^(\d+) .*rows: 2$/m
+    expect(output).toMatch(mistake)
+    const recipe = `${variables} INDEX=${mistake.exec(output)![1]}\n${guide.next()}`
+    expect((yield* paste(recipe)).output).toContain("2 rows changed")
+    expect((yield* paste(recipe)).output).toContain("0 rows changed")
+    yield* expectAllRows
+    yield* paste("effect-raft backup monday.backup")
+  }).pipe(Effect.provide(NodeRaft.layer(LaterShop, options)))
+
+  const restore = guide.next()
+  const dev = NodeRaft.layerDev(LaterShop, { directory: `${directory}/.effect-raft-dev`, http })
+  yield* paste(restore)
+  yield* Effect.provide(write("DELETE FROM orders"), dev)
+  expect((yield* paste(restore)).output).toContain("dev-data.1")
+  yield* Effect.gen(function* () {
+    yield* expectAllRows
+    expect((yield* (yield* RaftNode).status).machines[0]!.schedule.paused).toBe("All")
+  }).pipe(Effect.provide(dev))
 }, Effect.scoped)
 
 scenario("a reader starts a cluster, changes its members, recovers it and restores a backup", () =>
@@ -109,6 +145,6 @@ scenario("a reader starts a cluster, changes its members, recovers it and restor
     expect((yield* paste(`rm -r data\n${backups.next()}`)).output).toMatch(/^restored: .*data\/n1,/m)
 
     yield* loseAllMachines(backups)
-    yield* bringRowsBack(backups)
+    yield* bringRowsBackAndDevelop(backups)
   })
 )

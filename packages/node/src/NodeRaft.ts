@@ -155,8 +155,8 @@ export const layerDev = <const M extends StateMachine.Machines>(
   const unknown = Object.keys(options).find((name) => !devOptionNames.some((known) => known === name))
   if (unknown !== undefined)
     return refuse(unknown, `unknown option; expected one of: ${devOptionNames.join(", ")}`)
-  const { directory = ".effect-raft-dev", http = "127.0.0.1:7101" } = options
-  const all = { ...options, directory, http, nodeId: "dev", members: { dev: "none" } }
+  const { directory = Dev.defaultDirectory, http = "127.0.0.1:7101" } = options
+  const all = { ...options, directory, http, ...Dev.identity }
   // No other node can reach the transport in memory, so this node never becomes part of a real cluster.
   const layerIn = (store: string) => assemble(machines, { ...all, directory: store }, MemoryTransport.layer)
   return Layer.effectContext(
@@ -166,6 +166,24 @@ export const layerDev = <const M extends StateMachine.Machines>(
     )
   ) as never
 }
+
+/**
+ * Moves the data of a stopped {@link layerDev} aside, and returns the directory and the ids with which a backup can be restored
+ * in its place. `effect-raft restore --dev` calls it. Fails while the node runs, and for the directory of a real node.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const clearDev: (directory?: string) => Effect.Effect<
+  {
+    readonly directory: string
+    readonly nodeId: string
+    readonly members: Readonly<Record<string, string>>
+    /** Where the previous data is now, if there was any. */
+    readonly movedTo: string | undefined
+  },
+  RaftNode.StartError
+> = Dev.clear
 
 /**
  * V8's heap, which gives machines in memory their quota. {@link layer} includes it; provide it to a node that you assemble

@@ -169,21 +169,15 @@ export const clusterName = name("cluster-name").pipe(
   Flag.withDefault("effect-raft")
 )
 
-const membersAtLeast = (least: number) =>
-  Flag.String("member").pipe(
-    Flag.withMetavar("NAME=HOST:PORT"),
-    Flag.withDescription(
-      "A node of the cluster and its address for the other nodes; once for each node, including this one"
-    ),
-    Flag.atLeast(least),
-    Flag.mapTryCatch((texts) => parseMembers(texts), messageOf)
-  )
-
-/** `--member NAME=HOST:PORT`, once for every node of the cluster. */
-export const members = membersAtLeast(1)
-
-/** As {@link members}, but optional. */
-export const membersIfAny = membersAtLeast(0)
+/** `--member NAME=HOST:PORT`, once for every node of the cluster, or not at all. */
+export const membersIfAny = Flag.String("member").pipe(
+  Flag.withMetavar("NAME=HOST:PORT"),
+  Flag.withDescription(
+    "A node of the cluster and its address for the other nodes; once for each node, including this one"
+  ),
+  Flag.atLeast(0),
+  Flag.mapTryCatch((texts) => parseMembers(texts), messageOf)
+)
 
 const parseMembers = (texts: ReadonlyArray<string>): Readonly<Record<string, string>> => {
   const members = new Map<string, string>()

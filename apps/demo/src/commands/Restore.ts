@@ -1,8 +1,9 @@
 /** `effect-raft restore`: creates the directory of a node of a new cluster from a backup. */
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import * as Membership from "@effect-raft/core/Membership"
-import { ClusterName, NodeId } from "@effect-raft/core/Identity"
+import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Clock from "effect/Clock"
 import * as Console from "effect/Console"
@@ -24,13 +25,23 @@ const knownMachines = [KvMachine, ClusterMachine]
 
 const flags = {
   file: Argument.String("file").pipe(Argument.withDescription("The backup")),
+  dev: Flag.Boolean("dev").pipe(
+    Flag.withDescription(
+      "Replace the data of `npm run dev` in this project, with its jobs, timers and crons paused. No other flag is needed"
+    ),
+    Flag.withDefault(false)
+  ),
   directory: Flags.directory.pipe(
-    Flag.withDescription("The node's directory; it must be empty or not exist")
+    Flag.withDescription(
+      "The node's directory; it must be empty or not exist. With --dev, the option `directory` of layerDev"
+    ),
+    Flag.optional
   ),
   nodeId: Flags.name("node-id").pipe(
-    Flag.withDescription("The node that will use the directory; --member must list it")
+    Flag.withDescription("The node that will use the directory; --member must list it"),
+    Flag.optional
   ),
-  members: Flags.members,
+  members: Flags.membersIfAny,
   clusterName: Flags.name("cluster-name").pipe(
     Flag.withDescription(
       "The new cluster's name, the same on every node; that of the old cluster by default"
@@ -56,24 +67,41 @@ const flags = {
   )
 }
 
+type Input = Command.Command.Config.Infer<typeof flags>
+
+const findMistake = ({ dev, directory, members, nodeId }: Input): string | undefined => {
+  const hasMembers = Object.keys(members).length > 0
+  if (dev) return hasMembers || Option.isSome(nodeId) ? "--dev takes no --node-id and no --member" : undefined
+  return Option.isSome(directory) && Option.isSome(nodeId) && hasMembers
+    ? Flags.validateMembers({ nodeId: nodeId.value, members })
+    : "Give --directory, --node-id and --member, or --dev"
+}
+
+/** The node that will use the backup. */
+const prepareNode = ({ dev, directory, members, nodeId }: Input) =>
+  dev
+    ? Effect.mapError(NodeRaft.clearDev(Option.getOrUndefined(directory)), ({ message }) => fail(message))
+    : Effect.succeed({
+        directory: Option.getOrThrow(directory),
+        nodeId: Option.getOrThrow(nodeId),
+        members,
+        movedTo: undefined
+      })
+
 export const restore = Command.make(
   "restore",
   flags,
-  Effect.fnUntraced(function* ({
-    clusterName,
-    continueAfter,
-    directory,
-    file,
-    json,
-    members,
-    nodeId,
-    paused
-  }) {
+  Effect.fnUntraced(function* (input) {
+    const { clusterName, continueAfter, dev, file, json } = input
+    const paused = input.paused || dev
     // All of it is checked before anything is written.
     const { header } = yield* BackupFile.check(file, knownMachines)
+    const { directory, members, movedTo, nodeId } = yield* prepareNode(input)
     const owner = {
-      clusterName: ClusterName.make(Option.getOrElse(clusterName, () => header.clusterName)),
-      groupId: header.groupId,
+      clusterName: ClusterName.make(
+        Option.getOrElse(clusterName, () => (dev ? "effect-raft" : header.clusterName))
+      ),
+      groupId: dev ? GroupId.make("default") : header.groupId,
       nodeId: NodeId.make(nodeId)
     }
     const sections = (header.snapshot.machines ?? []).map((section) =>
@@ -118,6 +146,15 @@ export const restore = Command.make(
       return yield* Console.log(
         JSON.stringify({ directory, owner, machines, lastIndex, lastTerm, continuesAfter, pendingItems })
       )
+    if (dev)
+      return yield* Console.log(
+        [
+          `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
+          ...(movedTo === undefined ? [] : [`previous data: moved to ${movedTo}`]),
+          "schedule: no job, timer or cron runs until `effect-raft schedule resume`",
+          "next: npm run dev"
+        ].join("\n")
+      )
     yield* Console.log(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
@@ -154,7 +191,7 @@ export const restore = Command.make(
   }, Progress.show)
 ).pipe(
   Command.validate((input) => {
-    const mistake = Flags.validateMembers(input)
+    const mistake = findMistake(input)
     return mistake === undefined
       ? Effect.void
       : Effect.fail(new CliError.ValidationError({ message: mistake }))

@@ -10,8 +10,9 @@ import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as StandardOutput from "../StandardOutput.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
-import { CommandFailed, fail, failed, fileErrorText, misuse, unavailable } from "../client/ExitCode.ts"
+import { fail, fileErrorText, misuse } from "../client/ExitCode.ts"
 import * as Operator from "../client/Operator.ts"
+import * as SqlLines from "../client/SqlLines.ts"
 import * as Table from "../client/Table.ts"
 
 /** The limit of the admin API for a request. */
@@ -84,26 +85,6 @@ const call = Effect.fnUntraced(function* <A>(
   return yield* fail(isError ? `The statement failed: ${text}` : `Unexpected answer: ${text.slice(0, 200)}`)
 })
 
-const writeStatement = (target: Target, statement: string) =>
-  call(target, "~SqlWrite", { statement }, Schema.Int)
-
-const writeLines = Effect.fnUntraced(function* (target: Target, text: string) {
-  let changedRows = 0
-  for (const [index, line] of text.split("\n").entries()) {
-    if (line.trim() === "") continue
-    changedRows += yield* Effect.mapError(
-      writeStatement(target, line),
-      ({ exitCode, message }) =>
-        new CommandFailed({
-          message: `Stopped at line ${index + 1}; any earlier lines are applied. ${message}`,
-          // The code `unavailable` would promise that the whole input can be run again.
-          exitCode: exitCode === unavailable && changedRows > 0 ? failed : exitCode
-        })
-    )
-  }
-  return changedRows
-})
-
 const makeSwitch = (name: string, description: string) =>
   Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
 
@@ -122,7 +103,10 @@ export const sql = Command.make(
       Flag.map(Option.getOrUndefined<string>)
     ),
     write: makeSwitch("write", "Allow the statement to change rows, and print how many it has changed"),
-    lines: makeSwitch("lines", "With --write: run each line as a transaction of its own, until one fails"),
+    lines: makeSwitch(
+      "lines",
+      "With --write: run each line as a statement, in batches. If a line fails, exactly those before it are applied"
+    ),
     schema: makeSwitch("schema", "Print the current schema instead of running a statement"),
     json: makeSwitch("json", `Print JSON. A table shows only ${maxCellLength} characters of a value`)
   },
@@ -145,8 +129,11 @@ export const sql = Command.make(
       )
       return yield* printRows(rows, json)
     }
-    const run = lines ? writeLines : writeStatement
-    const changedRows = yield* Operator.use(nodes, (admin) => run({ admin, machine }, statement))
+    const changedRows = yield* Operator.use(nodes, (admin) => {
+      const send = (statements: ReadonlyArray<string>) =>
+        call({ admin, machine }, "~SqlWrite", { statements }, Schema.Int)
+      return lines ? SqlLines.write(statement, send) : send([statement])
+    })
     return yield* json
       ? printJson({ changedRows })
       : StandardOutput.printLine(`${changedRows} ${changedRows === 1 ? "row" : "rows"} changed`)

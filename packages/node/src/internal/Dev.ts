@@ -20,6 +20,9 @@ import { Server } from "./http/Service.ts"
 
 const storeName = "dev-data"
 
+export const defaultDirectory = ".effect-raft-dev"
+export const identity = { nodeId: "dev", members: { dev: "none" } }
+
 /** The previous process may still be stopping: not every file watcher waits for its exit. */
 const whilePreviousStops = { schedule: Schedule.spaced("100 millis"), times: 30 }
 
@@ -48,6 +51,13 @@ export const start = Effect.fnUntraced(function* (
     `Development node at ${url} (the dashboard, with Dashboard.layer), data in ${directory}`
   )
   return context
+})
+
+export const clear = Effect.fnUntraced(function* (directory: string = defaultDirectory) {
+  yield* checkDirectory(directory)
+  const store = join(directory, storeName)
+  const movedTo = existsSync(store) ? yield* FileAdmin.moveAside(store) : undefined
+  return { ...identity, directory: store, movedTo }
 })
 
 const checkDirectory = Effect.fnUntraced(function* (directory: string) {

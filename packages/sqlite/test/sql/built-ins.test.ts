@@ -12,7 +12,7 @@ import * as SqlMachine from "../../src/SqlMachine.ts"
 
 const table = "CREATE TABLE banned (id TEXT)"
 const read = { _tag: "~SqlRead", statement: "SELECT * FROM banned" }
-const write = { _tag: "~SqlWrite", statement: "INSERT INTO banned VALUES ('ann')" }
+const write = { _tag: "~SqlWrite", statements: ["INSERT INTO banned VALUES ('ann')"] }
 
 class Open extends SqlMachine.Service<Open>()("test/Open", {
   migrations: [table],
@@ -71,7 +71,7 @@ clusterTestOf(Open)("a native client needs the role operator, and the log names 
 it.effect("who may call every method, but is no operator when the statement runs, is denied", () =>
   Effect.gen(function* () {
     const node = yield* RaftNode
-    const call = ({ _tag: name, ...payload }: typeof read) =>
+    const call = ({ _tag: name, ...payload }: typeof read | typeof write) =>
       JsonCall.call(node["~machines"], { name, payload }).pipe(
         Effect.match({ onSuccess: () => "Done", onFailure: ({ reason }) => reason._tag }),
         Effect.provideService(Caller.Current, { kind: "client", id: "ann", role: "operator" })

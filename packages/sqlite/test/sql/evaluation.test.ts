@@ -53,6 +53,23 @@ it("an option of FTS5 is forgotten with its batch", () => {
   expect(database.all`SELECT rank FROM f('tea')`).toEqual(before)
 })
 
+it.each([1, 898, 990])(
+  "the count of changed rows includes a cascade, in a table with %i more columns",
+  (width) => {
+    const columns = Array.from({ length: width }, (_, at) => `c${at}`).join()
+    const database = inMemory([
+      `CREATE TABLE users (id INTEGER PRIMARY KEY); CREATE TABLE posts (author REFERENCES users ON DELETE CASCADE, ${columns})`
+    ])
+    const writes = record(database, (sql) => {
+      sql.run`INSERT INTO users VALUES (1)`
+      sql.run`INSERT INTO posts (author) VALUES (1), (1), (1)`
+      Result.try(() => sql.run`INSERT INTO users VALUES (2), (1)`)
+      sql.run`DELETE FROM users`
+    })
+    expect(evaluation.countChanges(writes)).toBe(8)
+  }
+)
+
 it("the writes have each text once, the values as they were bound, and the count of changed rows", () => {
   const database = inMemory([schema])
   const writes = record(database, (sql) => {

@@ -124,7 +124,7 @@ it.effect(
         cluster.drive(Effect.isSuccess(Effect.provideService(command, Caller.Current, caller)))
       const add = (bytes: number) => JsonCall.call(node["~machines"], { name: "Add", payload: { bytes } })
       const write = (statement: string) =>
-        JsonCall.call(node["~machines"], { name: "~SqlWrite", payload: { statement } })
+        JsonCall.call(node["~machines"], { name: "~SqlWrite", payload: { statements: [statement] } })
 
       for (let round = 0; round < 2; round++) {
         yield* Effect.andThen(cluster.client(Blobs).Add({ bytes: 6_000_000 }), cluster.advance("1 second"))

@@ -79,6 +79,8 @@ export interface Listener {
 /** A connection holds its functions outside the heap, so the listener, which leads back to it, is set only during a replay. */
 export interface Capture {
   listener: Listener | undefined
+  /** The number of rows that were written since it was set to 0, including those of triggers and cascades. */
+  rows: number
   /** The checksum of the rows that were written since it was set to 0. */
   checksum: number
   /** Set only while a statement is evaluated, which it ends by throwing. A replay must run to its end, however long it takes. */
@@ -92,6 +94,7 @@ export const install = (db: DatabaseSync, capture: Capture): void => {
   db.function(Rules.onRow, { varargs: true, useBigIntArguments: true }, (...values) => {
     capture.deadline?.onRow()
     capture.checksum = values.reduce(Checksum.add, capture.checksum)
+    if (values.length <= maxTermsPerCall) capture.rows += 1
     return capture.listener?.onRow(Number(values[0])) === true ? 1 : 0
   })
   db.function(report, { useBigIntArguments: true }, (table, column, before, after) => {
@@ -103,6 +106,10 @@ export const install = (db: DatabaseSync, capture: Capture): void => {
 
 /** A function takes at most 1,000 arguments, so the row of a wide table needs several calls. */
 const maxTermsPerCall = 900
+
+/** Only the last call for a row has fewer than `maxTermsPerCall` terms, so that the row is counted once. */
+const splitIntoCalls = (terms: ReadonlyArray<string>) =>
+  Arr.chunksOf(terms.length % maxTermsPerCall === 0 ? [...terms, "0"] : terms, maxTermsPerCall)
 
 const events = [
   ["INSERT", "new", "new"],
@@ -121,7 +128,7 @@ export const createTriggers = (db: DatabaseSync): void => {
         ([at, key]) =>
           `${report}(${id}, ${at}, ${before}.${Catalog.quote(key)}, ${after}.${Catalog.quote(key)})`
       )
-      const isWatched = Arr.chunksOf(terms[event], maxTermsPerCall)
+      const isWatched = splitIntoCalls(terms[event])
         .map((some) => `${Rules.onRow}(${id}, ${some.join()})`)
         .join(" | ")
       db.exec(

@@ -30,7 +30,7 @@ interface Watcher {
 export class ReadTracker implements Keys.Listener {
   /** The topics of the running live query; `undefined` if none is running. */
   reads: Set<string> | undefined
-  readonly capture: Keys.Capture = { listener: undefined, checksum: 0 }
+  readonly capture: Keys.Capture = { listener: undefined, rows: 0, checksum: 0 }
   private readonly db: () => DatabaseSync
   private readonly watchers = new Set<Watcher>()
   private readonly byTopic = new Map<string, Set<Watcher>>()

@@ -37,12 +37,13 @@ const reportingMistakes = <A>(run: () => A): A | { readonly error: string } => {
 export const commands = {
   "~SqlWrite": {
     role: "operator",
-    payload,
+    payload: { statements: Schema.Array(Schema.String) },
     success: Schema.Int,
     error: Schema.String,
     apply: (sql: Sql, given: object) => {
-      const parts = [statementOf(given)]
-      return reportingMistakes(() => ({ success: sql.run(Object.assign(parts, { raw: parts })) }))
+      const { statements } = given as { readonly statements: ReadonlyArray<string> }
+      const run = (text: string) => sql.run(Object.assign([text], { raw: [text] }))
+      return reportingMistakes(() => ({ success: statements.reduce((rows, text) => rows + run(text), 0) }))
     }
   }
 }

@@ -73,7 +73,7 @@ export class Recording {
     if (++this.rows % rowsPerTimeCheck === 0) this.check()
   }
 
-  add(write: Writes.Write): void {
+  add(write: Writes.EvaluatedWrite): void {
     const { overQuota, seed, timestampMillis } = this.context
     this.encoder ??= new Writes.Encoder({ timestampMillis, seed, isOverQuota: overQuota !== undefined })
     this.encoder.add(write)

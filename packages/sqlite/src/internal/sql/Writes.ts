@@ -2,7 +2,7 @@
  * The statements that one command has written, as they are in the log. Numbers are little-endian.
  *
  * ```
- * writes    = timestampMillis:f64 seed:f64 isOverQuota:u8 statement*
+ * writes    = timestampMillis:f64 seed:f64 isOverQuota:u8 changedRows:u32 statement*
  * statement = textNumber:varint [text, at the first use of its number] draws:varint violation:varint changes:varint
  *             checksum:i32 valueCount:varint (type:u8 value)*
  * ```
@@ -34,13 +34,19 @@ export interface Write extends Result {
   readonly draws: number
 }
 
-const headerBytes = 17
+export interface EvaluatedWrite extends Write {
+  /** The rows that the node's triggers have seen: also those of cascades, but none of a virtual table. */
+  readonly triggeredRows: number
+}
+
+const [changedRowsAt, headerBytes] = [17, 21]
 const maxNatural = BigInt(Number.MAX_SAFE_INTEGER)
 const types = { null: 0, natural: 1, integer: 2, real: 3, text: 4, blob: 5 }
 
 /** Copies each value at once, because a handler may reuse a `Uint8Array`. */
 export class Encoder {
   sizeBytes = headerBytes
+  private changedRows = 0
   private buffer = Buffer.allocUnsafe(512)
   private readonly textNumbers = new Map<string, number>()
 
@@ -50,7 +56,8 @@ export class Encoder {
     this.buffer[16] = Number(isOverQuota)
   }
 
-  add({ changes, checksum, draws, text, values, violation }: Write): void {
+  add({ changes, checksum, draws, text, triggeredRows, values, violation }: EvaluatedWrite): void {
+    if (violation === 0 || changes > 0) this.changedRows += Math.max(changes, triggeredRows)
     const number = this.textNumbers.get(text)
     this.varint(number ?? this.textNumbers.size)
     if (number === undefined) {
@@ -67,6 +74,7 @@ export class Encoder {
   }
 
   finish(): Uint8Array {
+    this.buffer.writeUInt32LE(this.changedRows, changedRowsAt)
     return new Uint8Array(this.buffer.buffer, this.buffer.byteOffset, this.sizeBytes)
   }
 
@@ -168,4 +176,4 @@ export const decode = (bytes: Uint8Array): Header & { readonly writes: ReadonlyA
 }
 
 export const countChanges = (bytes: Uint8Array): number =>
-  decode(bytes).writes.reduce((sum, { changes }) => sum + changes, 0)
+  new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getUint32(changedRowsAt, true)

@@ -102,7 +102,7 @@ export interface Evaluation<State> {
    * node stops.
    */
   replay(state: State, writes: Uint8Array, onDifference: (difference: Difference) => void): void
-  /** The number of rows that these writes insert, update or delete, without those of triggers and foreign keys. */
+  /** The number of rows that these writes insert, update or delete, including those of triggers and foreign keys. */
   countChanges(writes: Uint8Array): number
   /** The CPU time that this thread has used. Without it, a pause of the process counts against a command's time limit. */
   cpuMillis?(): number
