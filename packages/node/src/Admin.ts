@@ -378,6 +378,8 @@ const ofOperation = (
         message,
         reason: error.reason
       })
+    case "CallFailed":
+      return new AdminError({ kind: "Refused", message })
     case "NotLeader":
     case "Unavailable":
       return new AdminError({ kind: "Unavailable", message })

@@ -23,6 +23,7 @@ import type { Options, Security } from "./internal/http/Settings.ts"
 export {
   apiError,
   BadRequest,
+  CallFailed,
   type Denial,
   toDenial,
   toFailure,

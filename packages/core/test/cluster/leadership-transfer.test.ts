@@ -65,6 +65,13 @@ clusterTest(
       )
       yield* cluster.advance("20 millis")
       assert.strictEqual((yield* cluster.node(leader).status).transferTo, dead)
+      const second = yield* cluster.drive(
+        Effect.flip(cluster.node(leader).transferLeadership({ to: othersOf(cluster, leader)[1]! }))
+      )
+      assert.deepStrictEqual(
+        [second.reason._tag, second.outcome, second.isRetryable],
+        ["TransferFailed", "none", true]
+      )
       const waiting = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "meanwhile" }), {
         startImmediately: true
       })

@@ -237,3 +237,27 @@ it.effect("before the switch, a caller of a new or changed method gets VersionNo
     }
   })
 )
+
+clusterTestOf(Switch)(
+  "an anonymous client cannot close a session by naming its owner",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
+        const answered = yield* Deferred.make<ClientAnswer>()
+        const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
+        clientService
+          .accept({ machineName: Switch.key, caller: { kind: "client", id }, answer })
+          .take([request])
+        return yield* cluster.drive(Deferred.await(answered))
+      })
+      const first = yield* send("bob", { _tag: "OpenSession", id: 1 })
+      const opened = first._tag === "Done" ? SessionRecord.answerCodec.decode(first.bytes) : first
+      assert(opened._tag === "Opened")
+      const close = SessionRecord.encode({ _tag: "Close", session: opened.session })
+      const record = Envelope.addOwner(close, { kind: "client", id: "bob" })
+      const forged = yield* send(null, { _tag: "Session", id: 1, record })
+      assert.include(forged._tag === "Failed" ? forged.reason.message : forged._tag, "cannot name the owner")
+    })
+)

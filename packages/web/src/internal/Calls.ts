@@ -93,9 +93,8 @@ const toPublic = (error: unknown): unknown =>
 /** Whether a live query has ended because this server has lost touch with the cluster, which it may regain. */
 const isOutdated = (error: unknown) =>
   error instanceof RaftError &&
-  error.isRetryable &&
-  !isStopReason(error.reason) &&
-  (isNodeFault(error.reason) || error.reason._tag === "Unreachable")
+  (error.reason._tag === "Unreachable" ||
+    (error.isRetryable && !isStopReason(error.reason) && isNodeFault(error.reason)))
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 

@@ -4,6 +4,7 @@
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
 import type { AccessDenied, RaftError } from "@effect-raft/core/RaftError"
+import { JsonCall } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as HttpApiMiddleware from "effect/http-api/HttpApiMiddleware"
@@ -134,15 +135,30 @@ export const OutcomeUnknown = apiError(
 )
 
 /**
+ * 500: the request was valid and had no effect, but would fail again, for example because a handler has thrown.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const CallFailed = apiError(
+  500,
+  "CallFailed",
+  "The request had no effect, and a retry would fail too.",
+  {
+    outcome: Schema.tag("none")
+  }
+)
+
+/**
  * The middleware that answers with `BadRequest` if a request does not match the schemas of its endpoint. It also declares
- * the {@link Denial} that any endpoint can answer with.
+ * the {@link Denial} and the {@link CallFailed} that any endpoint can answer with.
  *
  * @category errors
  * @since 0.1.0
  */
 export class RefuseBadRequests extends HttpApiMiddleware.Service<RefuseBadRequests>()(
   "@effect-raft/node/NodeHttp/RefuseBadRequests",
-  { error: [BadRequest, Unauthenticated, PermissionDenied] }
+  { error: [BadRequest, Unauthenticated, PermissionDenied, CallFailed] }
 ) {}
 
 const parts = { Params: "path", Query: "query", Headers: "headers", Payload: "body" } as const
@@ -160,18 +176,27 @@ export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(Refu
 
 /**
  * The response to a failed call: 504 if it may have taken effect, 401 or 403 if the caller may not make it, 503 if
- * it `isRetryable`, and otherwise 400, because the same request would fail again.
+ * it `isRetryable`, 400 if the request is wrong, and otherwise 500.
  *
  * @category errors
  * @since 0.1.0
  */
 export const toFailure = (
   error: RaftError
-): typeof BadRequest.Type | Denial | typeof Unavailable.Type | typeof OutcomeUnknown.Type => {
+):
+  | typeof BadRequest.Type
+  | typeof CallFailed.Type
+  | Denial
+  | typeof Unavailable.Type
+  | typeof OutcomeUnknown.Type => {
   const { message, outcome, reason } = error
   if (outcome === "unknown") return outcomeUnknown(error)
   if (reason._tag === "AccessDenied") return toDenial(reason)
-  return error.isRetryable ? unavailable(error) : { error: "BadRequest", message, in: "body" }
+  const status = JsonCall.toStatus(error)
+  if (error.isRetryable || status === 503) return unavailable(error)
+  return status < 500 || reason._tag === "InvalidQuery"
+    ? { error: "BadRequest", message, in: "body" }
+    : { error: "CallFailed", message, outcome }
 }
 
 export const outcomeUnknown = ({ message }: RaftError): typeof OutcomeUnknown.Type => ({

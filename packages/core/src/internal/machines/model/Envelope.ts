@@ -199,6 +199,9 @@ export const parseRecord = (
   return { session: owner ? Object.assign(session, { owner: owner.id }) : session, caller, key, body }
 }
 
+/** Whether a session's record names its owner, which only a node may add. */
+export const hasOwner = (record: Uint8Array): boolean => (record[0] ?? 0) >= ownedFlag
+
 /** What a session's record says that it is, even if the rest is invalid. */
 export const readSessionTag = (record: Uint8Array): SessionHeader["_tag"] | undefined =>
   sessionTags[(record[0] ?? -1) & ~ownedFlag]

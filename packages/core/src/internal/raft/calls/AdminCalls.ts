@@ -117,7 +117,11 @@ export const make = (options: Options): AdminCalls => {
           Effect.fail(
             action.reason === "NotLeader"
               ? new NotLeader({ leader: leaderOf(state) })
-              : new TransferFailed({ to: action.to, detail: transferFailures[action.reason] })
+              : new TransferFailed({
+                  to: action.to,
+                  detail: transferFailures[action.reason],
+                  ...(["InProgress", "NoSuccessor"].includes(action.reason) && { isTemporary: true })
+                })
           )
         )
       case "TransferAbandoned": {

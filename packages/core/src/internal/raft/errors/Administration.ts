@@ -43,7 +43,9 @@ export class TransferFailed extends Schema.TaggedError<TransferFailed>()("Transf
   to: Schema.NullOr(NodeId),
   detail: Schema.String,
   /** The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown". */
-  hasBegun: Schema.optionalKey(Schema.Boolean)
+  hasBegun: Schema.optionalKey(Schema.Boolean),
+  /** It was refused because another transfer is in progress, or because no successor is in contact at the moment. */
+  isTemporary: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
     const target = this.to === null ? "" : ` to ${this.to}`
@@ -55,6 +57,6 @@ export class TransferFailed extends Schema.TaggedError<TransferFailed>()("Transf
   }
 
   get isRetryable(): boolean {
-    return this.hasBegun === true
+    return this.hasBegun === true || this.isTemporary === true
   }
 }

@@ -13,6 +13,9 @@ export const toStatus = ({ isRetryable, outcome, reason }: RaftError): number =>
       return 422
     case "Overloaded":
       return ["idempotencyKeys", "liveQueryBytesPerCaller"].includes(reason.bound) ? 429 : 503
+    case "Unreachable":
+      // Even if the nodes refuse this server for good, they may serve another one.
+      return 503
     case "QuotaExceeded":
       return 507
     case "AccessDenied":

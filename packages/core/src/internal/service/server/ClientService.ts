@@ -494,6 +494,9 @@ const toProposal = (
     case "Propose":
       return check({ kind: "Command", machine, payload: request.command })
     case "Session":
+      // With a sender, `addOwner` has made such a record invalid.
+      if (sender === undefined && Envelope.hasOwner(request.record))
+        return new InvalidCommand({ detail: "a client cannot name the owner of a session" })
       return Envelope.readSessionTag(request.record) === "Open"
         ? new InvalidCommand({ detail: "a client cannot open a session with its own limits" })
         : check({ kind: "Session", machine, payload: request.record })
