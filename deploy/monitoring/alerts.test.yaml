@@ -296,3 +296,17 @@ tests:
           - { labels: '{alertname="ScheduleOverdue",machine="app/Shop"}', value: 1 }
           - { labels: '{alertname="JobsFail",machine="app/Shop"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: [] }
+
+  - name: the first call near a limit is reported for an hour
+    interval: 1m
+    input_series:
+      - {
+          series: 'raft_limit_warnings_total{job="effect-raft",node="n1",method="Feed",limit="maxQueryRows"}',
+          values: _x10 1x80
+        }
+    promql_expr_test:
+      - expr: count by (alertname, method) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="CallNearLimit",method="Feed"}', value: 1 }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 75m, exp_samples: [] }

@@ -209,6 +209,12 @@ groups:
         annotations:
           summary: The state machine of {{ $labels.job }} threw on a command; the log of {{ $labels.node }} has the reason
 
+      - alert: CallNearLimit
+        expr: raft_limit_warnings_total > (raft_limit_warnings_total offset 1h or raft_limit_warnings_total * 0)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.method }} of {{ $labels.machine }} has used 80 % or more of its limit {{ $labels.limit }}; see the log of {{ $labels.node }}"
+
       - alert: CertificateExpires
         expr: tls_certificate_expiry_seconds < 14 * 24 * 3600
         labels: { severity: warning }

@@ -84,6 +84,8 @@ scenario("sql explains a mistake, which changes nothing", () =>
         2,
         "maxQueryRows"
       ],
+      [["EXPLAIN QUERY PLAN PRAGMA foreign_keys = OFF"], 1, "PRAGMA is not allowed"],
+      [[`EXPLAIN QUERY PLAN ${insert}`], 0, "plan"],
       [["--json", "SELECT 1 a, 2 a"], 2, "rename one"],
       [["--schema", "SELECT 1"], 2, "takes no statement"],
       [["--machine", "other", "SELECT 1"], 2, "no SQL machine named other"],
@@ -107,7 +109,7 @@ scenario("sql is denied to another site, and to a caller who may call all method
     )
     expect(status).toBe(403)
     expect(yield* sql("--write", "INSERT INTO notes VALUES (1, 'locked')")).toEqual([0, "1 row changed"])
-    for (const args of [["SELECT 1"], ["--schema"], ["--write", "DELETE FROM notes"]])
+    for (const args of [["SELECT 1"], ["--schema"], ["--top"], ["--write", "DELETE FROM notes"]])
       expect(yield* sql(...args)).toEqual([2, expect.stringContaining("not an operator")])
   })
 )

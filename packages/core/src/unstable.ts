@@ -31,18 +31,27 @@ export type {
   Difference,
   Engine,
   Evaluation,
+  ExplainedStatement,
   Files,
   Migration,
   Migrations,
+  Observer,
   OnDisk,
   Row,
+  StatementSummary,
   StoredRow,
   Table
 } from "./internal/machines/model/OnDisk.ts"
+export { warningShare } from "./internal/machines/model/Monitor.ts"
 export { Drains } from "./internal/service/ports/Drains.ts"
 export * as HandlerChecks from "./internal/machines/definition/HandlerChecks.ts"
 export * as Feature from "./internal/machines/definition/Feature.ts"
-export { intercept, type Machine, withoutBuiltIns } from "./internal/machines/definition/Machine.ts"
+export {
+  intercept,
+  isBuiltIn,
+  type Machine,
+  withoutBuiltIns
+} from "./internal/machines/definition/Machine.ts"
 export type { StateBackend } from "./internal/machines/definition/StateBackend.ts"
 export * as Versions from "./internal/machines/definition/Versions.ts"
 export * as LocalNode from "./internal/service/layers/LocalNode.ts"

@@ -1,15 +1,11 @@
 /** The nodes' releases, the archive, and the state machines, each with its version or migrations, its size, its commands and its schedule. */
-import type { Activity, MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
+import type { MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useState } from "preact/hooks"
+import { Calls, OwnWork, type Props, withWordBreaks } from "./Methods.tsx"
 import { ScheduleDialog } from "./ScheduleDialog.tsx"
 import * as state from "./state.ts"
 import * as activity from "./activity.ts"
-import { asSentence, counted, formatCount, inMillis, inShortTime, inTime, obstacleTo } from "./sentences.ts"
-
-interface Props {
-  readonly machine: MachineActivity
-  readonly answer: Activity
-}
+import { asSentence, counted, formatCount, inShortTime, inTime, obstacleTo } from "./sentences.ts"
 
 interface Nodes {
   readonly nodes: ReadonlyArray<NodeFrame>
@@ -106,11 +102,12 @@ const Machine = (props: Props) => {
             <p class="soft">{`No command since ${props.answer.nodeId} started.`}</p>
           ) : (
             <>
-              <Commands {...props} />
+              <Calls {...props} kind="commands" />
               <Last {...props} />
             </>
           )}
           {hasSchedule && <Schedule {...props} onManage={() => setManaging(true)} />}
+          <OwnWork name={status.name} />
           {tables.length > 0 && <Tables {...props} />}
         </div>
       )}
@@ -181,50 +178,6 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
     </>
   )
 }
-
-/** Lets a long name in snake_case or CamelCase wrap between its words. */
-const withWordBreaks = (name: string) =>
-  name.split(/(?<=_)|(?<=[a-z])(?=[A-Z])/).flatMap((word, at) => [word, <wbr key={at} />])
-
-const orDash = (value: number | null, format: (value: number) => string) =>
-  value === null ? "–" : format(value)
-
-const Commands = ({ answer, machine: { commands, status } }: Props) => (
-  <div class="commands">
-    <h3>
-      {counted(commands.length, "command")}{" "}
-      <span class="soft">{`called since ${answer.nodeId} started`}</span>
-    </h3>
-    <div class="scrolls" tabIndex={0} role="group" aria-label={`Commands of ${status.name}`}>
-      <table>
-        <thead>
-          <tr>
-            {["name", "per second", "p50", "p99", "calls", "failed"].map((name) => (
-              <th key={name} scope="col">
-                {name}
-              </th>
-            ))}
-          </tr>
-        </thead>
-        <tbody>
-          {commands.map(({ count, defects, errors, name, p50Millis, p99Millis }) => (
-            <tr key={name}>
-              <th scope="row">{withWordBreaks(name)}</th>
-              <td>{orDash(activity.rateOf(status.name, name), formatCount)}</td>
-              <td>{orDash(p50Millis, inMillis)}</td>
-              <td>{orDash(p99Millis, inMillis)}</td>
-              <td>{formatCount(count)}</td>
-              <td class={errors + defects === 0 ? "soft" : ""}>
-                {formatCount(errors + defects)}
-                {defects > 0 && <small class="bad">{`${formatCount(defects)} threw`}</small>}
-              </td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
-    </div>
-  </div>
-)
 
 const Last = ({ answer, machine: { last } }: Props) => (
   <div class="last">

@@ -96,3 +96,15 @@ it.effect("a SQL machine's command is shown with its name, its caller and the ta
     assert.deepInclude(last[0], { name: "Fill", error: "ConstraintViolated", payload: 'caller: "ann"' })
   }).pipe(Effect.provide(Rows.layerMemory))
 )
+
+it.effect("only an operator sees the statements", () =>
+  Effect.gen(function* () {
+    yield* (yield* Rows).Fill()
+    const read = yield* start
+    assert.sameMembers(
+      (yield* read(false)).statements.map(({ calls }) => calls),
+      [4_000, 1]
+    )
+    assert.isEmpty((yield* read(true)).statements)
+  }).pipe(Effect.provide(Rows.layerMemory))
+)

@@ -11,6 +11,8 @@ import { expect } from "vitest"
 import { Shop } from "../../../apps/demo/examples/shop/src/Shop.ts"
 import { layerFailingJobs, Orders, Visits } from "../../../apps/demo/test/machines/Machines.ts"
 import { layerDelivery, Post, secret } from "../../../apps/demo/test/machines/Post.ts"
+import * as Places from "../../node/test/support/Places.ts"
+import { makeLedger } from "../../sqlite/test/slow/Ledger.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it, phone } from "./browser/Browser.ts"
 
@@ -71,6 +73,48 @@ it("the page shows the release, the migrations, size, tables, commands and sched
     await section(Visits.key).getByText(text).waitFor()
   for (const text of [/^3 items, \d+ B$/, "the card 4242 was declined"])
     await section(Orders.key).getByText(text).waitFor()
+  await checkAccess(page)
+  await page.setViewportSize(phone)
+  await checkAccess(page)
+  await page.close()
+})
+
+it("a follower's page shows its own queries, and its most expensive statement opens to its plan", async ({
+  onTestFinished,
+  open
+}) => {
+  const Ledger = makeLedger()
+  const members = { n1: "memory:1", n2: "memory:2" }
+  const network = ManagedRuntime.make(RaftTransport.layerMemory)
+  const transport = Layer.succeedContext(await network.context())
+  const addresses = await Effect.runPromise(Places.addresses)
+  const config = { electionTimeout: "3 seconds", requestTimeout: "1 minute" } as const
+  const nodes = (["n1", "n2"] as const).map((nodeId) =>
+    ManagedRuntime.make(
+      Dashboard.layer.pipe(
+        Layer.provideMerge(NodeHttp.layer({ listen: addresses[nodeId] })),
+        Layer.provideMerge(
+          Ledger.layer({ nodeId, members, config, attributes: { http: `http://${addresses[nodeId]}` } })
+        ),
+        Layer.provide([transport, RaftStorage.layerMemory, Logger.layer([])])
+      )
+    )
+  )
+  for (const runtime of [network, ...nodes]) onTestFinished(() => runtime.dispose())
+  await Promise.all(nodes.map((node) => node.runPromise(Ledger.use((ledger) => ledger.Move()))))
+  const { role } = await nodes[0]!.runPromise(RaftNode.use(({ status }) => status))
+  const follower = nodes[role === "Leader" ? 1 : 0]!
+  await follower.runPromise(
+    Ledger.use((ledger) => Effect.all([ledger.Report(), ledger.Report(), Effect.flip(ledger.Changing())]))
+  )
+
+  const page = await open(await follower.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
+  await page.getByText(`called since ${role === "Leader" ? "n1" : "n2"} started`).waitFor()
+  for (const name of [/^Report 0 [\d.]+ m?s [\d.]+ m?s 2 0$/, /^Changing .* 1 1 1 threw$/])
+    await page.locator(".queries").getByRole("row", { name }).waitFor()
+  const first = page.locator(".statements details").first()
+  await first.locator("summary").click()
+  await first.getByText("SCAN accounts").waitFor()
   await checkAccess(page)
   await page.setViewportSize(phone)
   await checkAccess(page)

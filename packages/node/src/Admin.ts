@@ -103,6 +103,14 @@ export interface Admin {
   readonly cancelScheduled: (id: string) => Effect.Effect<boolean, AdminError>
   /** Calls a command or query, with at most 64 KiB of JSON. `Invalid` for an unknown name or an invalid payload. */
   readonly call: (call: Call) => Effect.Effect<Answer, AdminError>
+  /**
+   * Like `call`, for a query that may take longer than `timeout`: it waits for as long as the node answers its status. The node
+   * ends a SQL query at its `queryTimeout`. With `url` it asks that node instead of the leader.
+   */
+  readonly query: (
+    call: Call,
+    options?: { readonly url?: string | undefined }
+  ) => Effect.Effect<Answer, AdminError>
   /** The answers of a live query, through changes of the leader. A declared error is the last one. */
   readonly follow: (call: Call) => Stream.Stream<Answer, AdminError>
   /** The bytes of a backup (see `Backup`), from the first endpoint that can make one. */
@@ -262,6 +270,20 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
       return yield* Effect.mapError(ask(node, limitMillis), ofRead)
     })
 
+    const query = Effect.fnUntraced(function* (
+      payload: Call,
+      url: string | undefined,
+      deadlineMillis: number
+    ) {
+      const node = yield* url === undefined ? leader(deadlineMillis) : nodeAt(url, expected)
+      const answer = node.request(({ operator }) => operator.call({ payload }), longestQuery)
+      const silence = Effect.mapError(
+        untilSilent(node),
+        ({ message }) => new AdminError({ kind: "OutcomeUnknown", message })
+      )
+      return yield* Effect.raceFirst(Effect.mapError(answer, ofOperation), silence)
+    })
+
     const backup = (deadlineMillis: number) =>
       Effect.flatMap(survey(deadlineMillis), ({ clusterId }) =>
         Effect.firstSuccessOf(endpoints.map((url) => Effect.flatMap(nodeAt(url, clusterId), beginBackup)))
@@ -311,6 +333,11 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         ),
       call: (payload) =>
         Effect.andThen(checkEncodable(payload), retry(atLeader((operator) => operator.call({ payload })))),
+      query: (payload, options) =>
+        Effect.andThen(
+          checkEncodable(payload),
+          retry((deadlineMillis) => query(payload, options?.url, deadlineMillis))
+        ),
       follow: (payload) =>
         readAtLeader((operator, node) =>
           // However a connection ends, the next request finds out why, or continues.
@@ -337,6 +364,9 @@ const backoffMillis = 200
 
 /** The timeout of one request. Nodes answer sooner. */
 const operationTimeoutMillis = 30_000
+
+/** Longer than any `queryTimeout`. */
+const longestQuery = "61 minutes"
 
 const remainingUntil = (deadlineMillis: number) =>
   Effect.map(Monotonic.currentMillis, (nowMillis) => Math.max(1, Math.round(deadlineMillis - nowMillis)))

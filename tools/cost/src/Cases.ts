@@ -155,6 +155,12 @@ class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
     }
   },
   queries: {
+    Get: {
+      payload: { key: Schema.String },
+      success: Schema.NullOr(Schema.String),
+      read: (sql, { key }) =>
+        sql.get<{ value: string }>`SELECT value FROM pairs WHERE key = ${key}`?.value ?? null
+    },
     Has: {
       payload: { key: Schema.String },
       success: Schema.Boolean,
@@ -173,6 +179,7 @@ const pairs: Subject<Pairs["Service"]> = {
 
 const text = "x".repeat(valueBytes)
 const putRow: Call<Pairs["Service"]> = (client, sequence) => client.Put({ key: toKey(sequence), value: text })
+const getRow: Call<Pairs["Service"]> = (client, sequence) => client.Get({ key: toKey(sequence) })
 
 // The same writes, while the leader has live queries for other keys of the table
 
@@ -220,6 +227,7 @@ export const cases: ReadonlyArray<Case> = [
   makeCase("order-64", shop, order, { callers: 64 }),
   makeCase("sqlite-1", pairs, putRow),
   makeCase("sqlite-64", pairs, putRow, { callers: 64 }),
+  makeCase("sqlite-get-64", pairs, getRow, { callers: 64, warmUp: putRow }),
   makeCase("live-1", watchedPairs(1), putUnwatchedRow),
   { ...makeCase("live-1000", watchedPairs(1000), putUnwatchedRow), atMost: { times: 1.05, of: "live-1" } },
   makeCase("etcd-put-64", etcd, etcdPut, { callers: 64 }),

@@ -66,18 +66,62 @@ const printRows = ({ columns, rows }: typeof Rows.Type, asJson: boolean) => {
 const printSchema = (statements: ReadonlyArray<string>) =>
   StandardOutput.printLine(statements.map((text) => `${text.replaceAll(/[^\n\t]+/g, escape)};`).join("\n"))
 
+const Statement = Schema.Struct({
+  method: Schema.String,
+  text: Schema.String,
+  plan: Schema.String,
+  calls: Schema.Finite,
+  totalMillis: Schema.Finite,
+  maxMillis: Schema.Finite,
+  rows: Schema.Finite,
+  childRuns: Schema.Finite
+})
+
+const shownStatements = 10
+
+/** The text is complete and on a line of its own, so that it can be copied. */
+const formatStatement = (
+  { calls, childRuns, maxMillis, method, plan, rows, text, totalMillis }: typeof Statement.Type,
+  at: number
+): string => {
+  const format = (millis: number) => `${millis.toFixed(millis < 10 ? 2 : 0)} ms`
+  const times = `total ${format(totalMillis)}, mean ${format(totalMillis / Math.max(1, calls))}, longest ${format(maxMillis)}`
+  return [
+    `${at + 1}. ${method}: ${times}, calls ${calls}, rows ${rows}${childRuns > 0 ? "+" : ""}, in child ${childRuns}`,
+    `   ${text}`,
+    ...plan.split("\n").map((step) => `     ${step}`)
+  ]
+    .map(escape)
+    .join("\n")
+}
+
+const printTop = (url: string, statements: ReadonlyArray<typeof Statement.Type>) => {
+  const { origin } = new URL(url)
+  const title =
+    statements.length === 0
+      ? `The node at ${origin} has run no statement since it started; ask another with --endpoint`
+      : `Statements of the node at ${origin} since it started, by total time, with their plans`
+  return StandardOutput.printLine(
+    [title, ...statements.slice(0, shownStatements).map(formatStatement)].join("\n\n")
+  )
+}
+
 interface Target {
   readonly admin: Admin.Admin
   readonly machine: string | undefined
+  /** The node to ask instead of the leader. */
+  readonly url?: string
 }
 
 const call = Effect.fnUntraced(function* <A>(
-  { admin, machine }: Target,
+  { admin, machine, url }: Target,
   name: string,
   payload: Schema.JsonObject,
   success: Schema.Codec<A>
 ) {
-  const { isError, value } = yield* Effect.mapError(admin.call({ name, machine, payload }), (error) =>
+  const request = { name, machine, payload }
+  const answer = name === "~SqlWrite" ? admin.call(request) : admin.query(request, { url })
+  const { isError, value } = yield* Effect.mapError(answer, (error) =>
     Operator.failureOf(error, 'effect-raft sql "SELECT …"')
   )
   if (!isError && Schema.is(success)(value)) return value
@@ -108,10 +152,23 @@ export const sql = Command.make(
       "With --write: run each line as a statement, in batches. If a line fails, exactly those before it are applied"
     ),
     schema: makeSwitch("schema", "Print the current schema instead of running a statement"),
+    top: makeSwitch(
+      "top",
+      "List the statements that have taken the most time on the node at the first --endpoint, with their plans"
+    ),
     json: makeSwitch("json", `Print JSON. A table shows only ${maxCellLength} characters of a value`)
   },
-  Effect.fnUntraced(function* ({ argument, json, lines, machine, nodes, schema, write }) {
+  Effect.fnUntraced(function* ({ argument, json, lines, machine, nodes, schema, top, write }) {
     if (lines && !write) return yield* misuse("--lines needs --write")
+    if (top) {
+      if (write || schema || argument !== "-")
+        return yield* misuse("--top takes no statement, no --write and no --schema")
+      const [url] = nodes.endpoints
+      const statements = yield* Operator.use(nodes, (admin) =>
+        call({ admin, machine, url }, "~SqlTop", {}, Schema.Array(Statement))
+      )
+      return yield* json ? printJson(statements) : printTop(url, statements)
+    }
     if (schema) {
       if (write || argument !== "-") return yield* misuse("--schema takes no statement and no --write")
       const statements = yield* Operator.use(nodes, (admin) =>
@@ -122,7 +179,7 @@ export const sql = Command.make(
     const statement =
       argument === "-" ? yield* readStdin(lines ? maxLinesBytes : maxStatementBytes) : argument
     if (statement.trim() === "")
-      return yield* misuse("Give a statement as the argument or on standard input, or --schema")
+      return yield* misuse("Give a statement as the argument or on standard input, or --schema or --top")
     if (!write) {
       const rows = yield* Operator.use(nodes, (admin) =>
         call({ admin, machine }, "~SqlRead", { statement }, Rows)
@@ -142,12 +199,17 @@ export const sql = Command.make(
   Command.withDescription(
     "Run one statement on a SQL machine, under the rules and limits of its handlers. It only reads unless --write is given; " +
       "only a migration changes the schema. The client must be an operator. Blobs and integers beyond 2^53 are printed as text. " +
-      "Exit codes: 0 done; 1 the statement has failed; 2 wrong usage, too many rows to read, or this client may not do it; " +
+      "Exit codes: 0 done; 1 the statement has failed; 2 wrong usage, too expensive a query, or this client may not do it; " +
       "3 no leader, and nothing has changed; 4 the statement may or may not have been applied."
   ),
   Command.withShortDescription("Read or correct the rows of a SQL machine"),
   Command.withExamples([
     { command: 'effect-raft sql "SELECT * FROM orders LIMIT 10"', description: "Read" },
+    { command: "effect-raft sql --top", description: "Find the most expensive statements" },
+    {
+      command: 'effect-raft sql "EXPLAIN QUERY PLAN SELECT * FROM orders WHERE guest = ?"',
+      description: "Show a plan"
+    },
     { command: 'effect-raft sql --write "DELETE FROM orders WHERE id = 7"', description: "Remove a bad row" }
   ])
 )

@@ -11,7 +11,7 @@ import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as RcRef from "effect/RcRef"
-import type { CommandStats } from "./CommandStats.ts"
+import { type CommandStats, toPercentiles } from "./CommandStats.ts"
 import type { Activity, MachineActivity } from "./Contract.ts"
 
 export interface Source {
@@ -103,7 +103,25 @@ const readPayload = ({ machine, node }: MachineService, index: number): string |
   }
 }
 
-/** `isRedacted` leaves out the application's data: payloads, the keys of scheduled items, and error messages. */
+const listQueries = ({ replica }: MachineService): MachineActivity["queries"] =>
+  Array.from(replica.view().monitor?.queries ?? [], ([name, { calls, latestMillis, outcomes }]) => ({
+    name,
+    count: calls,
+    errors: outcomes.denied,
+    defects: outcomes.failed,
+    ...toPercentiles(latestMillis)
+  }))
+    .filter(({ count }) => count > 0)
+    .sort((a, b) => a.name.localeCompare(b.name))
+
+const shownStatements = 20
+
+const listStatements = ({ machine, replica }: MachineService): MachineActivity["statements"] =>
+  replica.lifecycle() === "Removed"
+    ? []
+    : (machine.onDisk?.statements?.list(replica.view().state, shownStatements) ?? [])
+
+/** `isRedacted` leaves out the application's data: payloads, statements, the keys of scheduled items, and error messages. */
 export const make = Effect.fnUntraced(function* (nodeId: string, sources: ReadonlyArray<Source>) {
   const measuring = yield* RcRef.make({ acquire: keepMeasuring(sources), idleTimeToLive: "1 minute" })
   return Effect.fnUntraced(function* (isRedacted: boolean) {
@@ -117,6 +135,8 @@ export const make = Effect.fnUntraced(function* (nodeId: string, sources: Readon
         status: isRedacted ? Admin.redactMachine(status) : status,
         isFull: service.replica.isFull(),
         commands,
+        queries: listQueries(service),
+        statements: isRedacted ? [] : listStatements(service),
         itemNames: ReplicaStatus.listItemNames(service.replica),
         last: isRedacted
           ? last

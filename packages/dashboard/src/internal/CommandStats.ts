@@ -17,6 +17,12 @@ interface Counts {
   readonly latencies: Array<number>
 }
 
+export const toPercentiles = (latencies: ReadonlyArray<number>) => {
+  const sorted = latencies.toSorted((a, b) => a - b)
+  const percentile = (share: number) => sorted[Math.ceil(share * sorted.length) - 1] ?? null
+  return { p50Millis: percentile(0.5), p99Millis: percentile(0.99) }
+}
+
 export type CommandStats = Effect.Success<ReturnType<typeof make>>
 
 /** Counts until the Scope closes. */
@@ -49,11 +55,13 @@ export const make = Effect.fnUntraced(function* ({ node, replica }: MachineServi
   yield* Effect.addFinalizer(() => Effect.sync(() => (replica.onCommand = undefined)))
 
   return (): Pick<MachineActivity, "commands" | "last"> => ({
-    commands: Array.from(byTag, ([name, { count, defects, errors, latencies }]) => {
-      const sorted = latencies.toSorted((a, b) => a - b)
-      const percentile = (share: number) => sorted[Math.ceil(share * sorted.length) - 1] ?? null
-      return { name, count, errors, defects, p50Millis: percentile(0.5), p99Millis: percentile(0.99) }
-    }).sort((a, b) => a.name.localeCompare(b.name)),
+    commands: Array.from(byTag, ([name, { count, defects, errors, latencies }]) => ({
+      name,
+      count,
+      errors,
+      defects,
+      ...toPercentiles(latencies)
+    })).sort((a, b) => a.name.localeCompare(b.name)),
     last: last.toSorted((a, b) => b.index - a.index)
   })
 })

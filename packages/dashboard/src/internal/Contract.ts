@@ -9,6 +9,7 @@
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
 import { ArchiveStatus, Health, MachineStatus, Role, type ScheduledItem } from "@effect-raft/core/RaftNode"
+import type { StatementSummary } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
 
 const Id = Schema.String.annotate({ description: "The id of a node" })
@@ -228,6 +229,10 @@ export interface MachineActivity {
     readonly p50Millis: number | null
     readonly p99Millis: number | null
   }>
+  /** The queries that this node has run. `errors` were denied, and `defects` have failed. The time is that of running them. */
+  readonly queries: MachineActivity["commands"]
+  /** The SQL statements with the most total time on this node; empty if the answer is redacted. */
+  readonly statements: ReadonlyArray<StatementSummary>
   /** The newest first. */
   readonly last: ReadonlyArray<{
     readonly index: number

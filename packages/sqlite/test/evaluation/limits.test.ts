@@ -65,6 +65,29 @@ it.effect("a command that has overrun its time is not run again for a minute", (
   })
 )
 
+it.effect(
+  "a command warns at 80 % of its time, its writes and its reply, but not for a pause of the process",
+  () =>
+    Effect.gen(function* () {
+      const handlers = {
+        fast: (): void => block(190),
+        paused: (): void => block(240, 10),
+        slow: (): void => block(210),
+        writing: (sql: Sql) => void sql.execute("INSERT INTO files VALUES (?)", [new Uint8Array(3.5e6)]),
+        replying: () => "x".repeat(3.5e6)
+      }
+      const { add, block, cluster, proposeAll } = yield* start(handlers, alone)
+      const { monitor } = cluster.local(cluster.nodeIds[0]!).running.replicas.listed[0]!.view()
+      const { mock } = vi.spyOn(monitor!, "onNearLimit")
+      for (const name of Object.keys(handlers)) yield* proposeAll(add(name))
+      expect(mock.calls.map(([method, limit]) => `${method} ${limit}`)).toEqual([
+        "Add commandTime",
+        "Add commandWrites",
+        "Add replySize"
+      ])
+    })
+)
+
 it.effect("a pause of the process fails neither a command nor the retry of one that has thrown", () =>
   Effect.gen(function* () {
     const paused = (): void => block(260, 10)

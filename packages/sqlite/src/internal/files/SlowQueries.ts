@@ -22,7 +22,7 @@ import { Database } from "../sql/Database.ts"
 import * as Errors from "../sql/Errors.ts"
 import { QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
-import type { Handler } from "../sql/Statements.ts"
+import type { Handler, Prepared } from "../sql/Statements.ts"
 import { isDamage } from "./FileErrors.ts"
 import type { Readers } from "./Generation.ts"
 
@@ -46,6 +46,12 @@ const maxRemembered = 1000
 
 /** The query must run on the event loop. `because` completes its error if it is too expensive for that. */
 class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> {}
+
+/** A query, and the last slow statement that it has come to. */
+interface Call {
+  readonly method: string
+  prepared: Prepared
+}
 
 /** `current` returns the file that the main connection uses. The result is its `onSlowQuery`. */
 export const make = Effect.fnUntraced(function* (
@@ -132,6 +138,7 @@ export const make = Effect.fnUntraced(function* (
       try: () => {
         const snapshot = new Database(db)
         snapshot.onFault = main.onFault
+        snapshot.stats = main.stats
         snapshot.countMillis = main.countMillis
         db.exec("BEGIN")
         // The main connection is compared too, so that no query sees a file or a commit that the node has not applied.
@@ -151,7 +158,7 @@ export const make = Effect.fnUntraced(function* (
     return yield* new NoChild({ because: "the child process gets too little CPU time to follow the commits" })
   })
 
-  const askWithChild = Effect.fnUntraced(function* <A>(host: QueryHost<A>) {
+  const askWithChild = Effect.fnUntraced(function* <A>(host: QueryHost<A>, call: Call) {
     const child = yield* acquireChild
     if (!(yield* host.commit))
       return yield* new NoChild({
@@ -164,24 +171,27 @@ export const make = Effect.fnUntraced(function* (
       const answer = yield* host.inTimeSlice(() => askOn(host, snapshot, runs))
       if (runs.pending === undefined) return yield* answer
       const { isFirstOnly, prepared, values } = runs.pending
-      const computed = yield* child
-        .call("compute", { text: prepared.rewritten, values, isFirstOnly })
-        .pipe(
-          Effect.catchTag("CallFailed", (failed) =>
-            Effect.succeed({ error: toError(failed), tookMillis: Infinity })
-          )
+      call.prepared = prepared
+      const beganMillis = performance.now()
+      const record = () =>
+        main.stats.recordComputed(call.method, prepared, performance.now() - beganMillis, "InChild")
+      const computed = yield* child.call("compute", { text: prepared.rewritten, values, isFirstOnly }).pipe(
+        Effect.ensuring(Effect.sync(record)),
+        Effect.catchTag("CallFailed", (failed) =>
+          Effect.succeed({ error: toError(failed), tookMillis: Infinity })
         )
+      )
       runs.resolve(snapshot, computed, computed.tookMillis)
     }
   }, Effect.scoped)
 
-  const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, { key }: SlowStatement) {
+  const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, { key }: SlowStatement, call: Call) {
     const hash = Hash.string(key)
     const tried = isWorthTrying(hash) ? yield* tryOnEventLoop(host, hash) : undefined
     if (tried !== undefined) return yield* tried
     if (queued >= maxSlowQueries)
       return yield* new Overloaded({ bound: "maxSlowQueries", limit: maxSlowQueries })
-    const inTurn = askWithChild(host).pipe(
+    const inTurn = askWithChild(host, call).pipe(
       Effect.tapErrorTag("ChildEnded", ({ message }) =>
         Effect.logWarning(`The child process for slow queries is lost: ${message}`)
       ),
@@ -201,12 +211,19 @@ export const make = Effect.fnUntraced(function* (
   })
 
   return (handler: Handler, slow: SlowStatement): Error =>
-    new SlowQuery((host) =>
-      Effect.timeoutOrElse(finish(host, slow), {
-        duration: handler.timeoutMillis!,
-        orElse: () => timedOut(handler)
-      })
-    )
+    new SlowQuery((host) => {
+      const call: Call = { method: handler.name!, prepared: slow.prepared }
+      const [beganMillis, duration] = [performance.now(), handler.timeoutMillis!]
+      const checkTime = (share: number) =>
+        Effect.sync(() => main.stats.checkLimit(call.method, call.prepared, "queryTimeout", share))
+      return finish(host, slow, call).pipe(
+        Effect.tap(() => checkTime(Math.min(1, (performance.now() - beganMillis) / duration))),
+        Effect.timeoutOrElse({
+          duration,
+          orElse: () => Effect.andThen(checkTime(Infinity), timedOut(handler))
+        })
+      )
+    })
 })
 
 /** A damaged page stops the node, as in the main connection. A child that runs out of memory or of temporary space does not. */

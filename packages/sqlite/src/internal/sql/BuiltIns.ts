@@ -7,7 +7,12 @@ import * as Hex from "effect/encoding/Hex"
 import * as Schema from "effect/Schema"
 import * as Catalog from "./Catalog.ts"
 import type { Database } from "./Database.ts"
+import * as Explain from "./Explain.ts"
+import * as Rules from "./Rules.ts"
 import type { ReadSql, Sql } from "./Sql.ts"
+
+/** What a query gets is the database itself. */
+type NodeAccess = ReadSql & Pick<Database, "db" | "handler" | "maintain" | "statements" | "stats">
 
 const payload = { statement: Schema.String }
 
@@ -48,6 +53,14 @@ export const commands = {
   }
 }
 
+/** Handlers may not explain a statement, because plans can differ between nodes. It passes the rules, but does not run. */
+const explain = ({ db, handler, statements }: NodeAccess, text: string) => ({
+  columns: ["plan"],
+  rows: Explain.readPlan(db, statements.get(text, handler).rewritten).map((step) => [step])
+})
+
+const listedStatements = 50
+
 export const queries = {
   "~SqlRead": {
     payload,
@@ -55,14 +68,20 @@ export const queries = {
     error: Schema.String,
     read: (sql: ReadSql, given: object) =>
       reportingMistakes(() => {
-        const { columns, rows } = sql.executeArrays(statementOf(given))
+        const text = statementOf(given)
+        const prefix = /^\s*EXPLAIN\s+QUERY\s+PLAN\b/i.exec(Rules.mask(text))?.[0]
+        if (prefix !== undefined) return explain(sql as NodeAccess, text.slice(prefix.length))
+        const { columns, rows } = sql.executeArrays(text)
         return { columns, rows: rows.map((row) => row.map(toCell)) }
       })
+  },
+  "~SqlTop": {
+    success: Schema.Array(Schema.Record(Schema.String, Cell)),
+    read: (sql: ReadSql) => (sql as NodeAccess).stats.list(listedStatements)
   },
   "~SqlSchema": {
     success: Schema.Array(Schema.String),
     // Handlers may not read the catalog, so this uses the node's own access.
-    read: (database: ReadSql) =>
-      (database as ReadSql & Pick<Database, "maintain">).maintain(Catalog.listObjects).map(({ sql }) => sql)
+    read: (database: ReadSql) => (database as NodeAccess).maintain(Catalog.listObjects).map(({ sql }) => sql)
   }
 }

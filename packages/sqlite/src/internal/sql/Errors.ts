@@ -1,6 +1,7 @@
 /** Classifies the errors of `node:sqlite`, and converts them for handlers. */
-import { isShortage } from "@effect-raft/core/unstable"
+import { isBuiltIn, isShortage } from "@effect-raft/core/unstable"
 import { ConstraintViolated } from "./Sql.ts"
+import { isResultTooLarge } from "./Values.ts"
 
 const codeOf = (cause: unknown): number | undefined => (cause as { errcode?: number } | undefined)?.errcode
 
@@ -40,7 +41,9 @@ export const violationOf = (cause: unknown): number => {
 }
 
 /** What a handler sees of an exception that is not a fault. */
-export const toError = (cause: unknown): unknown => {
+export const toError = (cause: unknown, method: string | undefined): unknown => {
+  if (isResultTooLarge(cause) && method !== undefined && !isBuiltIn(method))
+    return new Error(`in ${method}, ${cause.message}`, { cause })
   if (!(cause instanceof Error)) return cause
   const { message } = cause
   const kind = constraintKinds[codeOf(cause) ?? 0]

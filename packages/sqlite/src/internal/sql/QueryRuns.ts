@@ -3,11 +3,13 @@
  * the statement's rows are computed elsewhere, and the next run finds them. Cheap statements are simply repeated.
  */
 import { QueryTooExpensive } from "@effect-raft/core/RaftError"
+import { isBuiltIn } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Fiber from "effect/Fiber"
 import type { SQLInputValue, StatementSync } from "node:sqlite"
 import type { RowBudget } from "./RowBudget.ts"
 import type { Handler, Prepared } from "./Statements.ts"
+import type { StatementStats } from "./StatementStats.ts"
 import { fromRows, get, type Step } from "./Steps.ts"
 import * as Values from "./Values.ts"
 
@@ -48,6 +50,7 @@ interface Connection {
   readonly budget: RowBudget
   /** How long each bare `count(*)` has taken last, by its text. */
   readonly countMillis: Map<string, number>
+  readonly stats: StatementStats
   readonly usedBytes: () => number
 }
 
@@ -64,6 +67,8 @@ export class QueryRuns {
   pending: SlowStatement | undefined
   /** By `performance.now()`. After it, even a statement that would stay on the event loop abandons its run. */
   giveUpAtMillis = Infinity
+  /** Whether the last statement was answered with computed rows. */
+  hasUsedComputed = false
   private readonly isLive: boolean
   private readonly staysBecause: string | undefined
   /** Why a slow statement of the last run has stayed on the event loop. */
@@ -99,6 +104,7 @@ export class QueryRuns {
     if (this.pending !== undefined) throw abandoned
     const isFirstOnly = step === get
     const known = this.computed.length > 0 ? this.find(toKey(prepared, values, isFirstOnly)) : undefined
+    this.hasUsedComputed = known !== undefined
     if (known !== undefined) {
       if ("error" in known) throw known.error
       return step(fromRows(known.rows), values, prepared)
@@ -143,6 +149,7 @@ export class QueryRuns {
       throw timedOut(handler!)
     })
     let result: Computed
+    let tookMillis: number
     try {
       const statement = prepared.metered ?? prepared.statement
       result = { rows: budget.run(Number.MAX_VALUE, () => Values.fetchRows(statement, values, isFirstOnly)) }
@@ -152,9 +159,18 @@ export class QueryRuns {
     } finally {
       budget.alarmRows = Infinity
       budget.onAlarm = undefined
+      tookMillis = performance.now() - beganMillis
+      this.inPlaceMillis += tookMillis
+      if (handler?.name !== undefined) {
+        connection.stats.recordComputed(handler.name, prepared, tookMillis, budget.rows)
+        connection.stats.checkLimit(
+          handler.name,
+          prepared,
+          "queryTimeout",
+          this.inPlaceMillis / handler.timeoutMillis!
+        )
+      }
     }
-    const tookMillis = performance.now() - beganMillis
-    this.inPlaceMillis += tookMillis
     this.resolve(connection, result, tookMillis)
   }
 
@@ -182,7 +198,7 @@ export class QueryRuns {
 }
 
 const methodOf = (handler: Handler | undefined) =>
-  handler?.name === undefined ? {} : { method: handler.name }
+  handler?.name === undefined || isBuiltIn(handler.name) ? {} : { method: handler.name }
 
 export const timedOut = (handler: Handler): QueryTooExpensive =>
   new QueryTooExpensive({ bound: "queryTimeout", limit: handler.timeoutMillis!, ...methodOf(handler) })

@@ -84,8 +84,12 @@ export class Recording {
   /** Returns the writes to keep, if there are any. Throws if the command has failed. */
   finish(isKept: boolean): Uint8Array | undefined {
     this.check()
+    const { maxBytes, onUsage } = this.context
+    onUsage?.("commandStatements", this.statements / maxStatements)
     if (!isKept || this.isRejected || this.encoder === undefined) return undefined
-    this.checkGrowth()
+    const grownBytes = this.checkGrowth()
+    onUsage?.("commandGrowth", grownBytes / maxGrowthBytes)
+    onUsage?.("commandWrites", this.encoder.sizeBytes / maxBytes)
     return this.encoder.finish()
   }
 
@@ -104,9 +108,11 @@ export class Recording {
     if (bytes > maxBytes) this.exceed(`has written more than ${maxBytes} bytes of statements and values`)
   }
 
-  private checkGrowth(): void {
-    if (this.measureGrowth() > maxGrowthBytes)
+  private checkGrowth(): number {
+    const grownBytes = this.measureGrowth()
+    if (grownBytes > maxGrowthBytes)
       this.exceed(`has made the database grow by more than ${maxGrowthBytes} bytes`)
+    return grownBytes
   }
 
   private exceed(excess: string, advice?: string): never {

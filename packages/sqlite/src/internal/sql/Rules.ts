@@ -38,7 +38,10 @@ const keywordReasons: ReadonlyArray<readonly [ReadonlyArray<string>, string]> = 
   [["ATTACH", "DETACH"], "other databases are not replicated; use a table in this one"],
   [["VACUUM"], "the node owns the file, and reuses free pages; for a copy, take a backup"],
   [["ANALYZE"], "statistics could change the order of rows on one node; choose an index with INDEXED BY"],
-  [["EXPLAIN"], "its result differs between nodes; use SqlMachine.fullScans in a test"]
+  [
+    ["EXPLAIN"],
+    "its result differs between nodes; use SqlMachine.fullScans in a test, or EXPLAIN QUERY PLAN in effect-raft sql"
+  ]
 ]
 
 /** Checked before the statement is prepared, because a PRAGMA takes effect then. */

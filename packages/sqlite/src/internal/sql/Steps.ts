@@ -10,9 +10,10 @@ export type Step<A> = (
   prepared: Prepared
 ) => A
 
-export const all: Step<never> = (statement, values, { columns, duplicate }) => {
+export const all: Step<never> = (statement, values, prepared) => {
+  const { columns, duplicate } = prepared
   Values.refuseDuplicate(duplicate)
-  return Values.readRows(statement, values).map((row) => Values.toObject(columns, row)) as never
+  return Values.readRows(statement, values, prepared).map((row) => Values.toObject(columns, row)) as never
 }
 export const get: Step<never> = (statement, values, prepared) => {
   // A write runs to its end, because `get` would not report an error after the first row of RETURNING.
@@ -22,8 +23,8 @@ export const get: Step<never> = (statement, values, prepared) => {
   const row = statement.get(...values) as Values.Row | undefined
   return (row && Values.toObject(columns, row.map(Values.toOutput))) as never
 }
-export const arrays: Step<never> = (statement, values, { columns }) =>
-  ({ columns: columns.slice(), rows: Values.readRows(statement, values) }) as never
+export const arrays: Step<never> = (statement, values, prepared) =>
+  ({ columns: prepared.columns.slice(), rows: Values.readRows(statement, values, prepared) }) as never
 export const run: Step<number> = (statement, values, { writes }) => {
   const { changes } = statement.run(...values)
   // After a SELECT it is the count of an earlier statement.

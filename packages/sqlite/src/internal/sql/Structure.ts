@@ -21,6 +21,11 @@ export const make = (
     ...Files.onDisk(),
     usedBytes: (database) => database.usedBytes(),
     countRows,
+    statements: {
+      list: (database, limit) => database.stats.list(limit),
+      nowMillis: () => performance.now(),
+      observe: (database, observer) => void (database.stats.observer = observer)
+    },
     evaluation,
     table: (database, name) => database.nodeTable(name),
     scrub: (database) => database.maintain((db) => Digest.scrub(db, () => database.begin())),

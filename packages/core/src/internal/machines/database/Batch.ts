@@ -8,7 +8,7 @@ import { fromReason, messageOf, QuotaExceeded } from "../../../RaftError.ts"
 import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import * as Authorization from "../definition/Authorization.ts"
-import type { Machine } from "../definition/Machine.ts"
+import { isBuiltIn, type Machine } from "../definition/Machine.ts"
 import type { ReplayCheck } from "../definition/ReplayCheck.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
@@ -17,6 +17,7 @@ import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from ".
 import { toCall } from "../model/IdempotencyKey.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import * as Membership from "../../raft/model/Membership.ts"
+import { warningShare } from "../model/Monitor.ts"
 import * as Sender from "../model/Sender.ts"
 import type { SessionCommand } from "../model/SessionHeader.ts"
 import type { StateName } from "../../raft/model/Snapshot.ts"
@@ -127,11 +128,17 @@ export const make = ({
     return [clock.term, changes]
   }
 
+  /** An operator sees the error of a statement at once, so that raises no alert. */
+  const checkUsage = (tag: string, limit: string, share: number): void => {
+    if (share >= warningShare && !isBuiltIn(tag)) replica.view().monitor?.onNearLimit(tag, limit, share)
+  }
+
   /** No caller gets the reply of a scheduled command, so the nodes log its error. */
   const toEffects = ({ kind }: CheckedEntry, result: CommandResult, steps: Effects["steps"]): Effects => {
     const { isError, tag, value } = result
     const reply = kind === "Schedule" ? noBytes : encodeReply(machine, result)
     const bytes = steps.reduce((sum, step) => sum + stepBytes(step), reply.byteLength)
+    checkUsage(tag, "replySize", bytes / maxBytes)
     if (bytes > maxBytes)
       throw new LimitExceeded(
         `the reply of ${tag} and what it schedules take ${bytes} bytes; at most ${maxBytes} are allowed. Read large results with a query`
@@ -161,7 +168,8 @@ export const make = ({
     let effects!: Effects
     planner.begin(clock, overQuota === "Allow")
     try {
-      const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue }
+      const onUsage = (limit: string, share: number) => checkUsage(tag, limit, share)
+      const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue, onUsage }
       const writes = evaluation.capture(state, context, () => {
         onBegin()
         const command = takeDecoded(proposal) ?? machine.replicated.command.decodeBody(envelope)
@@ -218,6 +226,13 @@ export const make = ({
     const effects = runHandler(proposal, envelope, batch, isOverdue, onBegin)
     const endMillis = nowMillis()
     checkDuration("a command", beganMillis, endMillis)
+    // A pause of the process is not the command's fault.
+    const timeShare = (endMillis - beganMillis) / batch.maxMillis
+    if (
+      timeShare >= warningShare &&
+      cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * batch.maxMillis
+    )
+      checkUsage(effects._tag, "commandTime", timeShare)
     if (effects.outcome === "Defect" && isOverdue()) {
       overruns.add(identify(proposal), endMillis)
       if (mayTryAgain(proposal)) return undefined

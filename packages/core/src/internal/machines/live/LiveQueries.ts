@@ -185,7 +185,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
       })
     const shared = acquire(key, (at) => {
       countRun(asked)
-      return answerForAll(machine, at, asked)
+      return applied.measure(asked._tag, () => answerForAll(machine, at, asked))
     })
     let personal: Computation | undefined
     /** The answer that the subscriber has taken, and a newer one for which it was woken. Both count for its caller. */
@@ -231,7 +231,9 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
         if (latest === dependsOnCaller) {
           personal ??= acquire(callerKey, (at) => {
             countRun(asked)
-            return Versions.answer(machine, at, asked, { caller: admit(at) })
+            return applied.measure(asked._tag, () =>
+              Versions.answer(machine, at, asked, { caller: admit(at) })
+            )
           })
           latest = take(personal)
         } else personal?.waiting.delete(listener)

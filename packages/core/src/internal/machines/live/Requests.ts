@@ -20,10 +20,12 @@ export const ask = (
   caller?: Caller
 ): Uint8Array => {
   const asked = machine.query.decode(query)
-  const meta = authorize(machine, applied, asked, caller)
-  return asked._tag === stateQuery
-    ? RemoteState.firstItem(applied, machine)
-    : Versions.answer(machine, applied.current, asked, meta)
+  return applied.measure(asked._tag, () => {
+    const meta = authorize(machine, applied, asked, caller)
+    return asked._tag === stateQuery
+      ? RemoteState.firstItem(applied, machine)
+      : Versions.answer(machine, applied.current, asked, meta)
+  })
 }
 
 /** Like {@link ask}, for a method of `machine` itself in this process, which needs no bytes. */
@@ -34,11 +36,13 @@ export const askInProcess = (
   caller?: Caller
 ): Exit => {
   const asked = machine.query.decode(query)
-  const meta = authorize(machine, applied, asked, caller)
-  const { current } = applied
-  return current.version === machine.version
-    ? machine.copyAnswer(asked._tag, machine.runQuery(current.state, asked, meta))
-    : machine.decodeAnswer(asked._tag, Versions.answer(machine, current, asked, meta))
+  return applied.measure(asked._tag, () => {
+    const meta = authorize(machine, applied, asked, caller)
+    const { current } = applied
+    return current.version === machine.version
+      ? machine.copyAnswer(asked._tag, machine.runQuery(current.state, asked, meta))
+      : machine.decodeAnswer(asked._tag, Versions.answer(machine, current, asked, meta))
+  })
 }
 
 const authorize = (

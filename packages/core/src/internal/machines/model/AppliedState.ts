@@ -2,6 +2,7 @@
  * The state of a machine on one node, and how far the log is applied to it. Reads use it, and live queries and remote
  * reads of the whole state wait on it.
  */
+import type { Monitor } from "./Monitor.ts"
 
 /** The state after the entry at `index`, in the form of this version of the machine. */
 export interface StateAt<State> {
@@ -13,6 +14,8 @@ export interface StateAt<State> {
 export class AppliedState<State = unknown> {
   /** Replaced at each change. Its state is in the form of the group's version; see `Versions.stateOf`. */
   current: StateAt<State>
+  /** Set by a running node. The snapshot on which a slow query is repeated has none, so that the query counts once. */
+  monitor: Monitor | undefined
   private readonly listeners = new Set<() => void>()
   private readonly waiting = new Set<{ readonly index: number; readonly listener: () => void }>()
   private lastEntry = 0
@@ -36,6 +39,11 @@ export class AppliedState<State = unknown> {
   /** The index of the last entry, whether or not it has changed the state. */
   get appliedIndex(): number {
     return Math.max(this.lastEntry, this.index)
+  }
+
+  /** Runs a query under the monitor, if there is one. */
+  measure<A>(query: string, run: () => A): A {
+    return this.monitor === undefined ? run() : this.monitor.measure(query, run)
   }
 
   /** The entry at `index` is being applied. */
@@ -68,6 +76,7 @@ export class AppliedState<State = unknown> {
   /** The state was restored from a snapshot that ends at `restored.index`. */
   replace(restored: StateAt<State>): void {
     this.current = restored
+    this.monitor?.observe(restored.state)
     this.reach(restored.index)
     this.notify()
   }

@@ -40,6 +40,14 @@ export interface OnDisk<State> {
    * All nodes call it before the same entries, once in every two seconds of the log's time. If it throws, the node stops.
    */
   scrub?(this: void, state: State): void
+  /** What the statements of handlers cost on this node. */
+  readonly statements?: {
+    /** The statements with the most total time, in that order. */
+    list(state: State, limit: number): ReadonlyArray<StatementSummary>
+    /** The clock that times them, and also the queries. It is cheap enough to read for every call. */
+    readonly nowMillis: () => number
+    observe(state: State, observer: Observer): void
+  }
   /** With it only the leader runs handlers, and the log gets what they wrote. */
   readonly evaluation?: Evaluation<State> | undefined
   /**
@@ -47,6 +55,30 @@ export interface OnDisk<State> {
    * the schedule is part of each position, and is limited to 8 MiB.
    */
   table?(this: void, state: State, name: string): Table
+}
+
+/** A statement without its values, and how the database runs it. */
+export interface ExplainedStatement {
+  readonly text: string
+  readonly plan: string
+}
+
+/** The runs of one statement by one method. */
+export interface StatementSummary extends ExplainedStatement {
+  readonly method: string
+  readonly calls: number
+  readonly totalMillis: number
+  readonly maxMillis: number
+  /** The rows that it has visited on the event loop, or has written. */
+  readonly rows: number
+  readonly childRuns: number
+}
+
+/** Logs at a bounded rate, so a database may call it for every statement. */
+export interface Observer {
+  readonly onSlowStatement: (method: string, statement: ExplainedStatement, millis: number) => void
+  /** A call has used at least `warningShare` of a limit. Above 1 it has failed. */
+  readonly onNearLimit: (method: string, limit: string, share: number, statement?: ExplainedStatement) => void
 }
 
 /**
@@ -131,6 +163,8 @@ export interface CaptureContext {
   readonly seed: number
   /** Present while the quota's alarm is raised, for a whole batch. The `meta` of the handler decides whether it may make the state grow. */
   readonly overQuota?: ApplyMeta["overQuota"] | undefined
+  /** Is told which share of each of its limits the command has used, unless it has exceeded one. */
+  readonly onUsage?: (limit: string, share: number) => void
   /** The limit on the size of the returned bytes. */
   readonly maxBytes: number
   /** Is asked before each statement, while one writes rows, and at the end. Once it has returned `true`, the command fails. */

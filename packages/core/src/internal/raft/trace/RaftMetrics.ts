@@ -183,6 +183,22 @@ export const liveQueryRuns = Metric.counter("raft_live_query_runs_total", {
   incremental: true
 })
 
+export const queries = Metric.counter("raft_queries_total", {
+  description: "Queries and runs of live queries, by query and outcome: answered, denied or failed",
+  incremental: true
+})
+
+export const querySeconds = Metric.histogram("raft_query_duration_seconds", {
+  description: "Time to run a query once its read is confirmed, by query; sampled for a machine in memory",
+  boundaries: boundsSeconds
+})
+
+export const limitWarnings = Metric.counter("raft_limit_warnings_total", {
+  description:
+    "Times that a call of a SQL machine has reached 80 % of a limit or exceeded it, by method and limit",
+  incremental: true
+})
+
 export const scheduledItems = Metric.gauge("raft_scheduled_items", {
   description: "Commands and jobs in the schedule of the state machine"
 })

@@ -6,10 +6,11 @@ import { constVoid } from "effect/Function"
 import * as Metric from "effect/Metric"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
+import type { Durations } from "../../raft/trace/Durations.ts"
 import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
 import type { AppendedProposals } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
-import { isBuiltIn } from "../../machines/definition/Machine.ts"
+import { queryOutcomes } from "../../machines/model/Monitor.ts"
 import type { GroupId, NodeId } from "../../raft/model/NodeId.ts"
 import { type AnnouncedStatus, Role } from "../../raft/model/NodeStatus.ts"
 import type { Term } from "../../raft/model/Term.ts"
@@ -74,6 +75,12 @@ export const register = Effect.fnUntraced(function* (
       update: constVoid,
       modify: constVoid
     })
+  const histogram = (metric: Metric.Histogram<number>, durations: Durations) =>
+    Metric.registerUnsafe(metric, context, {
+      get: () => durations.state(),
+      update: constVoid,
+      modify: constVoid
+    })
   const role = () => (node.stopped() === undefined ? node.state().role._tag : "Shutdown")
   const hasLeader = () => node.stopped() === undefined && NodeState.leaderOf(node.state()) !== null
   const oldestSeconds = () => {
@@ -107,11 +114,7 @@ export const register = Effect.fnUntraced(function* (
     ...(["proposals", "reads", "forwarded"] as const).map((kind) =>
       gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => node.waiting()[kind])
     ),
-    Metric.registerUnsafe(RaftMetrics.proposalSeconds, context, {
-      get: () => proposals.durations.state(),
-      update: constVoid,
-      modify: constVoid
-    }),
+    histogram(RaftMetrics.proposalSeconds, proposals.durations),
     gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
     gauge(RaftMetrics.snapshotBytes, snapshotBytes),
     ...node.replicas.listed.flatMap((replica) => {
@@ -128,14 +131,22 @@ export const register = Effect.fnUntraced(function* (
               machineGauge(RaftMetrics.quotaBytes, () => quota.quotaBytes)
             ]
           : []),
-        ...Object.keys(machine.definition.queries ?? {})
-          .filter((query) => !isBuiltIn(query))
-          .map((query) =>
+        ...Array.from(replica.view().monitor?.queries ?? []).flatMap(([query, { durations, outcomes }]) => {
+          const labels = { machine: machine.name, query }
+          return [
             counter(
-              Metric.withAttributes(RaftMetrics.liveQueryRuns, { machine: machine.name, query }),
+              Metric.withAttributes(RaftMetrics.liveQueryRuns, labels),
               () => replica.liveQueries().runs.get(query) ?? 0
+            ),
+            histogram(Metric.withAttributes(RaftMetrics.querySeconds, labels), durations),
+            ...queryOutcomes.map((outcome) =>
+              counter(
+                Metric.withAttributes(RaftMetrics.queries, { ...labels, outcome }),
+                () => outcomes[outcome]
+              )
             )
-          ),
+          ]
+        }),
         machineGauge(RaftMetrics.scheduledItems, () => replica.schedule.size),
         machineGauge(RaftMetrics.scheduleBytes, () => replica.schedule.bytes),
         machineGauge(RaftMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000),

@@ -30,6 +30,8 @@ import * as Machines from "../../machines/host/Machines.ts"
 import * as SlowQueries from "../../machines/host/SlowQueries.ts"
 import * as FirstAnswers from "../../machines/live/FirstAnswers.ts"
 import * as Requests from "../../machines/live/Requests.ts"
+import { withoutBuiltIns } from "../../machines/definition/Machine.ts"
+import * as Monitor from "../../machines/model/Monitor.ts"
 import * as Versions from "../../machines/definition/Versions.ts"
 import * as TimeSlice from "../../raft/model/TimeSlice.ts"
 import type { RaftStorage } from "../../raft/ports/RaftStorage.ts"
@@ -162,6 +164,11 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     stopped: supervisor.stopped,
     ended: supervisor.ended,
     failure: supervisor.failure
+  }
+  for (const { machine, view } of replicas.listed) {
+    const applied = view()
+    applied.monitor = Monitor.make(running, machine, Object.keys(withoutBuiltIns(machine.definition.queries)))
+    applied.monitor.observe(applied.state)
   }
   const isolation = Attempts.makeIsolation()
   const schedulers = new Map(

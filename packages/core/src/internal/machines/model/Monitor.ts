@@ -1,0 +1,150 @@
+/** What a node observes of one machine's methods: how its queries fare, and which calls are slow or come close to a limit. */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import { AccessDenied, Forbidden } from "../../../RaftError.ts"
+import * as Spans from "../../raft/model/Spans.ts"
+import { Durations } from "../../raft/trace/Durations.ts"
+import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as BoundedLog from "./BoundedLog.ts"
+import type { Observer, OnDisk } from "./OnDisk.ts"
+import { SlowQuery } from "./SlowQuery.ts"
+
+/** A call that uses this share of a limit causes a warning. */
+export const warningShare = 0.8
+
+/** A lookup in memory costs little more than reading the clock, so after its first calls such a query is only sampled. */
+const [alwaysTimedCalls, callsPerSample] = [16, 256]
+
+const keptLatencies = 200
+
+/** An error that a query declares is an answer. */
+export const queryOutcomes = ["answered", "denied", "failed"] as const
+
+type Outcome = (typeof queryOutcomes)[number]
+
+const toOutcome = (error: unknown): Outcome =>
+  error instanceof AccessDenied
+    ? error.isDefect === true
+      ? "failed"
+      : "denied"
+    : error instanceof Forbidden
+      ? "denied"
+      : "failed"
+
+class QueryStats {
+  calls = 0
+  readonly outcomes = { answered: 0, denied: 0, failed: 0 }
+  readonly durations = new Durations()
+  /** A ring of the last durations, for the dashboard's percentiles. */
+  readonly latestMillis: Array<number> = []
+  timedCalls = 0
+}
+
+export interface Monitor extends Observer {
+  readonly queries: ReadonlyMap<string, QueryStats>
+  /** Runs a query, and counts it. A slow one is counted once, when it has finished. */
+  readonly measure: <A>(query: string, run: () => A) => A
+  /** Has a state on disk report to this monitor. */
+  readonly observe: (state: unknown) => void
+}
+
+export const make = (
+  {
+    nowMillis: nodeMillis,
+    runFork
+  }: { readonly nowMillis: () => number; readonly runFork: (effect: Effect.Effect<void>) => unknown },
+  { name: machine, onDisk }: { readonly name: string; readonly onDisk: OnDisk<unknown> | undefined },
+  queryNames: ReadonlyArray<string>
+): Monitor => {
+  const queries = new Map(queryNames.map((name) => [name, new QueryStats()]))
+  const nowMillis = onDisk?.statements?.nowMillis ?? nodeMillis
+  const warn = BoundedLog.make("Warn", 2)
+
+  const record = (stats: QueryStats, outcome: Outcome, beganMillis: number | undefined): void => {
+    stats.calls += 1
+    stats.outcomes[outcome] += 1
+    if (beganMillis === undefined) return
+    const millis = nowMillis() - beganMillis
+    stats.durations.add(millis / 1000)
+    stats.latestMillis[stats.timedCalls++ % keptLatencies] = millis
+  }
+
+  const recordWhenFinished = (stats: QueryStats, { finish }: SlowQuery, beganMillis: number | undefined) =>
+    new SlowQuery((host) =>
+      Effect.onExit(finish(host), (exit) => {
+        const outcome = Exit.isSuccess(exit)
+          ? "answered"
+          : toOutcome(Option.getOrUndefined(Exit.findErrorOption(exit)))
+        return Effect.sync(() => record(stats, outcome, beganMillis))
+      })
+    )
+
+  const monitor: Monitor = {
+    queries,
+    measure: (query, run) => {
+      const stats = queries.get(query)
+      if (stats === undefined) return run()
+      const isTimed =
+        onDisk !== undefined || stats.calls < alwaysTimedCalls || stats.calls % callsPerSample === 0
+      const beganMillis = isTimed ? nowMillis() : undefined
+      try {
+        const answer = run()
+        record(stats, "answered", beganMillis)
+        return answer
+      } catch (cause) {
+        if (cause instanceof SlowQuery) throw recordWhenFinished(stats, cause, beganMillis)
+        record(stats, toOutcome(cause), beganMillis)
+        throw cause
+      }
+    },
+    observe: (state) => onDisk?.statements?.observe(state, monitor),
+    onSlowStatement: (method, { plan, text }, millis) => {
+      addSpan(Spans.nameOf(machine, "statement"), millis, { "db.query.text": text, "db.query.plan": plan })
+      runFork(
+        warn(
+          method,
+          `${machine}: a statement of ${method} took ${Math.round(millis)} ms. Plan: ${plan}. Statement: ${text}`
+        )
+      )
+    },
+    onNearLimit: (method, limit, share, statement) => {
+      const isExceeded = share > 1
+      const usage = isExceeded
+        ? `has exceeded its limit ${limit}`
+        : `has used ${Math.floor(100 * share)} % of its limit ${limit}, and will fail beyond it`
+      const detail = statement === undefined ? "" : `. Plan: ${statement.plan}. Statement: ${statement.text}`
+      runFork(
+        Effect.andThen(
+          Metric.update(Metric.withAttributes(RaftMetrics.limitWarnings, { machine, method, limit }), 1),
+          warn(`${method} ${limit} ${isExceeded}`, `${machine}: ${method} ${usage}${detail}`)
+        )
+      )
+    }
+  }
+  return monitor
+}
+
+/** Adds a child to the current span afterwards, because only then is it known that the statement was slow. */
+const addSpan = (name: string, millis: number, attributes: Record<string, string>): void => {
+  const parent = Spans.current()
+  if (parent === undefined) return
+  const fiber = Fiber.getCurrent()!
+  const endNanos = fiber.getRef(Clock.Clock).currentTimeNanosUnsafe()
+  const span = fiber.cache.tracer!.span({
+    name,
+    parent: Option.some(parent),
+    annotations: Context.empty(),
+    links: [],
+    startTime: endNanos - BigInt(Math.round(millis * 1e6)),
+    kind: "internal",
+    root: false,
+    sampled: parent.sampled
+  })
+  for (const [key, value] of Object.entries(attributes)) span.attribute(key, value)
+  span.end(endNanos, Exit.void)
+}
