@@ -217,6 +217,11 @@ export class RaftNode extends Context.Service<
 
     /** Waits until this node has applied all writes that were acknowledged on any node before the call (thesis, section 6.4). */
     readonly catchUp: Effect.Effect<void, RaftError>
+    /**
+     * Succeeds when this node can answer a linearizable query, for a readiness probe. Unlike `catchUp` it does not wait for a
+     * running SQL migration, as long as queries are answered from the state before it.
+     */
+    readonly ready: Effect.Effect<void, RaftError>
 
     /**
      * Prepares a shutdown: this node starts no more jobs, and waits for the running ones for the `gracePeriod` of `layerJobs`.

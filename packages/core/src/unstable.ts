@@ -34,6 +34,7 @@ export type {
   ExplainedStatement,
   Files,
   Migration,
+  MigrationFailure,
   Migrations,
   Observer,
   OnDisk,
@@ -68,7 +69,6 @@ export * as LogEntry from "./internal/raft/model/LogEntry.ts"
 export * as LogIndex from "./internal/raft/model/LogIndex.ts"
 export {
   type CommandResult,
-  isShortage,
   LimitExceeded,
   MissingReply,
   restoreFrom,

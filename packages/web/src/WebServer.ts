@@ -63,7 +63,7 @@ export interface Options<R = never> {
       }
     | undefined
   /**
-   * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: the `catchUp` of the process's node.
+   * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: `ready` of the process's node.
    * A separate web process has none, so give it a cheap query.
    */
   readonly ready?: Effect.Effect<unknown, unknown, R> | undefined
@@ -105,10 +105,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     options.limits
   )
   const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
-  const ready = Effect.provideContext(
-    options.ready ?? node?.catchUp ?? Effect.void,
-    yield* Effect.context<R>()
-  )
+  const ready = Effect.provideContext(options.ready ?? node?.ready ?? Effect.void, yield* Effect.context<R>())
 
   const server = createServer({
     keepAliveTimeout: idleMillis,

@@ -13,8 +13,8 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 43,
     claim: "the machines in memory reach the position of the files through the log (docs/ARCHITECTURE.md)",
     file: "machines/host/DiskSnapshots.ts",
-    find: "node.state().durability.durableIndex >= applier.appliedIndex()",
-    replace: "applier.appliedIndex() >= 0",
+    find: "node.state().durability.durableIndex >= index()",
+    replace: "index() >= 0",
     aim: Aims.all(Aims.powerCuts, Aims.slowDisks, Aims.busy)
   },
   {

@@ -3,6 +3,12 @@ import type { Bug } from "./Bug.ts"
 
 const unseen = "the simulated releases agree on their migrations, and none of those fails"
 
+const ofReads = {
+  claim: "a read during a migration observes every command before it (the module MigrationReads)",
+  unseen: "the simulated databases have no files, and so migrate in one step",
+  test: "sqlite/test/slow/migration-reads"
+}
+
 export const migrationBugs: ReadonlyArray<Bug> = [
   {
     name: "the history forgets the migrations of earlier entries",
@@ -32,5 +38,37 @@ export const migrationBugs: ReadonlyArray<Bug> = [
     unseen,
     test: "sqlite/test/migration-list",
     title: "another text is refused"
+  },
+  {
+    ...ofReads,
+    name: "a node answers all queries from the state before its migration",
+    file: "raft/calls/Reads.ts",
+    find: "readIndex <= readableIndex(machine)",
+    replace: "readIndex * readableIndex(machine) > 0",
+    title: "has revoked"
+  },
+  {
+    ...ofReads,
+    name: "a read during a migration overlooks the commands of other machines",
+    file: "machines/database/MigrationReads.ts",
+    find: "entry.machine !== migration.machine || ",
+    replace: "entry.machine === migration.machine && ",
+    title: "of another machine"
+  },
+  {
+    ...ofReads,
+    name: "a read during a migration takes a command after its repetition for stale",
+    file: "machines/database/MigrationReads.ts",
+    find: "stateName = nameStateAt(entry.index)",
+    replace: "stateName = nameStateAt(migration.index)",
+    title: "second evaluation"
+  },
+  {
+    ...ofReads,
+    name: "a read during a migration trusts entries that are not committed",
+    file: "machines/database/MigrationReads.ts",
+    find: "index < commitIndex &&",
+    replace: "index < Math.max(commitIndex, log.lastIndex) &&",
+    title: "not committed"
   }
 ]

@@ -182,6 +182,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     requireOperator: (caller, options) =>
       Sender.isChecked(caller) ? readAs(machine, local, caller)(() => undefined, options) : Effect.void,
     authenticateWith: () => undefined,
+    ready: Effect.void,
     catchUp: attempt(() => undefined),
     transferLeadership: () => unsupported,
     changeMembership: () => unsupported,

@@ -175,6 +175,8 @@ it.effect.each([
     const { add, block, proposeAll } = yield* start({ a: (): void => block(millis) }, { size, config })
     const [outcome] = yield* proposeAll(add("a"))
     const advice = /command Add has taken too much time.*in parts.*migration.*electionTimeout/
-    expect(outcome).toMatchObject(fails ? { detail: expect.stringMatching(advice) } : { isError: false })
+    expect(outcome).toMatchObject(
+      fails ? { detail: expect.stringMatching(advice) as unknown } : { isError: false }
+    )
   })
 )

@@ -8,12 +8,17 @@ import type { Database } from "../../src/internal/sql/Database.ts"
 
 export const schema = "CREATE TABLE rows (id INTEGER PRIMARY KEY, value BLOB)"
 
-/** Runs the first migration on new files, as a node would. */
+/** Gives new files a schema, which their first commit stores. */
 export const withSchema = (onDisk: OnDisk<Database>, script = schema): OnDisk<Database> => ({
   ...onDisk,
   open: (directory) =>
     Effect.tap(onDisk.open(directory), ({ recovered, state }) =>
-      Effect.sync(() => state.migrate(recovered === undefined ? [script] : []))
+      Effect.sync(() => {
+        if (recovered !== undefined) return
+        state.begin()
+        state.db.exec(script)
+        state.readSchema()
+      })
     )
 })
 

@@ -2,7 +2,6 @@
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
 import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
@@ -71,14 +70,20 @@ describe.each(["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])("with ON DELETE 
   it.each([
     "CREATE TABLE kept AS SELECT * FROM users; DELETE FROM users; INSERT INTO users SELECT * FROM kept",
     "REPLACE INTO users VALUES (1, 'ann', 2)"
-  ])("no action runs while foreign keys are OFF: %s", (text) => {
+  ])("no action runs: %s", (text) => {
     const database = withRows()
-    const migrate = () =>
-      database.migrate([`PRAGMA foreign_keys = OFF; UPDATE users SET name = name, boss = boss; ${text}`])
-    const outcome = Result.match(Result.try(migrate), { onSuccess: () => "done", onFailure: String })
-    expect(outcome).toContain(/CASCADE|SET/.test(action) ? "would run the action of a foreign key" : "done")
+    database.migrate([`PRAGMA foreign_keys = ON; ${text}`])
     expect(readAll(database)).toEqual(readAll(withRows()))
   })
+
+  it.each(["DELETE FROM users WHERE id = 1", "ALTER TABLE posts ADD editor INT DEFAULT 9 REFERENCES users"])(
+    "an orphan fails the migration, and the error says that nothing cascades: %s",
+    (text) => {
+      const database = withRows()
+      expect(() => database.migrate([text])).toThrow(/refers to no row of users.*nothing cascades/)
+      expect(readAll(database)).toEqual(readAll(withRows()))
+    }
+  )
 })
 
 it("a fault of the disk in a migration is no outcome", () => {

@@ -9,6 +9,7 @@ import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type { RaftErrorReason } from "../../RaftError.ts"
 import type { ProposeForwarded } from "./calls/Forwarding.ts"
+import type { ReadableIndex } from "./calls/Reads.ts"
 import type { RaftLog } from "./consensus/RaftLog.ts"
 import type { LogEntry } from "./model/LogEntry.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
@@ -40,7 +41,7 @@ export interface Application {
    */
   readonly recover?: ((onRestored: (restored: Restored) => void) => Effect.Effect<void, Failure>) | undefined
   /** Wraps each batch of calls to `apply`, for example in a lock. */
-  readonly withBatch?: (batch: Effect.Effect<void, Failure>) => Effect.Effect<void, Failure>
+  readonly withBatch?: WithBatch
   /** Helps Raft to decide when a snapshot is due. */
   readonly snapshotHints?: () => SnapshotHints
   /** What a follower gets instead of the stored snapshot, if that leaves out the application's own files. */
@@ -56,11 +57,17 @@ export interface Application {
   readonly onStop?: (reason: RaftErrorReason) => void
 }
 
-/** A result of `apply`: the entry is not applied. The applier ends its batch, runs `preparation`, and passes the entry again. */
+/** A result of `apply`: the entry is not applied. The applier ends its batch, and passes the entry again in the next one. */
 export class NotYet {
-  readonly preparation: Effect.Effect<void, Failure>
+  /** Wraps that batch instead of the application's `withBatch`, and first prepares what the entry needs, however long that takes. */
+  readonly withBatch: WithBatch
+  /** Without it, all reads that must observe the entry wait. */
+  readonly readableIndex: ReadableIndex | undefined
 
-  constructor(preparation: Effect.Effect<void, Failure>) {
-    this.preparation = preparation
+  constructor(withBatch: WithBatch, readableIndex?: ReadableIndex) {
+    this.withBatch = withBatch
+    this.readableIndex = readableIndex
   }
 }
+
+type WithBatch = (batch: Effect.Effect<void, Failure>) => Effect.Effect<void, Failure>

@@ -39,8 +39,6 @@ const layerNode = ({ node, scrape, url }: Options) =>
       )
       const backups = Backups.make(node)
       const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
-      // A linearizable read waits until this node has applied everything that is committed now. Without a leader it fails.
-      const caughtUp = node.catchUp
       const healthy = Effect.filterOrFail(node.status, ({ health }) => health.state === "Healthy")
 
       return handlers.handleAll({
@@ -57,7 +55,7 @@ const layerNode = ({ node, scrape, url }: Options) =>
             failure === undefined ? serving(status) : unhealthy(status.leader, failure.message)
           ),
         livez: () => probe(running),
-        readyz: () => probe(Effect.all([running, caughtUp, healthy])),
+        readyz: () => probe(Effect.all([running, node.ready, healthy])),
         metrics: () => Effect.andThen(scrape, PrometheusMetrics.format())
       })
     })

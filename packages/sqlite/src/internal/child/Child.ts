@@ -48,8 +48,8 @@ const spawn = () => {
     })
 }
 
-/** The process runs below the node's priority, and is killed when the Scope closes. It also ends when its parent does. */
-export const start = Effect.gen(function* () {
+/** The process is killed when the Scope closes. It also ends when its parent does. */
+export const start = Effect.fnUntraced(function* (priority: "Low" | "Normal") {
   const ended = yield* Deferred.make<never, ChildEnded>()
   let reply = yield* Deferred.make<Reply, ChildEnded>()
   let stderr = ""
@@ -95,9 +95,12 @@ export const start = Effect.gen(function* () {
       message: `${process.execPath} now has a different version of SQLite; restart the node`
     })
   const os = process.getBuiltinModule("node:os")
-  yield* Effect.try(() => os.setPriority(started.pid!, Math.min(19, os.getPriority() + 10))).pipe(
-    Effect.catch(({ cause }) => Effect.logDebug(`The child process keeps its priority: ${messageOf(cause)}`))
-  )
+  if (priority === "Low")
+    yield* Effect.try(() => os.setPriority(started.pid!, Math.min(19, os.getPriority() + 10))).pipe(
+      Effect.catch(({ cause }) =>
+        Effect.logDebug(`The child process keeps its priority: ${messageOf(cause)}`)
+      )
+    )
 
   const child: Child = {
     call: (name, ...request) =>

@@ -4,8 +4,16 @@
  * It is bundled into a string (see `Program.ts`), so neither it nor what it imports may use a value of another package.
  */
 import * as Reader from "./Reader.ts"
+import * as Writer from "./Writer.ts"
 
-const calls = { openSnapshot: Reader.open, compute: Reader.compute, closeSnapshot: Reader.close }
+const { commit, migrate } = Writer.make()
+const calls = {
+  openSnapshot: Reader.open,
+  compute: Reader.compute,
+  closeSnapshot: Reader.close,
+  migrate,
+  commit
+}
 
 export type Calls = typeof calls
 

@@ -19,6 +19,7 @@ import * as Copies from "./Copies.ts"
 import * as Disk from "./Disk.ts"
 import { attempt, damaged, isUnreadable, toStorageError } from "./FileErrors.ts"
 import * as Generation from "./Generation.ts"
+import * as Migrations from "./Migrations.ts"
 import * as Position from "./Position.ts"
 import * as SlowQueries from "./SlowQueries.ts"
 
@@ -62,7 +63,7 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
       Effect.tap(() => Disk.syncNames(directory)),
       Effect.onError(() => Scope.close(scope, Exit.void))
     )
-    return { ...generation, path, scope }
+    return { ...generation, scope }
   })
 
   let highest = yield* removeLeftovers(directory)
@@ -79,13 +80,8 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
   }
 
   const recovered = yield* Position.load(current.db, current.path, highest)
-  if (recovered === undefined) {
-    // Committed only with the first position.
-    yield* attempt("create", current.path, () => {
-      database.begin()
-      current.db.exec(Position.create)
-    })
-  } else yield* current.rebuildIndexes(recovered.engine, recovered.position)
+  let hasPositionTable = recovered !== undefined
+  if (recovered !== undefined) yield* current.rebuildIndexes(recovered.engine, recovered.position)
   // After a crash of the process, the last commits may be only in the page cache.
   yield* current.flush
   let sizeBytes = yield* attempt("open", current.path, current.sizeBytes)
@@ -153,6 +149,8 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
         throw new Error(`cannot commit: ${installed.path} is about to replace the state`)
       try {
         database.begin()
+        if (!hasPositionTable) current.db.exec(Position.create)
+        hasPositionTable = true
         current.db.prepare(Position.write).get(...Position.toValues(position))
         current.shrink()
         database.commit()
@@ -162,6 +160,18 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
       }
     },
     afterCommit: Effect.suspend(() => current.boundWal(() => database.begin())),
+    prepareMigration: (scripts, entry, position) =>
+      Effect.tap(Migrations.prepare(database, current, scripts, entry, position), (outcome) =>
+        Effect.sync(() => {
+          database.finishMigration = () => {
+            Migrations.finish(current)
+            sizeBytes = current.sizeBytes()
+            return outcome
+          }
+        })
+      ),
+    afterMigration: (commit) =>
+      Effect.andThen(current.readers.awaitNone, current.readers.resetLargeWal(commit)),
     flush: Effect.suspend(() => current.flush),
     export: Effect.fnUntraced(function* (onPinned) {
       // After a failure the space is needed at once, not when the caller's Scope closes.

@@ -31,6 +31,8 @@ export interface Readers {
   /** Registers a reader until the Scope closes. */
   readonly pin: Effect.Effect<void, never, Scope.Scope>
   readonly awaitNone: Effect.Effect<void>
+  /** Closed while the last commit may be that of a migration which the main connection does not see yet. */
+  readonly isApplied: Latch.Latch
   readonly isWalLarge: () => boolean
   /**
    * Readers that follow each other without a gap would keep the WAL from ever being reset, so each runs this first. Only commits
@@ -53,6 +55,8 @@ const cacheKibibytes = 16 * 1024
 const [keptFreePages, pagesPerShrink] = [1024, 1024]
 const checkpoint = "PRAGMA wal_checkpoint(PASSIVE)"
 
+export type Generation = Effect.Success<ReturnType<typeof open>>
+
 export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits) {
   const scope = yield* Effect.scope
   // The first connection recovers the WAL and the last one to close makes a checkpoint, so both are the thread's.
@@ -61,12 +65,14 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
   if (yield* Disk.isEmpty(path)) yield* thread.exec("PRAGMA fullfsync = ON; PRAGMA auto_vacuum = INCREMENTAL")
   yield* thread.exec(`${settings}; PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = ${4 * Disk.stepBytes};
     SELECT 1 FROM sqlite_schema LIMIT 1`)
+  // The child of a killed node may still be committing a migration. It is told to commit only while it has the write lock.
+  yield* thread.exec("BEGIN IMMEDIATE; ROLLBACK")
   const db = yield* Effect.acquireRelease(
     attempt("open", path, () => new (Sqlite.load().DatabaseSync)(path, { timeout: 10_000 })),
     (opened) => Disk.orWarn(attempt("close", path, () => opened.close()))
   )
-  const spill = Sqlite.spillBeside(path)
-  yield* attempt("open", path, () => db.exec(`${settings}; PRAGMA cache_size = -${cacheKibibytes}; ${spill}`))
+  const writerSettings = `${settings}; PRAGMA cache_size = -${cacheKibibytes}; ${Sqlite.spillBeside(path)}`
+  yield* attempt("open", path, () => db.exec(writerSettings))
   // It stays open, because only a descriptor that was open when a write failed is told so.
   const wal = yield* Disk.open(`${path}-wal`, "r+")
   const unpinned = yield* Latch.make(true)
@@ -78,7 +84,8 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
   const pragma = (text: string, column: string) => Number(db.prepare(`PRAGMA ${text}`).get()?.[column])
   const pageBytes = yield* attempt("open", path, () => pragma("page_size", "page_size"))
 
-  const readFrames = attempt("checkpoint", path, () => (frames = pragma("wal_checkpoint(NOOP)", "log")))
+  const countFrames = () => (frames = pragma("wal_checkpoint(NOOP)", "log"))
+  const readFrames = attempt("checkpoint", path, countFrames)
 
   /**
    * The first write after a complete checkpoint resets the WAL and fsyncs it. That must not happen on the event loop, and
@@ -111,6 +118,7 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
       () => Effect.sync(() => --pins === 0 && unpinned.openUnsafe())
     ),
     awaitNone: unpinned.await,
+    isApplied: yield* Latch.make(true),
     isWalLarge: () => frames >= limits.checkpointFrames,
     resetLargeWal: Effect.fnUntraced(function* (commit) {
       // The first commit begins a checkpoint, unless one is running, and the next one completes it.
@@ -123,8 +131,17 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
 
   return {
     db,
+    path,
     boundWal,
     readers,
+    writerSettings,
+    /** Run it before a migration. Otherwise commands would wait for all of its pages, in the checkpoint that should be short. */
+    abandonCheckpoint: Effect.gen(function* () {
+      if (running !== undefined) yield* Fiber.join(running.fiber)
+      running = undefined
+    }),
+    /** Call it when another connection has committed. */
+    countFrames,
     /** Run it before the first transaction. The position stays, and from then on names this version of SQLite. */
     rebuildIndexes: (writtenBy: Engine, position: Uint8Array) =>
       ComputedIndexes.rebuild(thread, writtenBy, thread.get(Position.write, ...Position.toValues(position))),

@@ -2,7 +2,7 @@
 import type { DatabaseSync, DatabaseSyncOptions } from "node:sqlite"
 import * as Catalog from "../sql/Catalog.ts"
 import { inMemory } from "../sql/Database.ts"
-import { scrubTable } from "../sql/Digest.ts"
+import { scrubTable } from "../sql/ScrubTable.ts"
 import { selectDropScript } from "../sql/NodeTables.ts"
 import * as Migration from "../sql/Migration.ts"
 import { reservedNames } from "../sql/Rules.ts"

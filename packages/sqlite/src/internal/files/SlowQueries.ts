@@ -58,7 +58,7 @@ export const make = Effect.fnUntraced(function* (
   main: Database,
   current: () => { readonly path: string; readonly readers: Readers }
 ) {
-  const shared = yield* RcRef.make({ acquire: Child.start, idleTimeToLive: childIdleMillis })
+  const shared = yield* RcRef.make({ acquire: Child.start("Low"), idleTimeToLive: childIdleMillis })
   const turn = yield* Semaphore.make(1)
   const trying = yield* Semaphore.make(1)
   let restUntilMillis = 0
@@ -150,6 +150,7 @@ export const make = Effect.fnUntraced(function* (
 
   const openSnapshot = Effect.fnUntraced(function* (child: Child.Child, nowMillis: number) {
     for (let attempts = 0; attempts < maxOpenings; attempts++) {
+      yield* current().readers.isApplied.await
       const scope = yield* Scope.fork(yield* Effect.scope)
       const snapshot = yield* Scope.provide(openTwice(child, nowMillis), scope)
       if (snapshot !== undefined) return snapshot

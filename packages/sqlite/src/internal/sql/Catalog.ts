@@ -60,6 +60,10 @@ export const keyColumnsOf = (db: DatabaseSync, table: string): ReadonlyArray<str
 export const contentTablesOf = (db: DatabaseSync): ReadonlyArray<string> =>
   definitionsOf(db).flatMap(({ sql }) => Rules.findContentTable(sql) ?? [])
 
+/** The functions that an index or a generated column calls. */
+export const storedFunctionsOf = (db: DatabaseSync): ReadonlySet<string> =>
+  new Set(definitionsOf(db).flatMap(({ sql }) => Rules.storedFunctionsIn(sql)))
+
 /** Statements that read what FTS5 tables read from others. */
 export const listContentReads = (db: DatabaseSync): ReadonlyArray<string> =>
   contentTablesOf(db).flatMap((name) => (name === "" ? [] : `SELECT * FROM main.${quote(name)}`))

@@ -10,7 +10,7 @@ import { digestOf } from "@effect-raft/core/StateMachine"
 import * as Iterable from "effect/Iterable"
 import * as Catalog from "./Catalog.ts"
 import * as NodeTables from "./NodeTables.ts"
-import { reservedPrefix } from "./Rules.ts"
+import { scrubTable } from "./ScrubTable.ts"
 import { sizeOf } from "./Values.ts"
 
 /** About 5 ms. */
@@ -108,9 +108,6 @@ const hashSlice = (db: DatabaseSync, digest: number, cursor?: Cursor) => {
   return hash(db, digest, scans)
 }
 
-/** Its rows are the hashes of the last pass and of this one, and then the cursor, if this one has begun. */
-export const scrubTable = `${reservedPrefix}scrub`
-
 const readScrub = (db: DatabaseSync): ReadonlyArray<Value> =>
   db.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?").get(scrubTable) === undefined
     ? []
@@ -144,9 +141,4 @@ export const scrub = (db: DatabaseSync, begin: () => void): void => {
   const values =
     cursor === undefined ? [BigInt(digest), 0n] : [last ?? 0n, BigInt(digest), cursor.table, ...cursor.key]
   for (const value of values) insert.run(value)
-}
-
-/** After a migration the cursor may be no key of its table. Run it in the migration's transaction. */
-export const restartPass = (db: DatabaseSync): void => {
-  if (readScrub(db).length > 2) db.exec(`DELETE FROM ${scrubTable} WHERE rowid > 2`)
 }

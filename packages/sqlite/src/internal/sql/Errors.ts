@@ -1,7 +1,5 @@
-/** Classifies the errors of `node:sqlite`, and converts them for handlers. */
-import { isBuiltIn, isShortage } from "@effect-raft/core/unstable"
-import { ConstraintViolated } from "./Sql.ts"
-import { isResultTooLarge } from "./Values.ts"
+/** Classifies the errors of `node:sqlite`. The child process has this module too, so it imports no values. */
+import type { ConstraintViolated } from "./Sql.ts"
 
 const codeOf = (cause: unknown): number | undefined => (cause as { errcode?: number } | undefined)?.errcode
 
@@ -12,7 +10,21 @@ const deterministicCodes = new Set([1, 18, 19, 20, 23, 25])
 const lockedByItself = 518
 
 /** CORRUPT_VTAB. A damaged page of the file has another code. */
-export const isVirtualTableCorrupt = (cause: unknown): boolean => codeOf(cause) === 267
+const virtualTableCorrupt = 267
+
+/** FTS5 also reports damage when a statement has let an index and its `content` table disagree, as it does on all nodes. */
+export const toContentMismatch = (cause: unknown): unknown =>
+  codeOf(cause) === virtualTableCorrupt
+    ? new Error(
+        `a full-text index does not match its content table (${(cause as Error).message}); correct its triggers, and rebuild it`,
+        { cause }
+      )
+    : cause
+
+/** Whether the stack or the memory is exhausted. No regular expression: near the end of the stack, compiling one throws. */
+export const isShortage = (cause: unknown): boolean =>
+  cause instanceof RangeError &&
+  (cause.message.includes("call stack") || cause.message.toLowerCase().includes("allocation failed"))
 
 /** Whether an exception says something about this node, such as its disk or memory, and may not occur on the others. */
 export const isFault = (cause: unknown): boolean => {
@@ -40,20 +52,15 @@ export const violationOf = (cause: unknown): number => {
   return code in constraintKinds ? code : 0
 }
 
-/** What a handler sees of an exception that is not a fault. */
-export const toError = (cause: unknown, method: string | undefined): unknown => {
-  if (isResultTooLarge(cause) && method !== undefined && !isBuiltIn(method))
-    return new Error(`in ${method}, ${cause.message}`, { cause })
-  if (!(cause instanceof Error)) return cause
-  const { message } = cause
+/** The constraint that an exception reports as violated. */
+export const describeViolation = (
+  cause: unknown
+): Pick<ConstraintViolated, "constraint" | "kind"> | undefined => {
   const kind = constraintKinds[codeOf(cause) ?? 0]
-  if (kind === undefined) return cause
+  if (kind === undefined || !(cause instanceof Error)) return undefined
+  const { message } = cause
   // ON DELETE RESTRICT has the code of a trigger.
-  if (message === "FOREIGN KEY constraint failed")
-    return new ConstraintViolated({ kind: "ForeignKey", constraint: "" })
+  if (message === "FOREIGN KEY constraint failed") return { kind: "ForeignKey", constraint: "" }
   const prefix = /^[A-Z ]+ constraint failed: |^cannot store \w+ value in \w+ column /
-  return new ConstraintViolated({
-    kind,
-    constraint: kind === "Trigger" ? message : message.replace(prefix, "")
-  })
+  return { kind, constraint: kind === "Trigger" ? message : message.replace(prefix, "") }
 }

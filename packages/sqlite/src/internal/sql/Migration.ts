@@ -2,79 +2,80 @@
  * Runs migrations as SQLite's manual does ("Making Other Kinds Of Table Schema Changes"):
  * with foreign keys off, and `foreign_key_check` at the end.
  *
- * `PRAGMA foreign_keys` has no effect in a transaction, and ours can be committed only with a position in the log. So
- * violations are deferred and then forgotten, and a DROP TABLE is kept from finding the rows that refer to its table.
+ * The child process runs this module for a database in files, so it imports no value of another package.
  */
+import type { MigrationFailure } from "@effect-raft/core/unstable"
 import type { DatabaseSync } from "node:sqlite"
-import { messageOf } from "@effect-raft/core/RaftError"
-import { CommandDefect } from "@effect-raft/core/StateMachine"
 import * as Catalog from "./Catalog.ts"
-import * as Rules from "./Rules.ts"
-import * as Sqlite from "./Sqlite.ts"
-import type { Interceptor, Prepared } from "./Statements.ts"
 import * as Errors from "./Errors.ts"
+import * as FullText from "./FullText.ts"
+import type * as Functions from "./Functions.ts"
+import * as Rules from "./Rules.ts"
+import { restartPass } from "./ScrubTable.ts"
+import type { Statements } from "./Statements.ts"
 
 export interface Connection {
   readonly db: DatabaseSync
-  /** Prepares and checks the first statement of a text. */
-  readonly prepare: (text: string, masked: string) => Prepared
-  readonly execute: (prepared: Prepared) => void
-  readonly intercept: (interceptor: Interceptor | undefined) => void
-  /** The schema may have changed. */
-  readonly afterScript: () => void
+  readonly statements: Statements
+  /** The environment of the connection's functions, with the entry of the migration. */
+  readonly environment: Functions.Environment
 }
 
-/** A script has failed, as it does on every node. */
-export class ScriptFailed extends CommandDefect {
-  /** Its index among the scripts. */
-  readonly at: number
-
-  constructor(at: number, cause: unknown) {
-    super(cause)
-    this.at = at
-  }
-}
-
-/** Throws {@link ScriptFailed} unless the cause is a fault of this node; the caller rolls back. */
-export const run = (connection: Connection, scripts: ReadonlyArray<string>): void => {
+/**
+ * Switches foreign keys off, which SQLite allows only between transactions, and runs the scripts in a new transaction, which the
+ * caller commits. If one fails as it does on every node, all are rolled back. Throws a fault of this node.
+ */
+export const run = (connection: Connection, scripts: ReadonlyArray<string>): MigrationFailure | undefined => {
+  const { db } = connection
+  db.exec("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE")
+  restartPass(db)
   for (const [at, script] of scripts.entries()) {
     try {
       if (script !== "") runAndCheck(connection, script)
     } catch (cause) {
-      throw Errors.isFault(cause) ? cause : new ScriptFailed(at, cause)
+      if (Errors.isFault(cause) || !db.isTransaction) throw cause
+      FullText.forgetOptionsOnRollback(db)
+      db.exec("ROLLBACK")
+      return { at, error: (cause as Error).message }
     }
   }
+  return undefined
 }
 
 /** Each migration is checked by itself, so that its outcome does not depend on which others are released with it. */
 const runAndCheck = (connection: Connection, script: string): void => {
-  const { db } = connection
+  const { db, environment, statements } = connection
   const countReserved = () => Catalog.definitionsOf(db).filter(({ name }) => Catalog.isReserved(name)).length
   const reserved = countReserved()
-  db.exec("PRAGMA defer_foreign_keys = ON")
-  try {
-    const keywords = runScript(connection, script)
-    connection.afterScript()
-    // The authorizer does not see the new name of a table.
-    if (countReserved() > reserved) throw new Error(Rules.reservedNames)
-    Catalog.checkColumnNames(db)
-    // FTS5 reads its content table unseen by the authorizer.
-    for (const text of Catalog.listContentReads(db)) connection.prepare(text, Rules.mask(text))
-    // The check of foreign keys reads whole tables, and these statements cannot break one.
-    if (Array.from(keywords).some((keyword) => !["CREATE", "ALTER", "REINDEX"].includes(keyword)))
-      checkForeignKeys(db)
-    checkRowids(db)
-  } finally {
-    db.exec("PRAGMA defer_foreign_keys = OFF")
-  }
+  environment.stored = Catalog.storedFunctionsOf(db)
+  const executed = runScript(connection, script)
+  statements.readSchema()
+  // The authorizer does not see the new name of a table.
+  if (countReserved() > reserved) throw new Error(Rules.reservedNames)
+  Catalog.checkColumnNames(db)
+  // FTS5 reads its content table unseen by the authorizer.
+  for (const text of Catalog.listContentReads(db)) statements.prepare(text, Rules.mask(text), true)
+  if (executed.some(mayBreakForeignKey))
+    checkForeignKeys(
+      db,
+      ". Foreign keys are off in a migration, so nothing cascades: delete or update such rows in the script"
+    )
+  checkRowids(db)
 }
 
-export const checkForeignKeys = (db: DatabaseSync): void => {
+/** The check of foreign keys reads whole tables, so it is left out where it can find nothing. A new column needs a value for that. */
+const mayBreakForeignKey = (masked: string): boolean => {
+  const keyword = Rules.keywordOf(masked)
+  if (keyword === "ALTER") return /\bREFERENCES\b/i.test(masked) && /\b(DEFAULT|AS)\b/i.test(masked)
+  return keyword !== "CREATE" && keyword !== "REINDEX"
+}
+
+export const checkForeignKeys = (db: DatabaseSync, advice = ""): void => {
   const found = db.prepare("PRAGMA foreign_key_check", { readBigInts: true }).get()
   if (found === undefined) return
   const [table, rowid, parent] = [String(found["table"]), found["rowid"], String(found["parent"])]
   const row = typeof rowid === "bigint" ? `the row of ${table} with the rowid ${rowid}` : `a row of ${table}`
-  throw new Error(`FOREIGN KEY constraint failed: ${row} refers to no row of ${parent}`)
+  throw new Error(`FOREIGN KEY constraint failed: ${row} refers to no row of ${parent}${advice}`)
 }
 
 export const checkRowids = (db: DatabaseSync): void => {
@@ -88,77 +89,56 @@ export const checkRowids = (db: DatabaseSync): void => {
 
 /** Migration tools write these around the rebuild of a table. They are not passed to SQLite. */
 const foreignKeyPragma =
-  /^[\s;]*PRAGMA\s+(defer_)?foreign_keys\s*=\s*(?:(OFF|FALSE|NO|0)|ON|TRUE|YES|1)\s*(?:;|$)/i
+  /^[\s;]*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*(?:OFF|FALSE|NO|0|ON|TRUE|YES|1)\s*(?:;|$)/i
 
 /** Scripts for other tools ask for a transaction and for a check of the foreign keys. Every migration has both, so these are skipped. */
 const transactionBoundary =
   /^[\s;]*(?:BEGIN(?:\s+(?:DEFERRED|IMMEDIATE|EXCLUSIVE))?|COMMIT|END)(?:\s+TRANSACTION)?\s*(?:;|$)/i
 const foreignKeyCheck = /^[\s;]*PRAGMA\s+(?:main\.)?foreign_key_check\s*(?:\([^();]*\)\s*)?(?:;|$)/i
 
-/** Returns the keywords of its statements. */
-const runScript = (connection: Connection, script: string): ReadonlySet<string> => {
-  const keywords = new Set<string>()
+/** Returns the statements that have run, masked. */
+const runScript = (connection: Connection, script: string): ReadonlyArray<string> => {
+  const executed: Array<string> = []
   const masked = Rules.mask(script)
-  let areKeysOff = false
   for (let at = 0; /[^\s;]/.test(masked.slice(at));) {
     const rest = masked.slice(at)
-    const pragma = foreignKeyPragma.exec(rest)
-    if (pragma !== null) {
-      const [, defer, off] = pragma
-      if (defer === undefined) areKeysOff = off !== undefined
-    }
-    const skipped = pragma ?? transactionBoundary.exec(rest) ?? foreignKeyCheck.exec(rest)
-    if (skipped === null) {
-      keywords.add(Rules.keywordOf(rest))
-      at += runStatement(connection, script.slice(at), rest, areKeysOff)
-    } else at += skipped[0].length
+    const skipped =
+      foreignKeyPragma.exec(rest) ?? transactionBoundary.exec(rest) ?? foreignKeyCheck.exec(rest)
+    const length = skipped?.[0].length ?? runStatement(connection, script.slice(at), rest)
+    if (skipped === null) executed.push(rest.slice(0, length))
+    at += length
   }
-  return keywords
+  return executed
 }
 
 /** Runs the first statement of a script, and returns its length. */
-const runStatement = (
-  connection: Connection,
-  script: string,
-  masked: string,
-  areKeysOff: boolean
-): number => {
-  const { constants: c } = Sqlite.load()
+const runStatement = (connection: Connection, script: string, masked: string): number => {
+  const { db, environment, statements } = connection
   const keyword = Rules.keywordOf(masked)
-  const isDrop = keyword === "DROP"
-  const mustNotCascade = areKeysOff && !Rules.schemaKeywords.includes(keyword)
-  const children = isDrop || mustNotCascade ? listChildTables(connection.db) : []
-  const writes: Array<Write> = []
   let text = script
-  connection.intercept((action, table, context) => {
-    const isWrite = action === c.SQLITE_INSERT || action === c.SQLITE_UPDATE || action === c.SQLITE_DELETE
-    if (isWrite && context === null) writes.push({ table: table!, isDelete: action === c.SQLITE_DELETE })
-    // DROP TABLE deletes all rows first, which would search the tables that refer to them, and run ON DELETE there.
-    return isDrop && action === c.SQLITE_READ && children.includes(table!)
-  })
   try {
     checkDefaults(connection, script, masked)
-    const prepared = connection.prepare(script, masked)
+    const prepared = statements.prepare(script, masked, true)
     text = prepared.text
     // The authorizer cannot tell these reads from SQLite's own.
     if (/\bsqlite_(temp_)?(master|schema)\b/i.test(Rules.removeComments(text)))
       throw new Error(Rules.internalTables)
-    if (mustNotCascade) checkNoCascade(writes, children)
     const mayNameVirtualTable = /\b(CREATE\s+VIRTUAL|RENAME\s+TO)\b/i.test(Rules.mask(text))
-    const tablesBefore = mayNameVirtualTable ? Catalog.tablesOf(connection.db) : undefined
-    connection.execute(prepared)
-    if (tablesBefore !== undefined) checkShadowTables(connection.db, tablesBefore)
-    if (keyword === "ALTER" && /\bAS\s*\(/i.test(Rules.mask(text))) checkGeneratedColumns(connection.db)
+    const tablesBefore = mayNameVirtualTable ? Catalog.tablesOf(db) : undefined
+    environment.stored = new Set([...environment.stored, ...Rules.storedFunctionsIn(text)])
+    prepared.statement.run()
+    if (tablesBefore !== undefined) checkShadowTables(db, tablesBefore)
+    if (keyword === "ALTER" && /\bAS\s*\(/i.test(Rules.mask(text))) checkGeneratedColumns(db)
     return text.length
-  } catch (cause) {
-    if (Errors.isFault(cause)) throw cause
+  } catch (thrown) {
+    const cause = Errors.toContentMismatch(thrown)
+    // Without a content table, FTS5 has found real damage.
+    if (Errors.isFault(cause) || (cause !== thrown && Catalog.contentTablesOf(db).length === 0)) throw thrown
     const start = text
       .slice(masked.search(/[^\s;]/))
       .replaceAll(/\s+/g, " ")
       .slice(0, 80)
-    throw new Error(`${messageOf(cause)} (in: ${start})`, { cause })
-  } finally {
-    connection.intercept(undefined)
+    throw new Error(`${(cause as Error).message} (in: ${start})`, { cause: thrown })
   }
 }
 
@@ -170,7 +150,7 @@ const checkDefaults = (connection: Connection, script: string, masked: string): 
   const definition = /^[\s;]*(?:CREATE|ALTER)\s+TABLE\b[^;]*/i.exec(masked)?.[0] ?? ""
   for (const { index } of definition.matchAll(/\bDEFAULT\s*\(/gi)) {
     const select = `SELECT ${script.slice(index + "DEFAULT".length, Rules.closingAfter(definition, index) + 1)}`
-    connection.prepare(select, Rules.mask(select))
+    connection.statements.prepare(select, Rules.mask(select), true)
   }
 }
 
@@ -190,33 +170,5 @@ const checkShadowTables = (db: DatabaseSync, before: ReadonlyArray<Catalog.Table
   if (claimed !== undefined)
     throw new Error(
       `SQLite would take ${claimed.name} for a part of this virtual table, and make it read-only; give the virtual table a different name`
-    )
-}
-
-/** The tables that have a foreign key. */
-const listChildTables = (db: DatabaseSync): ReadonlyArray<string> =>
-  db
-    .prepare(
-      "SELECT DISTINCT t.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) WHERE t.type = 'table'"
-    )
-    .all()
-    .map(({ name }) => String(name))
-
-/** A write outside of a trigger: first that of the statement itself, and then those of the actions of foreign keys. */
-interface Write {
-  readonly table: string
-  readonly isDelete: boolean
-}
-
-/** The action of a DELETE or UPDATE cannot be switched off, and must not surprise a script that has asked for that. */
-const checkNoCascade = ([own, ...others]: ReadonlyArray<Write>, children: ReadonlyArray<string>): void => {
-  // An UPDATE is reported once for each column.
-  const action = others.find(
-    ({ isDelete, table }) => children.includes(table) && (table !== own!.table || isDelete || own!.isDelete)
-  )
-  if (action !== undefined)
-    throw new Error(
-      `this statement would run the action of a foreign key of ${action.table}, although foreign_keys is OFF. ` +
-        "Rebuild the table with DROP TABLE, which runs none, or move the statement after PRAGMA foreign_keys = ON"
     )
 }

@@ -6,11 +6,10 @@ import * as CopyFormat from "../files/CopyFormat.ts"
 import { isFullDisk, messageOf, toStorageError } from "../files/FileErrors.ts"
 import * as Files from "../files/Files.ts"
 import * as Catalog from "./Catalog.ts"
-import { type Database, inMemory } from "./Database.ts"
+import { type Database, inMemory, ScriptFailed } from "./Database.ts"
 import * as Digest from "./Digest.ts"
 import { evaluation } from "./Evaluation.ts"
 import * as Functions from "./Functions.ts"
-import { ScriptFailed } from "./Migration.ts"
 import * as SchemaComparison from "./SchemaComparison.ts"
 
 export const make = (
@@ -64,7 +63,7 @@ const makeMigrations = (list: ReadonlyArray<Migration>): Migrations<Database> =>
       database.migrate(scripts, entry)
       return undefined
     } catch (cause) {
-      if (cause instanceof ScriptFailed) return { at: cause.at, error: cause.message }
+      if (cause instanceof ScriptFailed) return cause.failure
       throw isFullDisk(cause) ? toStorageError("migrate", database.db.location() ?? "memory")(cause) : cause
     }
   }

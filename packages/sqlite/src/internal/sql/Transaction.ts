@@ -1,6 +1,6 @@
 /**
  * The transaction of a connection, and its two savepoints: one for a batch that the leader evaluates, and within it one for
- * a command or migration. Each is opened at the first write.
+ * a command. Each is opened at the first write.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as FullText from "./FullText.ts"

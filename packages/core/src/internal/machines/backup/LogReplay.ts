@@ -17,6 +17,7 @@ import * as Membership from "../../raft/model/Membership.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
 import type { SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { MachineDigests } from "../../raft/model/StateDigest.ts"
+import * as MigrationPlan from "../replica/MigrationPlan.ts"
 import type * as Replica from "../replica/Replica.ts"
 import { completeMeta, Replicas } from "../replica/Replicas.ts"
 import { bytesOf } from "../database/DiskState.ts"
@@ -107,8 +108,16 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
     uncommittedBytes += entry.payload.byteLength
   }
 
+  const prepareMigration = Effect.fnUntraced(function* (entry: LogEntry) {
+    const plan = yield* attempt(entry.index, () => MigrationPlan.make(replicas, entry, () => meta))
+    if (plan === undefined || files?.prepareMigration === undefined) return
+    yield* commit
+    yield* files.prepareMigration(plan.scripts, plan.clock, position)
+  })
+
   const applyEntries = Effect.fnUntraced(function* (entries: ReadonlyArray<LogEntry>) {
     for (const entry of entries) {
+      if (entry.kind === "Migration") yield* prepareMigration(entry)
       yield* attempt(entry.index, () => applyEntry(entry))
       for (const finding of replayCheck?.findings.splice(0) ?? []) yield* Effect.logWarning(finding)
       if (options.digests.has(entry.index)) yield* checkDigests(entry.index)

@@ -20,6 +20,7 @@ import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
+import * as MigrationPlan from "../replica/MigrationPlan.ts"
 import * as Restoration from "../replica/Restoration.ts"
 import { completeMeta, Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
@@ -75,7 +76,9 @@ export const complete = Effect.fnUntraced(function* (
   for (const each of blocks)
     for (const entry of LogEntry.entries(each)) {
       if (entry.index <= snapshotIndex) continue
-      if (replicas.needsCommitBefore(entry))
+      const plan = MigrationPlan.make(replicas, entry, (taken) => describeAt(taken.clock.index)(taken))
+      if (plan !== undefined) yield* disk!.prepareMigration(plan)
+      else if (replicas.needsCommitBefore(entry))
         yield* disk!.commit(() => replicas.position(describeAt(replicas.clock.index)))
       yield* tryAtIndex(entry.index, () => replicas.routeEntry(entry))
       for (const finding of replicas.replayCheck?.findings.splice(0) ?? []) yield* Effect.logError(finding)

@@ -27,11 +27,24 @@ import {
   type SnapshotWriter,
   StorageError
 } from "../../raft/ports/RaftStorage.ts"
+import type { LogClock } from "../model/ApplyMeta.ts"
+import { explainFault } from "./MigrationHistory.ts"
 import * as Position from "./Position.ts"
 import type { Machine } from "../definition/Machine.ts"
 
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024
+
+/** The scripts of the next entry, and the positions around it. */
+export interface PlannedMigration {
+  readonly name: string
+  readonly scripts: ReadonlyArray<string>
+  readonly clock: LogClock
+  /** `undefined` if this is the first entry of its machine. */
+  readonly before: Position.Position | undefined
+  /** The position if all scripts succeed. */
+  readonly after: Position.Position
+}
 
 export class DiskState {
   readonly files: Files<unknown>
@@ -108,6 +121,25 @@ export class DiskState {
         },
         catch: (cause) => this.ioFailed("commit", cause)
       }).pipe(Effect.andThen(this.files.afterCommit), Effect.tapError(this.stop))
+    })
+  }
+
+  /** Commits, and has the files run a migration. Apply its entry within the same {@link change}. */
+  prepareMigration({
+    after,
+    before,
+    clock,
+    name,
+    scripts
+  }: PlannedMigration): Effect.Effect<void, StorageError> {
+    return Effect.gen({ self: this }, function* () {
+      yield* this.commit(() => (this.index < clock.index - 1 ? before : undefined))
+      if (this.files.prepareMigration === undefined) return
+      const failure = yield* Effect.mapError(
+        this.files.prepareMigration(scripts, clock, this.encode(after)),
+        (error) => explainFault(`${name} of ${this.machine}`, error)
+      )
+      if (failure === undefined) this.position = after
     })
   }
 

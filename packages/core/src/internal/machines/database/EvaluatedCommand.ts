@@ -125,7 +125,11 @@ const open = (body: Uint8Array): Reader => {
  * Whether a command must be evaluated again, because it was not evaluated on the `current` state. It is also stale if the leader's
  * clock went back before it was appended, so that the time of handlers never decreases.
  */
-export const isStale = ({ body }: Envelope.Envelope, current: StateName, entry: LogClock): boolean => {
+export const isStale = (
+  { body }: Envelope.Envelope,
+  current: StateName,
+  entry: Pick<LogClock, "timestampMillis">
+): boolean => {
   const reader = open(body)
   if (outcomes[reader.byte()] === "NotEvaluated") return true
   const isSameState = reader.natural() === current[0] && reader.natural() === current[1]

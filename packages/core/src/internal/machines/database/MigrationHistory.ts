@@ -19,6 +19,7 @@ import { MigrationBatch } from "../../raft/model/RaftMessage.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
 import { Engine, type MigrationHistory } from "../../raft/model/Snapshot.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"
+import { IoFailed, StorageError } from "../../raft/ports/RaftStorage.ts"
 
 /** Every commit of the state stores the history, so it must stay small. The oldest failure is dropped first. */
 const maxFailures = 8
@@ -119,6 +120,17 @@ export const findChanged = (
   return new MigrationChanged({
     machine,
     migration: describeMigration({ name: list[at]!.name, position: at + 1 })
+  })
+}
+
+/** Another node may have enough space, so a full disk cannot count as the outcome of a migration. */
+export const explainFault = (migration: string, cause: StorageError): StorageError => {
+  if (cause.reason._tag !== "IoFailed") return cause
+  const detail =
+    `${cause.reason.detail}. The migration is committed and cannot be skipped: every node runs it, whichever release it has. ` +
+    "Give each node enough space for it, and keep its text; a later migration can undo it. Or restore a backup from before it as a new cluster"
+  return new StorageError({
+    reason: new IoFailed({ operation: migration, location: cause.reason.location, detail })
   })
 }
 

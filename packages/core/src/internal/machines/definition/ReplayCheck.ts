@@ -50,7 +50,11 @@ export class ReplayCheck {
 
   /** The entry at `index` names the leader's engine. */
   setEngine(engine: Engine, index: LogIndex): void {
-    this.saved = { ...this.saved, engine, ...(this.differsFrom(engine) && { engineChangeIndex: index }) }
+    this.saved = this.withEngine(engine, index)
+  }
+
+  withEngine(engine: Engine, index: LogIndex): Saved {
+    return { ...this.saved, engine, ...(this.differsFrom(engine) && { engineChangeIndex: index }) }
   }
 
   /** A migration has no logged result to compare with, and may even fail on one engine only. Throws `EngineMismatch`. */

@@ -18,6 +18,10 @@ import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import type { Applier } from "../../raft/node/Applier.ts"
+import type { Supervisor } from "../../raft/node/Supervisor.ts"
+import type { NotYet } from "../../raft/Application.ts"
+import type { LogEntry } from "../../raft/model/LogEntry.ts"
+import * as MigrationPlan from "../replica/MigrationPlan.ts"
 import type { Replicas, ReplicasSnapshot } from "../replica/Replicas.ts"
 
 /** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
@@ -49,6 +53,8 @@ export interface DiskSnapshots {
   readonly commit: Effect.Effect<void, StorageError>
   /** Like `commit`, but also if no entry was applied since the last one. */
   readonly commitAgain: Effect.Effect<void, StorageError>
+  /** If the next entry runs migrations, returns a function that has the files run them, and then runs the batch with that entry. */
+  readonly planMigration: (entry: LogEntry) => NotYet["withBatch"] | undefined
   /** Call it after every turn: wakes a commit that waits for the log to be durable. */
   readonly onTurn: () => void
   /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
@@ -62,6 +68,7 @@ interface CommittingNode {
   readonly state: () => NodeState
   /** Opens when the state has passed the start check. */
   readonly checked: Latch.Latch
+  readonly supervisor: Pick<Supervisor, "runFork">
   readonly health: { readonly isDiverged: boolean }
 }
 
@@ -85,11 +92,13 @@ export const make = (
    * An entry is applied when a quorum has it, which may be before this node's own fsync. If the files were committed beyond
    * the durable log, a power failure would leave no entries with which the other machines could reach their position.
    */
-  const awaitDurableLog: Effect.Effect<void> = Effect.suspend(() => {
-    if (node.state().durability.durableIndex >= applier.appliedIndex()) return Effect.void
-    persisted.closeUnsafe()
-    return Effect.andThen(persisted.await, awaitDurableLog)
-  })
+  const awaitDurable = (index: () => number): Effect.Effect<void> =>
+    Effect.suspend(() => {
+      if (node.state().durability.durableIndex >= index()) return Effect.void
+      persisted.closeUnsafe()
+      return Effect.andThen(persisted.await, awaitDurable(index))
+    })
+  const awaitDurableLog = awaitDurable(applier.appliedIndex)
 
   const position = (isRepeated = false) => {
     const { configurations, log } = node.state()
@@ -105,6 +114,25 @@ export const make = (
   const commitThen = <A>(then: () => A, current = position) =>
     disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(current)), Effect.map(then)))
   const commit = committing.withPermit(commitThen(() => undefined))
+  const commitAgain = committing.withPermit(
+    commitThen(
+      () => undefined,
+      () => position(true)
+    )
+  )
+
+  /** It commits even before the start check, which needs later entries. Every release would run this entry in the same way. */
+  const planMigration: DiskSnapshots["planMigration"] = (entry) => {
+    const plan = MigrationPlan.make(replicas, entry, describe)
+    if (plan === undefined) return undefined
+    return Effect.fnUntraced(function* (batch) {
+      yield* awaitDurable(() => entry.index)
+      yield* committing.withPermit(disk.change(Effect.andThen(disk.prepareMigration(plan), batch)))
+      // `run` stops the node if a commit fails.
+      const cleanUp = disk.files.afterMigration?.(Effect.ignore(commitAgain))
+      if (cleanUp !== undefined) node.supervisor.runFork(node.checked.whenOpen(cleanUp))
+    })
+  }
 
   const commitLater = Effect.gen(function* () {
     yield* applier.appliedBeyond(replica.lifecycle() === "Absent" ? applier.appliedIndex() : disk.index)
@@ -163,12 +191,8 @@ export const make = (
     })),
     copyForPeer,
     commit,
-    commitAgain: committing.withPermit(
-      commitThen(
-        () => undefined,
-        () => position(true)
-      )
-    ),
+    commitAgain,
+    planMigration,
     isLogHeld: () => {
       if (copiesForPeers === 0) return false
       const { config, log } = node.state()

@@ -7,6 +7,7 @@ import * as Metric from "effect/Metric"
 import type { CommandFailed } from "../../../RaftError.ts"
 import { type Application, NotYet } from "../../raft/Application.ts"
 import * as RaftLog from "../../raft/consensus/RaftLog.ts"
+import * as MigrationReads from "../database/MigrationReads.ts"
 import * as BoundedLog from "../model/BoundedLog.ts"
 import { lastHandler, type Tagged } from "../model/Handler.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
@@ -46,8 +47,8 @@ export const make = (
   /** The commands that have failed, until they are logged. */
   const failures: Array<CommandFailed> = []
   const logError = BoundedLog.make("Error")
-  /** The last entry before which the files were committed. */
-  let commitBeforeIndex = 0
+  /** The last entry for which the files were prepared. */
+  let preparedIndex = 0
   let reported = describeMachines(replicas)
   let reportedUpgrades = 0
 
@@ -117,12 +118,26 @@ export const make = (
     }
   }, change)
 
+  const withBatch: NotYet["withBatch"] = (batch) => Effect.flatMap(change(batch), reportBatch)
+
+  /** Postpones a `Migration` entry until the files have run its scripts, or are committed before a change of their engine. */
+  const prepareFiles = (entry: LogEntry.LogEntry): NotYet | undefined => {
+    preparedIndex = entry.index
+    const migrateThen = onDisk?.planMigration(entry)
+    if (migrateThen !== undefined)
+      return new NotYet(
+        (batch) => Effect.flatMap(migrateThen(batch), reportBatch),
+        MigrationReads.make(entry, node.state)
+      )
+    if (!replicas.needsCommitBefore(entry)) return undefined
+    // Even before the start check, which this process cannot pass if a later entry needs a different engine.
+    return new NotYet((batch) => Effect.andThen(onDisk!.commit, withBatch(batch)))
+  }
+
   const applyCommitted: Application["apply"] = (entry, decoded) => {
-    if (entry.kind === "Migration" && entry.index > commitBeforeIndex && replicas.needsCommitBefore(entry)) {
-      commitBeforeIndex = entry.index
-      // Even before the start check, which this process cannot pass if a later entry needs a different engine.
-      return new NotYet(onDisk!.commit)
-    }
+    const postponed =
+      entry.kind === "Migration" && entry.index > preparedIndex ? prepareFiles(entry) : undefined
+    if (postponed !== undefined) return postponed
     lastHandler.name = undefined
     const reply = replicas.routeEntry(entry, decoded as Tagged | undefined)
     const failure = EntryResult.findFailure(entry, reply)
@@ -145,7 +160,7 @@ export const make = (
         notApplied.delete(index)
       }
     },
-    withBatch: (batch) => Effect.flatMap(change(batch), reportBatch),
+    withBatch,
     restore: (meta) => {
       const restoration = Restoration.begin(replicas, disk, meta)
       return {

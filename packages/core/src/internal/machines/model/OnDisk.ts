@@ -233,6 +233,18 @@ export interface Files<State> {
    * Queries continue.
    */
   readonly afterCommit: Effect.Effect<void, StorageError>
+  /**
+   * Runs scripts beside the event loop, and unless one fails, commits them with `position`. The node has committed all changes
+   * before, and changes nothing meanwhile. Queries see the previous state until the node calls `Migrations.run` with the same
+   * scripts, which then only takes over the outcome. If this fails or is interrupted, the node stops.
+   */
+  readonly prepareMigration?: (
+    scripts: ReadonlyArray<string>,
+    entry: Pick<ApplyMeta, "index" | "timestampMillis">,
+    position: Uint8Array
+  ) => Effect.Effect<MigrationFailure | undefined, StorageError>
+  /** Frees the space that a migration has needed, while commands continue. `commit` has the node commit even if it is idle. */
+  readonly afterMigration?: (commit: Effect.Effect<void>) => Effect.Effect<void>
   /** Makes all commits so far durable, while commands continue. If it fails, the node stops. */
   readonly flush: Effect.Effect<void, StorageError>
   /**

@@ -9,7 +9,8 @@ import type { StateBackend } from "../definition/StateBackend.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { lastHandler } from "../model/Handler.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"
-import { IoFailed, StorageError } from "../../raft/ports/RaftStorage.ts"
+import { StorageError } from "../../raft/ports/RaftStorage.ts"
+import { explainFault } from "../database/MigrationHistory.ts"
 import * as Replay from "../database/Replay.ts"
 import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
@@ -32,7 +33,7 @@ export const make = (machine: Machine, schedule: ScheduleTable): StateBackend =>
       const failure = migrations!.run(state, scripts, clock)
       if (failure !== undefined) return failure
     } catch (cause) {
-      throw explainFault(`${name} of ${machine.name}`, cause)
+      throw cause instanceof StorageError ? explainFault(`${name} of ${machine.name}`, cause) : cause
     }
     applied.change(state, clock.index)
     return undefined
@@ -54,17 +55,6 @@ export const make = (machine: Machine, schedule: ScheduleTable): StateBackend =>
       ])
     }
   }
-}
-
-/** Another node may have enough space, so a full disk cannot count as the outcome of a migration. */
-const explainFault = (migration: string, cause: unknown): unknown => {
-  if (!(cause instanceof StorageError) || cause.reason._tag !== "IoFailed") return cause
-  const detail =
-    `${cause.reason.detail}. The migration is committed and cannot be skipped: every node runs it, whichever release it has. ` +
-    "Give each node enough space for it, and keep its text; a later migration can undo it. Or restore a backup from before it as a new cluster"
-  return new StorageError({
-    reason: new IoFailed({ operation: migration, location: cause.reason.location, detail })
-  })
 }
 
 /** The interval decides the contents of the state, so it is the same in every release and configuration. */

@@ -82,7 +82,7 @@ export interface Replica extends Commands.CommandTarget {
   upgradeFailure: UpgradeFailure | undefined
   /** Waits until the alarm of its quota is raised for the first time. */
   readonly firstAlarm: Effect.Effect<void>
-  /** Called for every entry of the log, with the clock of the one before it. */
+  /** Called for every entry of the log but its own migrations, with the clock of the one before it. */
   readonly advance: (from: LogClock, to: LogClock) => void
   /** Applies an entry of this machine. `decoded` is the entry's command, if the newest version has decoded it. */
   readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => EntryResult.EntryResult
@@ -237,6 +237,8 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
         case "Migration": {
           const { change, engine } = MigrationHistory.decodeEntry(payload)
           const { length } = migrations.hashes
+          backend.applied.reach(index)
+          // `MigrationPlan` predicts these changes.
           renameState(nameStateAt(index))
           replayCheck!.setEngine(engine, index)
           migrations = MigrationHistory.applyChange(migrations, change, (next) =>

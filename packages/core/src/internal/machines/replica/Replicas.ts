@@ -106,20 +106,29 @@ export class Replicas {
     return this.byId.get(id)
   }
 
-  /** Advances the log's clock, passes the entry to the replica of its machine, and returns its result. */
-  routeEntry(entry: LogEntry, decoded?: Tagged): EntryResult.EntryResult {
-    const { index, term, timestampMillis } = entry
+  /** The log's clock at the next entry. */
+  clockAt({ index, term, timestampMillis }: LogEntry): LogClock {
     const before = this.clock
     const isSameTerm = term === before.term
-    const clock = (this.clock = {
+    return {
       index,
       term,
       timestampMillis,
       termStartMillis: isSameTerm ? before.termStartMillis : timestampMillis,
       uptimeMillis: before.uptimeMillis + (isSameTerm ? timestampMillis - before.timestampMillis : 0)
-    })
+    }
+  }
+
+  /** Advances the log's clock, passes the entry to the replica of its machine, and returns its result. */
+  routeEntry(entry: LogEntry, decoded?: Tagged): EntryResult.EntryResult {
+    const { index } = entry
+    const before = this.clock
+    const clock = (this.clock = this.clockAt(entry))
     const skipped = index <= this.recoveredIndex ? this.onDisk : undefined
-    for (const replica of this.all) if (replica !== skipped) replica.advance(before, clock)
+    // A migration is committed before its entry is applied (see `MigrationPlan`), so nothing may expire or be scrubbed with it.
+    const migrated = entry.kind === "Migration" ? this.byId.get(entry.machine) : undefined
+    for (const replica of this.all)
+      if (replica !== skipped && replica !== migrated) replica.advance(before, clock)
     if (entry.machine === 0) return EntryResult.done
 
     const replica = this.byId.get(entry.machine)
@@ -142,13 +151,16 @@ export class Replicas {
    * Whether the files must be committed before this entry, because it changes their engine. Otherwise a start could have to
    * replay entries of two engines, and neither engine might be able to apply them all.
    */
-  needsCommitBefore({ index, kind, machine, payload }: LogEntry): boolean {
+  needsCommitBefore(entry: LogEntry): boolean {
     return (
-      kind === "Migration" &&
-      machine === this.onDisk?.machine.id &&
-      index > this.recoveredIndex &&
-      this.replayCheck!.differsFrom(MigrationHistory.decodeEntry(payload).engine)
+      this.migratesFiles(entry) &&
+      this.replayCheck!.differsFrom(MigrationHistory.decodeEntry(entry.payload).engine)
     )
+  }
+
+  /** Whether this is a `Migration` entry that the files have not had. */
+  migratesFiles({ index, kind, machine }: LogEntry): boolean {
+    return kind === "Migration" && machine === this.onDisk?.machine.id && index > this.recoveredIndex
   }
 
   /** The index of the last removal or upgrade of a machine, or change of its engine, or 0. */

@@ -5,12 +5,21 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { NoLeader, type RaftErrorReason } from "../../../RaftError.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
+import type { MachineId } from "../model/MachineId.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
 import { PendingCalls } from "./PendingCalls.ts"
 
 export interface Options {
   readonly mayUseLease: boolean
+  /** The read only queries this machine, so it need not wait for entries that leave it unchanged (see {@link ReadableIndex}). */
+  readonly machine?: MachineId | undefined
 }
+
+/**
+ * While the application postpones an entry: the highest read index at which the applied state may still answer the queries of a
+ * machine. By default that is the machine of the entry, which also decides whether the node counts as lagging.
+ */
+export type ReadableIndex = (machine?: MachineId) => number
 
 type Check = () => RaftErrorReason | undefined
 
@@ -57,6 +66,7 @@ const confirmAtNextLeader = (node: ReadingNode, options: Options, beganMillis: n
 
 interface PendingRead {
   readonly beganMillis: number
+  readonly machine: MachineId | undefined
   /** Succeeds when everything that the read must observe is applied. */
   readonly confirmed: Deferred.Deferred<void, RaftErrorReason>
 }
@@ -77,6 +87,8 @@ export class PendingReads {
   private confirmed: Array<ConfirmedReads> = []
   /** The latest index that a quorum has confirmed for a read, whether or not it was applied in time. */
   lastReadIndex: LogIndex | undefined
+  /** The applier sets it while an entry is postponed. */
+  readableIndex: ReadableIndex | undefined
 
   constructor(timeoutMillis: number) {
     this.timeoutMillis = timeoutMillis
@@ -89,10 +101,11 @@ export class PendingReads {
   /** Registers a read and waits. `enqueue` passes its id to the rules, or returns why it is refused. */
   run(
     beganMillis: number,
-    enqueue: (readId: number) => RaftErrorReason | undefined
+    enqueue: (readId: number) => RaftErrorReason | undefined,
+    machine?: MachineId
   ): Effect.Effect<void, RaftErrorReason> {
     const confirmed = Deferred.makeUnsafe<void, RaftErrorReason>()
-    const readId = this.byId.add({ beganMillis, confirmed })
+    const readId = this.byId.add({ beganMillis, confirmed, machine })
     const refusal = enqueue(readId)
     if (refusal !== undefined) this.fail([readId], refusal)
     return Effect.onInterrupt(Deferred.await(confirmed), () => Effect.sync(() => this.byId.take(readId)))
@@ -116,6 +129,21 @@ export class PendingReads {
     const ready = this.confirmed.filter(isReady)
     this.confirmed = this.confirmed.filter((reads) => !isReady(reads))
     for (const { readIds } of ready) for (const readId of readIds) end(this.byId.take(readId), Effect.void)
+    if (this.readableIndex !== undefined) this.releaseUnaffected(this.readableIndex)
+  }
+
+  private releaseUnaffected(readableIndex: ReadableIndex): void {
+    for (const { readIds, readIndex } of this.confirmed)
+      for (const readId of readIds) {
+        const machine = this.byId.get(readId)?.machine
+        if (machine !== undefined && readIndex <= readableIndex(machine))
+          end(this.byId.take(readId), Effect.void)
+      }
+    this.forgetEnded()
+  }
+
+  private forgetEnded(): void {
+    this.confirmed = this.confirmed.filter(({ readIds }) => readIds.some((readId) => this.has(readId)))
   }
 
   fail(readIds: ReadonlyArray<number>, reason: RaftErrorReason): void {
@@ -127,7 +155,7 @@ export class PendingReads {
     // The ids are in the order in which the reads began.
     for (const read of this.byId.takeWhile(({ beganMillis }) => beganMillis <= sinceMillis))
       end(read, Effect.fail(new NoLeader({ waitedMillis: this.timeoutMillis })))
-    this.confirmed = this.confirmed.filter(({ readIds }) => readIds.some((readId) => this.has(readId)))
+    this.forgetEnded()
   }
 
   /** When the oldest pending read began. */

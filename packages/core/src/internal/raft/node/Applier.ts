@@ -148,17 +148,19 @@ export const run = Effect.fnUntraced(function* (
       yield* snapshots.restorer.restore(message.snapshotIndex, onRestored)
       yield* publishAppliedIndex()
     }
+    let postponed: NotYet | undefined
     while (applier.appliedIndex() < message.commitIndex) {
-      let postponed: NotYet | undefined
       const batch = Effect.try({
-        try: () => void (postponed = applier.applyBatch(message, application)),
+        try: () => {
+          postponed = applier.applyBatch(message, application)
+          node.reads.readableIndex = postponed?.readableIndex
+        },
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
       })
-      yield* application.withBatch?.(batch) ?? batch
+      yield* (postponed ?? application).withBatch?.(batch) ?? batch
       snapshots.restorer.forget(applier.appliedIndex())
       snapshots.onApplied()
       yield* publishAppliedIndex()
-      if (postponed !== undefined) yield* postponed.preparation
       // The runtime yields after a number of steps, however long they take.
       if (applier.appliedIndex() < message.commitIndex) yield* Effect.yieldNow
     }

@@ -110,9 +110,9 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     submit,
     offerToActor,
     propose: (entry, _, until = "Applied") => Effect.suspend(() => proposals.await(submit(entry, until))),
-    confirmRead: ({ mayUseLease }) =>
+    confirmRead: ({ machine, mayUseLease }) =>
       Effect.suspend(() =>
-        reads.run(nowMillis(), (readId) => enqueue({ _tag: "Read", readId, mayUseLease }))
+        reads.run(nowMillis(), (readId) => enqueue({ _tag: "Read", readId, mayUseLease }), machine)
       ),
     admin,
     forwarder,
@@ -179,6 +179,8 @@ const settle = (
     else if (action._tag === "ReadsRefused")
       reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))
   }
+  // A follower can learn a read's index before the entries up to it, and an applier that waits does not look at those.
+  if (reads.readableIndex !== undefined && after.commitIndex > before.commitIndex) reads.onApplied(applied)
   admin.onTurn(before, after, actions)
   if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
   // After a transfer the previous leader's replies still arrive. Waiting for a silent one would only delay the retry.

@@ -91,6 +91,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const snapshotIndex = state.snapshot?.lastIndex ?? LogIndex.zero
   yield* Queue.offer(applyCh, { log: state.log, commitIndex: state.commitIndex, snapshotIndex })
   const applied = yield* SubscriptionRef.make(LogIndex.zero)
+  const reads = new PendingReads(config.requestTimeoutMillis)
   const checked = yield* Latch.make(prepared?.needsCheck !== true)
 
   return {
@@ -129,12 +130,13 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     health: new HealthMonitor({
       state: () => MutableRef.get(stateRef),
       appliedIndex: () => SubscriptionRef.getUnsafe(applied),
+      readableIndex: () => reads.readableIndex?.() ?? SubscriptionRef.getUnsafe(applied),
       isChecked: () => checked.isOpen(),
       nowMillis,
       wallMillis
     }),
     proposals: new AppendedProposals(),
-    reads: new PendingReads(config.requestTimeoutMillis)
+    reads
   }
 })
 

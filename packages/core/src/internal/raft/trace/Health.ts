@@ -25,6 +25,8 @@ const clockWarningIntervalMillis = 3_600_000
 export interface Sources {
   readonly state: () => NodeState
   readonly appliedIndex: () => number
+  /** The applied index, or a higher one while the application answers reads beside an entry that it has postponed. */
+  readonly readableIndex: () => number
   readonly isChecked: () => boolean
   readonly nowMillis: () => number
   readonly wallMillis: () => number
@@ -53,7 +55,7 @@ export class HealthMonitor {
     this.node = node
     this.limitMillis = limitInElectionTimeouts * config.electionTimeoutMillis
     const resolutionMillis = config.electionTimeoutMillis / 10
-    this.unapplied = new Backlog(resolutionMillis, node.appliedIndex)
+    this.unapplied = new Backlog(resolutionMillis, node.readableIndex)
     this.unapplied.add(commitIndex, Number.NEGATIVE_INFINITY)
     this.unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableTicket)
     this.unflushed.add(durability.lastTicket, startMillis)

@@ -124,6 +124,10 @@ export const toRaftNode = (
       return ofSnapshot + RaftLog.bytesBetween(log, LogIndex.plus(matchIndex, 1), log.lastIndex)
     },
     catchUp: confirmRead,
+    ready: Effect.mapError(
+      Reads.read(node, constVoid, { mayUseLease: false, machine: node.replicas.onDisk?.machine.id }),
+      fromReason
+    ),
     drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
       concurrency: "unbounded",
       discard: true

@@ -73,7 +73,7 @@ export interface RunningNode
   readonly finishSlowQuery: FinishSlowQuery
   /** A replica's `subscribe`, with a warning for each slow step. */
   readonly subscribeTo: (replica: Replica) => Subscribe
-  readonly afterCatchUp: AfterCatchUp
+  readonly afterCatchUp: (replica: Replica) => AfterCatchUp
   /** Subscribers have time slices of their own, so that a read does not wait behind thousands of them. */
   readonly awaitSubscriberTurn: Effect.Effect<void>
   /** Calls `read` at once, and reports it if it is slow. */

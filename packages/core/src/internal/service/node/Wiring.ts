@@ -33,6 +33,7 @@ import * as Requests from "../../machines/live/Requests.ts"
 import { withoutBuiltIns } from "../../machines/definition/Machine.ts"
 import * as Monitor from "../../machines/model/Monitor.ts"
 import * as Versions from "../../machines/definition/Versions.ts"
+import type { MachineId } from "../../raft/model/MachineId.ts"
 import * as TimeSlice from "../../raft/model/TimeSlice.ts"
 import type { RaftStorage } from "../../raft/ports/RaftStorage.ts"
 import type { RaftTransport } from "../../raft/ports/RaftTransport.ts"
@@ -81,7 +82,14 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     supervisor.ended,
     Effect.mapError(node.health.untilOutdated, fromReason)
   )
-  const catchUp = Effect.suspend(() => Reads.read(running, constVoid, { mayUseLease: false }))
+  const catchUp = (machine?: MachineId) =>
+    Effect.suspend(() => Reads.read(running, constVoid, { mayUseLease: false, machine }))
+  const firstAnswers = new Map(
+    replicas.all.map((replica) => [
+      replica,
+      FirstAnswers.make(catchUp(replica.machine.id), supervisor.runFork)
+    ])
+  )
   const running: RunningNode = {
     replicas,
     admission,
@@ -92,21 +100,26 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     readState: (replica, f, readOptions) => {
       if (replica === migrationGate.pending)
         return Effect.flatMap(migrationGate.wait, () => running.readState(replica, f, readOptions))
-      const { checkRemoved, view } = replica
+      const { checkRemoved, machine, view } = replica
       const read = () => f(view())
       return readOptions === undefined
         ? running.readApplied(read, checkRemoved)
-        : Reads.read(running, read, readOptions, checkRemoved)
+        : Reads.read(
+            running,
+            read,
+            { mayUseLease: readOptions.mayUseLease, machine: machine.id },
+            checkRemoved
+          )
     },
     finishSlowQuery: SlowQueries.make(node, snapshots.onDisk, (f, check) => running.readApplied(f, check)),
     awaitSubscriberTurn: subscriberSlices.awaitTurn,
     timeRead: (read) => slowSteps.time("a read", read),
-    afterCatchUp: FirstAnswers.make(catchUp, supervisor.runFork),
+    afterCatchUp: (replica) => firstAnswers.get(replica)!,
     subscribeTo: (replica) =>
       Requests.withLiveQueryChecks(
         replica.machine,
         releases.checkExact,
-        running.afterCatchUp,
+        running.afterCatchUp(replica),
         SlowSteps.timedSubscribe(replica, slowSteps.time)
       ),
     appendedMillis: (index) => node.proposals.appendedMillis(index),
@@ -179,7 +192,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     yield* fork("reads", slices.serve)
     yield* fork("subscribers", subscriberSlices.serve)
     for (const quota of quotas) yield* fork("quota", quota.run)
-    yield* checks.start(catchUp)
+    yield* checks.start(catchUp())
     const database = migrationGate.pending
     if (database !== undefined) {
       yield* fork("engine", Migrator.announceEngine(node, calls, database))

@@ -335,7 +335,10 @@ class ServedConnection implements AcceptedConnection {
     const confirmed =
       requests[0]!.consistency === "stale"
         ? Effect.void
-        : this.shared.awaitLeader(node.confirmRead({ mayUseLease: false }), bytes)
+        : this.shared.awaitLeader(
+            node.confirmRead({ mayUseLease: false, machine: this.replica.machine.id }),
+            bytes
+          )
     count(bytes)
     return this.fork(
       Effect.matchEffect(confirmed, {

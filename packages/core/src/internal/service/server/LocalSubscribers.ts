@@ -51,7 +51,7 @@ export const make = (node: RunningNode, replica: Replica): LocalState["follow"] 
     yield* Effect.acquireRelease(register(wakeUps), () => Effect.sync(() => subscribers.delete(wakeUps)))
     const answers = yield* Effect.acquireRelease(
       Effect.try({
-        try: () => node.afterCatchUp(replica.liveQueries().follow(query, caller, wake), wake),
+        try: () => node.afterCatchUp(replica)(replica.liveQueries().follow(query, caller, wake), wake),
         catch: invalidQuery
       }),
       ({ close }) => Effect.sync(close)
