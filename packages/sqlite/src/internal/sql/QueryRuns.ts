@@ -106,7 +106,11 @@ export class QueryRuns {
     const known = this.computed.length > 0 ? this.find(toKey(prepared, values, isFirstOnly)) : undefined
     this.hasUsedComputed = known !== undefined
     if (known !== undefined) {
-      if ("error" in known) throw known.error
+      if ("error" in known) {
+        // The stack trace should lead to the handler, not to where the rows were computed.
+        if (known.error instanceof Error) Error.captureStackTrace(known.error)
+        throw known.error
+      }
       return step(fromRows(known.rows), values, prepared)
     }
     const { budget } = connection
