@@ -43,7 +43,7 @@ const describeFiles = Effect.fnUntraced(function* (directory: string) {
   return { ...found }
 }, Effect.scoped)
 
-/** Starts a node's process, and waits for its child. */
+/** Starts a node's process, and waits until its child writes to the WAL. An earlier kill would change no file. */
 const startMigration = Effect.fnUntraced(function* (directory: string, scripts: ReadonlyArray<string>) {
   const node = spawn(process.execPath, [
     fileURLToPath(new URL("./club-node.ts", import.meta.url)),
@@ -60,6 +60,8 @@ const startMigration = Effect.fnUntraced(function* (directory: string, scripts: 
     ({ length }) => length > 0 || hasEnded
   )
   expect(child, output).toBeDefined()
+  const wal = NodePath.join(directory, "state.0.db-wal")
+  yield* until(() => hasEnded || (fs.statSync(wal, { throwIfNoEntry: false })?.size ?? 0) > 1e6)
   return {
     node,
     child: child!,
@@ -85,15 +87,19 @@ it.live(
       yield* cluster.stop("n1")
 
       scripts.push(makeScript(1))
+      yield* (yield* open).Look()
+      yield* cluster.stop("n1")
+      scripts.push(makeScript(2))
       const undisturbed = yield* startMigration(directory, scripts)
       const beganMillis = performance.now()
-      yield* undisturbed.ended
+      yield* until(() => !Children.isRunning(undisturbed.child))
       const tookMillis = performance.now() - beganMillis
+      yield* undisturbed.ended
 
       for (let round = 0; round < rounds; round++) {
         const number = scripts.push(makeScript(scripts.length + 1))
         const { child, ended, node } = yield* startMigration(directory, scripts)
-        yield* Effect.sleep((1.2 * tookMillis * (round + (yield* Random.next))) / rounds)
+        yield* Effect.sleep((1.5 * tookMillis * (round + (yield* Random.next))) / rounds)
         const isNodeKilled = round % 2 === 0
         if (isNodeKilled) node.kill("SIGKILL")
         // Unlike `process.kill`, this does not throw if the child has just ended.

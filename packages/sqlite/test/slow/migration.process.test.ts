@@ -124,6 +124,20 @@ for (const call of ["migrate", "commit"] as const)
     })
   )
 
+it.live("a child that is killed stops its node, and is no failed migration", () =>
+  Effect.gen(function* () {
+    const { deploy } = yield* start("n1")
+    const replies = holdReplies("migrate")
+    const { node } = yield* deploy("n1", dropPages)
+    yield* replies.reached(1)
+    process.kill(Children.of()[0]!, "SIGKILL")
+    const { message, reason } = yield* Effect.flip(node.failure)
+    expect(`${reason._tag} ${message}`).toMatch(/^StorageFailure.*the child process was lost.*SIGKILL/)
+    replies.release()
+    expect(yield* (yield* deploy("n1", dropPages)).club.Look()).toBe(newBook)
+  })
+)
+
 it.live("a forced recovery runs the migration that the files lack", () =>
   Effect.gen(function* () {
     const { cluster, deploy } = yield* start("n1")
