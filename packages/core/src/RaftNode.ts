@@ -219,7 +219,8 @@ export class RaftNode extends Context.Service<
     readonly catchUp: Effect.Effect<void, RaftError>
     /**
      * Succeeds when this node can answer a linearizable query, for a readiness probe. Unlike `catchUp` it does not wait for a
-     * running SQL migration, as long as queries are answered from the state before it.
+     * running SQL migration, as long as queries are answered from the state before it. A node whose own release needs
+     * that migration fails with `MigrationPending`.
      */
     readonly ready: Effect.Effect<void, RaftError>
 

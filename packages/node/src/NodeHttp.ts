@@ -23,7 +23,6 @@ import type { Options, Security } from "./internal/http/Settings.ts"
 export {
   apiError,
   BadRequest,
-  CallFailed,
   type Denial,
   toDenial,
   toFailure,

@@ -78,8 +78,9 @@ it.live("while the child has the write lock, a command and a backup wait, and al
     if ((yield* node.status).role !== "Leader")
       yield* (yield* cluster.leader).transferLeadership({ to: "n1" })
     const replies = holdReplies("migrate")
-    yield* deploy("n2", dropPages)
+    const upgraded = yield* deploy("n2", dropPages)
     yield* replies.reached(2)
+    expect((yield* Effect.flip(upgraded.node.ready)).reason._tag).toBe("MigrationPending")
     const waiting = yield* Effect.forkChild(
       Effect.all([club.Buy({ count: 1 }), Effect.scoped(node.backup)], { concurrency: 2 })
     )

@@ -134,24 +134,14 @@ export const OutcomeUnknown = apiError(
   }
 )
 
-/**
- * 500: the request was valid and had no effect, but would fail again, for example because a handler has thrown.
- *
- * @category errors
- * @since 0.1.0
- */
-export const CallFailed = apiError(
-  500,
-  "CallFailed",
-  "The request had no effect, and a retry would fail too.",
-  {
-    outcome: Schema.tag("none")
-  }
-)
+/** 500: the request was valid and had no effect, but would fail again, for example because a handler has thrown. */
+const CallFailed = apiError(500, "CallFailed", "The request had no effect, and a retry would fail too.", {
+  outcome: Schema.tag("none")
+})
 
 /**
  * The middleware that answers with `BadRequest` if a request does not match the schemas of its endpoint. It also declares
- * the {@link Denial} and the {@link CallFailed} that any endpoint can answer with.
+ * the {@link Denial} and the 500 `CallFailed` that any endpoint can answer with.
  *
  * @category errors
  * @since 0.1.0
@@ -196,7 +186,7 @@ export const toFailure = (
   if (error.isRetryable || status === 503) return unavailable(error)
   return status < 500 || reason._tag === "InvalidQuery"
     ? { error: "BadRequest", message, in: "body" }
-    : { error: "CallFailed", message, outcome }
+    : CallFailed.make({ message })
 }
 
 export const outcomeUnknown = ({ message }: RaftError): typeof OutcomeUnknown.Type => ({

@@ -124,10 +124,13 @@ export const toRaftNode = (
       return ofSnapshot + RaftLog.bytesBetween(log, LogIndex.plus(matchIndex, 1), log.lastIndex)
     },
     catchUp: confirmRead,
-    ready: Effect.mapError(
-      Reads.read(node, constVoid, { mayUseLease: false, machine: node.replicas.onDisk?.machine.id }),
-      fromReason
-    ),
+    ready: Reads.read(
+      node,
+      constVoid,
+      { mayUseLease: false, machine: node.replicas.onDisk?.machine.id },
+      // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
+      () => (node.health.isMigrating ? node.migrationGate.refusal() : undefined)
+    ).pipe(Effect.mapError(fromReason)),
     drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
       concurrency: "unbounded",
       discard: true

@@ -82,7 +82,7 @@ export interface RunningNode
   /** The applied state, or a later one, when it has passed its check. */
   readonly backup: Effect.Effect<SnapshotStream, RaftError | StorageError, Scope.Scope>
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
-  readonly health: Pick<HealthMonitor, "current" | "lagMillis" | "whyOutdated">
+  readonly health: Pick<HealthMonitor, "current" | "isMigrating" | "lagMillis" | "whyOutdated">
   /** Fails when the node stops or is not up to date. */
   readonly untilOutdated: Effect.Effect<never, RaftError>
   readonly waiting: () => Waiting
