@@ -65,6 +65,23 @@ export const makeLedger = (
           }
         }
       },
+      /** As text, both Buffers are the replacement character. */
+      Blobs: {
+        success: Schema.String,
+        read: (sql) =>
+          [0xfe, 0xff]
+            .map((byte) => sql.executeArrays("SELECT hex(?), sum(sum) FROM accounts", [Buffer.of(byte)]))
+            .map(({ rows }) => rows[0]![0])
+            .join()
+      },
+      /** The prefix `main.` keeps the rows from being counted, like those of a large full-text index. */
+      Search: {
+        payload: { word: Schema.String },
+        success: Schema.Int,
+        read: (sql, { word }) =>
+          sql.get<{ n: number }>`SELECT count(*) AS n FROM search(${word}), main.accounts a, main.accounts b
+            WHERE a.id <= 1000 AND a.sum + b.sum = 7`!.n
+      },
       Changing: { success: Schema.Int, read: (sql) => sumAbove(sql, -++runs) },
       FirstOfMany: {
         success: Schema.Int,

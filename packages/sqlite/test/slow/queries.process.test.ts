@@ -64,6 +64,13 @@ describe.each([
       })
   )
 
+  it.live("two slow statements that differ only in a Buffer each get their own rows", () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* start()
+      expect(yield* ledger.Blobs()).toBe("FE,FF")
+    })
+  )
+
   it.live("what cannot leave the event loop fails at maxQueryRows, and the error says why", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start()
@@ -252,5 +259,30 @@ it.live("even without maxQueryRows, endless queries that find the child busy lea
     const calls = [1, 2, 3].map((digit) => messageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
     for (const message of yield* Effect.all(calls, { concurrency: 3 }))
       expect(message).toContain("queryTimeout")
+  })
+)
+
+it.live("a burst of cheap searches is answered, although it exceeds the queue", () =>
+  Effect.gen(function* () {
+    const { ledger } = yield* withFiles()
+    const search = ledger.Read({ texts: ["SELECT text FROM search('hello')"] })
+    const answers = yield* Effect.replicateEffect(search, 300, { concurrency: "unbounded" })
+    expect(new Set(answers)).toEqual(new Set(['[[{"text":"hello world"}]]']))
+  })
+)
+
+it.live("a search that has blocked the event loop does not block it again with a different word", () =>
+  Effect.gen(function* () {
+    const { ledger } = yield* withFiles()
+    const running = yield* Effect.forkChild(ledger.Read({ texts: [runaway] }))
+    yield* awaitChild()
+    yield* ledger.Search({ word: "hello" })
+    const second = yield* Effect.forkChild(ledger.Search({ word: "world" }))
+    yield* ledger.Move()
+    // Trials take turns, so this one ends after any trial of the second search.
+    yield* ledger.Read({ texts: [`${scan} WHERE id <= 6000`] })
+    expect(second.pollUnsafe()).toBeUndefined()
+    yield* Fiber.interrupt(running)
+    expect(yield* Fiber.join(second)).toBe(0)
   })
 )

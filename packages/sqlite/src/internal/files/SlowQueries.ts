@@ -41,6 +41,12 @@ const [maxOpenings, maxChildren] = [10, 2]
 /** While the child is busy, a query may try the event loop for this long. After a long trial the next one waits three times as long. */
 const [maxTrialMillis, longTrialMillis, restFactor] = [100, 20, 3]
 
+/**
+ * A trial cannot be ended within rows that are not counted, as in a full-text search. If one takes this long, its statement gets no
+ * trial for a thousand times as long, whatever its values. Otherwise each new search word could block the node again.
+ */
+const [overrunMillis, suspensionFactor] = [2 * maxTrialMillis, 1000]
+
 /** How many statements are remembered whose trial has failed. */
 const maxRemembered = 1000
 
@@ -51,6 +57,12 @@ class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> 
 interface Call {
   readonly method: string
   prepared: Prepared
+}
+
+/** Identifies the first slow statement of a query: with its values, and by its text alone. */
+interface Hashes {
+  readonly withValues: number
+  readonly text: number
 }
 
 /** `current` returns the file that the main connection uses. The result is its `onSlowQuery`. */
@@ -66,6 +78,8 @@ export const make = Effect.fnUntraced(function* (
   let failedStart: { readonly error: NoChild; readonly untilMillis: number } | undefined
   /** The hashes of slow statements, with their values, for which an attempt on the event loop would be in vain. */
   const tooExpensive = new Set<number>()
+  /** Until when a statement gets no trial, by the hash of its text. */
+  const suspendedUntilMillis = new Map<number, number>()
 
   const askOn = <A>(host: QueryHost<A>, database: Database, runs: QueryRuns) => {
     database.continued = runs
@@ -77,14 +91,16 @@ export const make = Effect.fnUntraced(function* (
   const askOnEventLoop = <A>(host: QueryHost<A>, because: string) =>
     Effect.flatten(host.inTimeSlice(() => askOn(host, main, new QueryRuns(false, because))))
 
-  const isWorthTrying = (hash: number) =>
-    (queued > 0 || current().readers.isWalLarge()) && !tooExpensive.has(hash)
+  const isWorthTrying = (hashes: Hashes) =>
+    (queued > 0 || current().readers.isWalLarge()) &&
+    !tooExpensive.has(hashes.withValues) &&
+    performance.now() >= (suspendedUntilMillis.get(hashes.text) ?? 0)
 
   /** What the event loop can answer does not wait behind a report. `undefined` if the query needs the child. */
-  const tryOnEventLoop = Effect.fnUntraced(function* <A>(host: QueryHost<A>, hash: number) {
+  const tryOnEventLoop = Effect.fnUntraced(function* <A>(host: QueryHost<A>, hashes: Hashes) {
     const restMillis = restUntilMillis - performance.now()
-    if (restMillis > 0 && isWorthTrying(hash)) yield* Effect.sleep(restMillis)
-    if (!isWorthTrying(hash)) return undefined
+    if (restMillis > 0 && isWorthTrying(hashes)) yield* Effect.sleep(restMillis)
+    if (!isWorthTrying(hashes)) return undefined
     return yield* host.inTimeSlice(() => {
       const runs = new QueryRuns(false, "the child process is busy")
       const beganMillis = performance.now()
@@ -96,7 +112,10 @@ export const make = Effect.fnUntraced(function* (
         runs.pending !== undefined ||
         Option.exists(Exit.findErrorOption(answer), ({ _tag }) => _tag === "QueryTooExpensive")
       if (tooExpensive.size >= maxRemembered) tooExpensive.clear()
-      if (hasFailed || tookMillis > maxTrialMillis) tooExpensive.add(hash)
+      if (hasFailed || tookMillis > maxTrialMillis) tooExpensive.add(hashes.withValues)
+      if (suspendedUntilMillis.size >= maxRemembered) suspendedUntilMillis.clear()
+      if (tookMillis > overrunMillis)
+        suspendedUntilMillis.set(hashes.text, performance.now() + suspensionFactor * tookMillis)
       return hasFailed ? undefined : answer
     })
   }, Semaphore.withPermit(trying))
@@ -187,8 +206,8 @@ export const make = Effect.fnUntraced(function* (
   }, Effect.scoped)
 
   const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, { key }: SlowStatement, call: Call) {
-    const hash = Hash.string(key)
-    const tried = isWorthTrying(hash) ? yield* tryOnEventLoop(host, hash) : undefined
+    const hashes = { withValues: Hash.string(key), text: Hash.string(call.prepared.text) }
+    const tried = isWorthTrying(hashes) ? yield* tryOnEventLoop(host, hashes) : undefined
     if (tried !== undefined) return yield* tried
     if (queued >= maxSlowQueries)
       return yield* new Overloaded({ bound: "maxSlowQueries", limit: maxSlowQueries })

@@ -208,7 +208,13 @@ export const timedOut = (handler: Handler): QueryTooExpensive =>
   new QueryTooExpensive({ bound: "queryTimeout", limit: handler.timeoutMillis!, ...methodOf(handler) })
 
 const toKey = ({ text }: Prepared, values: ReadonlyArray<SQLInputValue>, isFirstOnly: boolean): string =>
-  JSON.stringify([text, isFirstOnly, values.map((value) => `${typeof value} ${value as string}`)])
+  JSON.stringify([text, isFirstOnly, values.map(toKeyPart)])
+
+/** A Buffer's own `toString` decodes UTF-8, which gives all invalid bytes the same text. */
+const toKeyPart = (value: SQLInputValue): string =>
+  value instanceof Uint8Array
+    ? `blob ${Buffer.from(value).toString("base64")}`
+    : `${typeof value} ${value as string}`
 
 const isSlowCount = (connection: Connection, { text }: Prepared): boolean => {
   const millis = connection.countMillis.get(text)
