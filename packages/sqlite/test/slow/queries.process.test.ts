@@ -286,3 +286,24 @@ it.live("a search that has blocked the event loop does not block it again with a
     expect(yield* Fiber.join(second)).toBe(0)
   })
 )
+
+it.live("a caller who is banned just before the turn of its slow query is denied", () =>
+  Effect.gen(function* () {
+    const { ledger } = yield* withFiles()
+    yield* ledger.Report()
+    const child = yield* awaitChild()
+    process.kill(child, "SIGSTOP")
+    yield* Effect.forkChild(ledger.Read({ texts: ["SELECT text FROM search('hello')"] }), {
+      startImmediately: true
+    })
+    const ofAnn = yield* Effect.forkChild(
+      Effect.provideService(ledger.Report(), Caller.Current, { kind: "web", id: "ann" }),
+      { startImmediately: true }
+    )
+    // Trials take turns, so after this one the report is in the queue.
+    yield* ledger.Read({ texts: [`${scan} WHERE id <= 6000`] })
+    yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
+    process.kill(child, "SIGCONT")
+    expect((yield* Effect.flip(Fiber.join(ofAnn))).reason._tag).toBe("AccessDenied")
+  })
+)

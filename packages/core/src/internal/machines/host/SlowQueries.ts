@@ -42,9 +42,11 @@ export const make = (
   return (slow, ask) => {
     const seenIndex = node.raft.applier.appliedIndex()
     const commit = Effect.gen(function* () {
+      // The query may have waited for seconds. Its first state would be linearizable, but `allow` should see a ban since then.
+      const currentIndex = node.raft.applier.appliedIndex()
       // The first wait may be for a commit that has begun too early.
-      for (let attempts = 0; attempts < 2 && disk!.index < seenIndex; attempts++)
-        yield* commitWithin(config.requestTimeoutMillis / 2)
+      for (let attempts = 0; attempts < 2 && disk!.index < currentIndex; attempts++)
+        yield* commitWithin(disk!.index < seenIndex ? config.requestTimeoutMillis / 2 : optionalCommitMillis)
       return disk!.index >= seenIndex
     })
     const finished = slow.finish({
