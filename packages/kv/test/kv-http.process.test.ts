@@ -115,7 +115,15 @@ describe("documents", () => {
         assert.sameMembers(Object.keys(paths), described)
         const key = paths["/kv/{key}"]!
         assert.sameMembers(Object.keys(key), ["get", "put", "delete"])
-        assert.sameMembers(Object.keys(key["get"]!.responses), ["200", "400", "401", "403", "404", "503"])
+        assert.sameMembers(Object.keys(key["get"]!.responses), [
+          "200",
+          "400",
+          "401",
+          "403",
+          "404",
+          "500",
+          "503"
+        ])
         assert.sameMembers(Object.keys(key["put"]!.responses), [
           "200",
           "400",
@@ -124,6 +132,7 @@ describe("documents", () => {
           "404",
           "412",
           "413",
+          "500",
           "503",
           "504"
         ])
@@ -135,6 +144,7 @@ describe("documents", () => {
           "404",
           "412",
           "413",
+          "500",
           "503",
           "504"
         ])

@@ -90,6 +90,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002" } : {}),
       missingBytesOf: () => undefined,
       clientAddressOf: (id) => (id === "n2" ? "127.0.0.1:9002" : undefined),
+      ready: orFail(real.ready, () => (raft.catchUps += 1)),
       catchUp: orFail(real.catchUp, () => (raft.catchUps += 1)),
       changeMembership: (change) => orFail(Effect.succeed(membership), () => raft.changes.push(change)),
       backup: orFail(real.backup),

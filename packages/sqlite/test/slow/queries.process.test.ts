@@ -257,8 +257,9 @@ it.live("even without maxQueryRows, endless queries that find the child busy lea
   Effect.gen(function* () {
     const { ledger } = yield* withFiles(makeLedger("2 seconds", [], Infinity))
     const calls = [1, 2, 3].map((digit) => messageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
-    for (const message of yield* Effect.all(calls, { concurrency: 3 }))
-      expect(message).toContain("queryTimeout")
+    const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
+    expect(first).toContain("has exceeded queryTimeout")
+    for (const message of waiting) expect(message).toContain("Overloaded: queryTimeout")
   })
 )
 

@@ -5,7 +5,7 @@
  * connection here, and the child computes each slow statement for them (see `sql/QueryRuns`). So the whole answer is from one
  * state, which is no older than that of the first run, while commands go on in the main connection.
  */
-import { messageOf, Overloaded } from "@effect-raft/core/RaftError"
+import { messageOf, Overloaded, type RaftErrorReason } from "@effect-raft/core/RaftError"
 import { type QueryHost, SlowQuery } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Data from "effect/Data"
@@ -55,6 +55,8 @@ class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> 
 
 /** A query, and the last slow statement that it has come to. */
 interface Call {
+  /** When it got the child, by `performance.now()`. */
+  turnMillis?: number
   readonly method: string
   prepared: Prepared
 }
@@ -179,6 +181,7 @@ export const make = Effect.fnUntraced(function* (
   })
 
   const askWithChild = Effect.fnUntraced(function* <A>(host: QueryHost<A>, call: Call) {
+    call.turnMillis ??= performance.now()
     const child = yield* acquireChild
     if (!(yield* host.commit))
       return yield* new NoChild({
@@ -240,7 +243,11 @@ export const make = Effect.fnUntraced(function* (
         Effect.tap(() => checkTime(Math.min(1, (performance.now() - beganMillis) / duration))),
         Effect.timeoutOrElse({
           duration,
-          orElse: () => Effect.andThen(checkTime(Infinity), timedOut(handler))
+          // A query that has mostly waited for others is not to blame, and may succeed later.
+          orElse: (): Effect.Effect<never, RaftErrorReason> =>
+            (call.turnMillis ?? Infinity) - beganMillis > duration / 2
+              ? Effect.fail(new Overloaded({ bound: "queryTimeout", limit: duration }))
+              : Effect.andThen(checkTime(Infinity), timedOut(handler))
         })
       )
     })

@@ -211,7 +211,7 @@ export class QuotaExceeded extends Schema.TaggedError<QuotaExceeded>()("QuotaExc
 }
 
 /**
- * The command was committed, but its handler threw or returned no valid result, and the state is unchanged. With
+ * The command was committed, but its handler threw, exceeded a limit or returned no valid result, and the state is unchanged. With
  * `isApplied` the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
  *
  * @category errors
