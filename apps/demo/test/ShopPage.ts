@@ -77,7 +77,7 @@ export const checkBundle = (assets: string) => {
   )
   const allowed = [
     /node_modules\/(effect|@effect\/atom-react|react|react-dom|scheduler)\//,
-    /@effect-raft\/core\/\w+\/(Contract|internal\/model\/CronsKey)\./,
+    /@effect-raft\/core\/\w+\/(Contract|internal\/machines\/model\/CronsKey)\./,
     /@effect-raft\/web\/\w+\/(ApiError|MachineAtoms|internal\/(Rpcs|page\/\w+))\./,
     /\.\.\/(page\/|src\/contract\.ts)/
   ]
