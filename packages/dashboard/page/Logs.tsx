@@ -66,8 +66,12 @@ const Row = ({ behind, extent, hello, member, node }: RowProps) => {
       <span class="indexes">
         {node.term > 0 && (
           <span>
-            <span class="soft">commit</span> {formatCount(node.commit)} <span class="soft">last</span>{" "}
-            {formatCount(node.last)}
+            <span class="index">
+              <span class="soft">commit</span> {formatCount(node.commit)}
+            </span>{" "}
+            <span class="index">
+              <span class="soft">last</span> {formatCount(node.last)}
+            </span>
           </span>
         )}
         <Behind behind={behind} isUp={isUp && healthProblem === undefined} />

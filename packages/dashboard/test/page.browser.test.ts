@@ -107,6 +107,22 @@ describe.for(looks)("at $width pixels, $colorScheme", ({ width, ...look }) => {
   })
 })
 
+it("the long terms and indexes of a restored cluster stay in their circles and rows", async ({ open }) => {
+  const [term, index] = [3_127_470_301, 3_127_470_300_746]
+  const nodes = last.nodes.map((node) => ({ ...node, term, commit: index, last: index, terms: [] }))
+  const hello = { ...moments.hello, hasFaults: false }
+  const page = await open((await serve({ hello, frames: [{ ...last, nodes }] })).url)
+  const measure = async (selector: string) => (await page.locator(selector).first().boundingBox())!
+  await page.locator(".indexes").first().waitFor()
+  await page.evaluate(() => document.fonts.ready)
+  for (const width of [1440, 1300, 1000, phone.width]) {
+    await page.setViewportSize({ width, height: 900 })
+    assert.isBelow((await measure(".node .term")).width, (await measure(".node .body")).width)
+    assert.isBelow((await measure(".indexes")).height, (await measure(".nodes li")).height)
+    await checkAccess(page)
+  }
+})
+
 it("the page of a node has no buttons for faults", async ({ open }) => {
   const page = await open((await serve({ hello: { ...moments.hello, hasFaults: false } })).url)
   await page.getByRole("button", { name: "More about n4" }).waitFor()

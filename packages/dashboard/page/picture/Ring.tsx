@@ -81,6 +81,9 @@ const roleOf = ({ absence = "down", isUp, role }: NodeLook): string | undefined 
   return { Leader: "leads", Candidate: "asks", PreCandidate: "asks", Follower: undefined }[role]
 }
 
+/** A restored cluster has terms of ten digits. A circle has room for the last ones, which are those that change. */
+const shortenTerm = (term: number): string => (term < 10_000 ? `${term}` : `…${`${term}`.slice(-2)}`)
+
 const Node = ({ geometry, node }: { readonly node: NodeLook; readonly geometry: Geometry }) => {
   const { angleOf, nodeRadius, placeOf } = geometry
   const [x, y] = placeOf(node.nodeId)
@@ -112,7 +115,7 @@ const Node = ({ geometry, node }: { readonly node: NodeLook; readonly geometry: 
           {role}
         </text>
       )}
-      <text class="term" y={role === undefined ? 18 : 23.5}>{`term ${node.term}`}</text>
+      <text class="term" y={role === undefined ? 18 : 23.5}>{`term ${shortenTerm(node.term)}`}</text>
     </g>
   )
 }
