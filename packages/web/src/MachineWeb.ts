@@ -4,7 +4,7 @@
  *
  * @since 0.1.0
  */
-import type { Caller } from "@effect-raft/core/Caller"
+import * as Caller from "@effect-raft/core/Caller"
 import type * as Contract from "@effect-raft/core/Contract"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { RaftError } from "@effect-raft/core/RaftError"
@@ -15,19 +15,25 @@ import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Stream from "effect/Stream"
+import * as HttpBody from "effect/http/HttpBody"
 import * as HttpEffect from "effect/http/HttpEffect"
+import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
-import type { HttpServerRequest } from "effect/http/HttpServerRequest"
+import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { ApiError } from "./ApiError.ts"
 import * as MachineHttp from "./MachineHttp.ts"
 import * as Admission from "./internal/Admission.ts"
+import * as Authentication from "./internal/Authentication.ts"
 import * as Calls from "./internal/Calls.ts"
 import * as Endpoints from "./internal/Endpoints.ts"
+import * as Failures from "./internal/Failures.ts"
 import * as HttpHandlers from "./internal/HttpHandlers.ts"
+import * as Refusals from "./internal/Refusals.ts"
 import * as Settings from "./internal/Settings.ts"
 import * as SocketHandler from "./internal/SocketHandler.ts"
 
@@ -73,7 +79,7 @@ export interface Options<R = never> {
    *
    * It may query the machine. At most 256 run at a time. After a `RaftError` or 5 seconds, the request gets a 503.
    */
-  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller, ApiError | RaftError, R>
+  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller.Caller, ApiError | RaftError, R>
   /**
    * The origins of the pages, such as "https://example.com". A request with another `Origin` gets 403. Default: the
    * request's `Host`. For HTTP from another origin, also add `HttpRouter.cors`.
@@ -212,3 +218,44 @@ export const layer = <C extends Contract.Contract, M extends Implementation<C>, 
   const handlers = layerGroup(api, id, contract, machine, options)
   return Layer.provide(HttpApiBuilder.layer(api, { openapiPath: `/${id}/openapi.json` }), handlers) as never
 }
+
+/** The server runs a streamed body after its route has returned. Without this, the body would call as an operator. */
+const provideCallerToBody = (response: HttpServerResponse.HttpServerResponse, caller: Caller.Caller) => {
+  if (response.body._tag !== "Stream") return response
+  const { contentLength, contentType, stream } = response.body
+  const body = HttpBody.stream(
+    Stream.provideService(stream, Caller.Current, caller),
+    contentType,
+    contentLength
+  )
+  return HttpServerResponse.setHeaders(HttpServerResponse.setBody(response, body), response.headers)
+}
+
+/**
+ * Makes routes of your own call as the web user: `Layer.provide(MyRoutes, MachineWeb.layerCaller(options))`. Without it, they call
+ * as the node's own process, which skips every `allow`.
+ *
+ * It checks `origins`, runs `caller`, and provides the result as `Caller.Current`, also to a streamed body. If that fails, the
+ * response is an `ApiError`, and the route does not run. `limits` and `maxConnectionAge` do not apply to these routes.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerCaller = <R = never>(
+  options: Pick<Options<R>, "caller" | "origins">
+): Layer.Layer<never, InvalidOptions, HttpRouter.Request.From<"Requires", Exclude<R, HttpServerRequest>>> =>
+  HttpRouter.middleware(
+    Effect.map(Settings.validateOrigins(options.origins), (origins) => {
+      const report = Refusals.make()
+      const { caller: findCaller } = options as Options
+      const authenticate = Authentication.make({ caller: findCaller, origins }, report, Failures.make(report))
+      return (route) =>
+        Effect.matchEffect(Effect.flatMap(HttpServerRequest, authenticate), {
+          onFailure: (error) => Effect.succeed(Failures.toResponse(error)),
+          onSuccess: (caller) =>
+            Effect.map(Effect.provideService(route, Caller.Current, caller), (response) =>
+              provideCallerToBody(response, caller)
+            )
+        })
+    })
+  ).layer

@@ -105,6 +105,26 @@ const serve = (address: WebServer.Options) =>
   Layer.provideMerge(HttpRouter.serve(Routes, { disableLogger: true }), WebServer.layer(address))
 // guide: end
 
+// guide: own routes
+const Tickets = HttpRouter.add(
+  "GET",
+  "/tickets.txt",
+  Effect.gen(function* () {
+    const caller = yield* Caller.Current
+    const seats = yield* Shop.use((shop) => shop.MySeats())
+    return HttpServerResponse.text(`Tickets of ${caller?.id}: ${seats.join(", ")}`)
+  })
+).pipe(Layer.provide(MachineWeb.layerCaller(options)))
+// guide: end
+
+const Streamed = HttpRouter.add(
+  "GET",
+  "/streamed",
+  Shop.useSync((shop) =>
+    HttpServerResponse.stream(Stream.encodeText(Stream.fromIterableEffect(shop.MySeats())))
+  )
+).pipe(Layer.provide(MachineWeb.layerCaller(options)))
+
 vi.stubGlobal("location", new URL("https://tickets.example"))
 // guide: atoms
 const shop = MachineAtoms.make(contract, { urls: ["/shop"] })
@@ -201,6 +221,41 @@ it.live("customers see and release only their own seats, until they log out", ()
     const logout = yield* request("/session", { method: "DELETE" })
     assert.equal(yield* post("Hold", { cookie: readCookie(logout) }), 401)
   })
+)
+
+it.live(
+  "routes of one's own call as the web user, also in a streamed body, and leave other routes alone",
+  () =>
+    Effect.gen(function* () {
+      const { logIn, machine } = yield* start
+      const Operator = HttpRouter.add(
+        "GET",
+        "/operator",
+        Effect.map(Caller.Current, (caller) => HttpServerResponse.text(`${caller?.kind}`))
+      )
+      const context = yield* HttpRouter.serve(Layer.mergeAll(Tickets, Streamed, Operator), {
+        disableLogger: true
+      }).pipe(
+        Layer.provideMerge(WebServer.layer({ port: 0, drainDelay: 0 })),
+        Layer.provide(Layer.succeed(Shop, machine)),
+        Layer.build
+      )
+      const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
+      const get = (path: string, headers: Record<string, string>) =>
+        Effect.promise(async () => {
+          const response = await realFetch(url + path, { headers })
+          return response.ok ? response.text() : response.status
+        })
+      const ann = { cookie: readCookie(yield* logIn(tokens.ann)) }
+      yield* Effect.provideService(machine.Hold({ seat: "a1" }), Caller.Current, Caller.web("ann"))
+      assert.equal(yield* get("/tickets.txt", ann), "Tickets of ann: a1")
+      assert.equal(yield* get("/streamed", ann), "a1")
+      assert.equal(yield* get("/operator", ann), "undefined")
+      assert.equal(yield* get("/tickets.txt", {}), 401)
+      assert.equal(yield* get("/tickets.txt", { ...ann, origin: "https://evil.example" }), 403)
+      yield* machine.Ban({ id: "ann" })
+      assert.equal(yield* get("/tickets.txt", ann), 403)
+    })
 )
 
 it.live("a page shows its seat before the reply, and a ban ends its live query", () =>

@@ -1,18 +1,15 @@
 /** Who may use a served contract, how much of it, and for how long. HTTP and the socket share these limits. */
-import * as Caller from "@effect-raft/core/Caller"
-import { RaftError } from "@effect-raft/core/RaftError"
+import type * as Caller from "@effect-raft/core/Caller"
 import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import { constVoid, memoize } from "effect/Function"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
-import * as Semaphore from "effect/Semaphore"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
-import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { ApiError } from "../ApiError.ts"
+import * as Authentication from "./Authentication.ts"
 import * as Errors from "./Errors.ts"
 import * as Failures from "./Failures.ts"
 import * as Refusals from "./Refusals.ts"
@@ -25,7 +22,11 @@ export const Server = Context.Reference<{
   /** A new connection may displace that of `request` whenever it is not busy. */
   readonly setBusy: (request: object, isBusy: () => boolean) => void
 }>("@effect-raft/web/Server", {
-  defaultValue: () => ({ closing: Effect.never, maxConnections: Infinity, setBusy: constVoid })
+  defaultValue: () => ({
+    closing: Effect.never,
+    maxConnections: Infinity,
+    setBusy: constVoid
+  })
 })
 
 /** The size of a command's JSON. By default that of `maxCommandBytes`. */
@@ -45,17 +46,7 @@ export const defaultLimits = {
   callsPerSocket: 256
 }
 
-/** The option `caller` may look up a session. That happens before any limit for a caller applies, so it has bounds of its own. */
-const lookups = { concurrency: 256, timeout: "5 seconds" } as const
-
-const loginUnavailable = Errors.make(
-  503,
-  "The login could not be checked. The call had no effect; retry it, here or at another server."
-)
-
-interface Settings {
-  readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller.Caller, ApiError | RaftError>
-  readonly origins: ReadonlyArray<string> | undefined
+interface Settings extends Authentication.Settings {
   readonly limits: typeof defaultLimits
   readonly maxAgeMillis: number
   /** The Scope of the layer that serves the contract. */
@@ -142,52 +133,11 @@ const makeCounter = <Limit extends string>(
 
 export type Admission = ReturnType<typeof make>
 
-export const make = ({
-  awaitBodyTurn,
-  awaitTurn,
-  caller,
-  limits,
-  maxAgeMillis,
-  origins,
-  scope
-}: Settings) => {
+export const make = (settings: Settings) => {
+  const { awaitBodyTurn, awaitTurn, limits, maxAgeMillis, scope } = settings
   const report = Refusals.make()
   const failures = Failures.make(report)
   const shared = { limits, report }
-  const lookingUp = Semaphore.makeUnsafe(lookups.concurrency)
-  const failLookup = (reason: string) =>
-    Effect.andThen(report("login", `could not check a login: ${reason}`), Effect.fail(loginUnavailable))
-
-  /** A lookup that fails never makes a caller anonymous, which would look like a logout. */
-  const findCaller = (request: HttpServerRequest): Effect.Effect<Caller.Caller, ApiError> => {
-    const lookup = caller(request)
-    // A result that is already there needs no timer.
-    if (Exit.isExit(lookup) && Exit.isSuccess(lookup)) return Effect.succeed(lookup.value as Caller.Caller)
-    return lookingUp.withPermit(lookup).pipe(
-      Effect.catch((error) => (error instanceof RaftError ? failLookup(error.message) : Effect.fail(error))),
-      Effect.timeoutOrElse({
-        duration: lookups.timeout,
-        orElse: () => failLookup(`it took more than ${lookups.timeout}`)
-      })
-    )
-  }
-
-  /** CORS does not apply to a WebSocket. A browser names the origin of each socket and POST. */
-  const isOriginAllowed = ({ headers: { host, origin } }: HttpServerRequest) =>
-    origin === undefined || (origins ?? [`http://${host}`, `https://${host}`]).includes(origin)
-
-  const authenticate = (request: HttpServerRequest): Effect.Effect<Caller.Caller, ApiError> =>
-    isOriginAllowed(request)
-      ? Effect.suspend(() => findCaller(request)).pipe(
-          // Only the id is taken, so that no mistake in the application makes an operator of a web user.
-          Effect.flatMap(({ id }) =>
-            id === null || typeof id === "string"
-              ? Effect.succeed(Caller.web(id))
-              : Effect.die(new Error("expected Caller.web(id), with a string or null"))
-          ),
-          Effect.catchDefect((defect) => failures.hideDefect("The option caller", defect))
-        )
-      : Effect.fail(Errors.make(403, "The page's origin is not among the server's `origins`"))
 
   /** Nothing displaces a subscriber's connection, so subscribers must leave room for requests, and for one another. */
   const streamsOf = memoize(({ maxConnections }: typeof Server.Service) => {
@@ -203,7 +153,7 @@ export const make = ({
   const countCall = makeCounter(shared, "calls", "calls", 64 * 1024).during
 
   return {
-    authenticate,
+    authenticate: Authentication.make(settings, report, failures),
     failures,
     report,
     awaitTurn,

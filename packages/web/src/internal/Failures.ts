@@ -2,6 +2,7 @@
 import { messageOf, type RaftError, type RaftErrorReason } from "@effect-raft/core/RaftError"
 import { BoundedLog, ErrorText, JsonCall, replyNotKept } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ApiError } from "../ApiError.ts"
 import * as Errors from "./Errors.ts"
 import type * as Refusals from "./Refusals.ts"
@@ -41,6 +42,10 @@ const toApiError = (error: RaftError): ApiError => {
     )
   return Errors.make(status, status < 500 ? message : undefined)
 }
+
+/** For a route of the application's own. Those of a contract have Schemas for their errors. */
+export const toResponse = (error: ApiError) =>
+  HttpServerResponse.jsonUnsafe(error, { status: error.status, headers: { "cache-control": "no-store" } })
 
 export type Failures = ReturnType<typeof make>
 

@@ -41,6 +41,7 @@ const logOut = Effect.fnUntraced(function* (request: HttpServerRequest) {
   return setCookie(request, "")
 })
 
+// These routes call as the server, which skips every `allow`. Give other routes `MachineWeb.layerCaller`.
 // Not POST, which a form on another site could send.
 export const Login = HttpRouter.addAll([
   HttpRouter.route("PUT", "/session", logIn),
