@@ -15,6 +15,7 @@ import type { ApiError } from "./ApiError.ts"
 import * as Commands from "./internal/page/Commands.ts"
 import * as Connection from "./internal/page/Connection.ts"
 import * as LiveQuery from "./internal/page/LiveQuery.ts"
+import type { Group } from "./internal/page/OpenSocket.ts"
 import * as Rpcs from "./internal/Rpcs.ts"
 
 /**
@@ -40,7 +41,12 @@ export type Update<Queries> = <Name extends keyof Queries>(
 export interface MachineAtoms<C, Q> {
   /**
    * The current answer of a query; equal arguments give the same atom. It is `waiting` while it has optimistic updates or has
-   * lost its server. An error stays until the atom is refreshed or the page has a new socket.
+   * lost its server. When the page finds that its login has changed, the atom starts again without an answer.
+   *
+   * A query that has failed is asked again with backoff: at least every 5 seconds after a declared error, 401 or 403, and otherwise
+   * every minute. While it is denied, the page also checks for a new login, at least every 30 seconds.
+   *
+   * Each live query is updated by itself, so two of them can show different states for a moment.
    */
   readonly live: <Name extends keyof Q>(
     name: Name,
@@ -52,7 +58,11 @@ export interface MachineAtoms<C, Q> {
    * Commands are sent one at a time and in order; at most 1,000 wait. Each is retried with the same idempotency key until two
    * minutes after the call, and takes effect at most once. The `outcome` of an `ApiError` covers all attempts.
    *
-   * A query that `optimistic` updates shows other users' changes only when its pending commands have ended.
+   * A command belongs to the caller of the page's latest socket, and fails with 401 if the login changes before it has run. On a page
+   * that has tried all its `urls` and never had a socket, it fails with 503.
+   *
+   * The function can resolve before a live query shows the command. A query that `optimistic` updates
+   * shows other users' changes only when its pending commands have ended.
    */
   readonly command: <Name extends keyof C>(
     name: Name,
@@ -64,7 +74,7 @@ export interface MachineAtoms<C, Q> {
   readonly isConnected: Atom.Atom<boolean>
   /**
    * For a login or logout: `reconnect(() => fetch("/logout", { method: "POST" }))`. Closes the socket, forgets all answers, and
-   * fails the pending commands with 401, so that none is sent for another user. Then it runs `changeUser`, and connects again,
+   * fails the pending commands with 401, without waiting for a server. Then it runs `changeUser`, and connects again,
    * also if that fails. Afterwards the other tabs with these `urls` reconnect too.
    */
   readonly reconnect: Atom.Atom<<A = void>(changeUser?: () => Promise<A>) => Promise<A>>
@@ -88,13 +98,16 @@ const toSocketUrl = (url: string): string => {
   throw new Error(`MachineAtoms.make: "${url}" is invalid; expected a URL such as "wss://example.com/board"`)
 }
 
-/** All that belongs to one user, and is discarded at a login or logout. It connects when `ready` opens. */
-const openSession = (group: Connection.Group, urls: ReadonlyArray<string>, ready: Latch.Latch) => {
+/** The socket, answers and pending commands, which `reconnect` discards. It connects when `ready` opens. */
+const openSession = (group: Group, urls: ReadonlyArray<string>, ready: Latch.Latch) => {
   const queries = new Map<object, LiveQuery.LiveQuery>()
   const statusListeners = new Set<() => void>()
   // In a microtask, because a query may be closed while the registry rebuilds atoms.
   const reportStatus = () => queueMicrotask(() => statusListeners.forEach((listener) => listener()))
-  const connection = Connection.make(group, urls, reportStatus)
+  const connection = Connection.make(group, urls, {
+    onChange: reportStatus,
+    onCallerChange: () => queries.forEach((query) => query.reset())
+  })
   const fiber = Effect.runFork(ready.whenOpen(connection.run))
   const closed = Latch.makeUnsafe()
   return {

@@ -117,7 +117,11 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     requireHostHeader: false
   }).setTimeout(idleMillis)
   const report = Refusals.make()
-  const { awaitTurn, onRequest, onUpgrade, setBusy } = yield* Connections.make(server, limits, report)
+  const { awaitTurn, onProgress, onRequest, onUpgrade, setBusy } = yield* Connections.make(
+    server,
+    limits,
+    report
+  )
   const listening = yield* NodeHttpServer.make(() => server, {
     host: options.host ?? "127.0.0.1",
     port: options.port,
@@ -132,9 +136,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
 
   const { failPublicly } = Failures.make(report)
   const toResponse = (error: RaftError) =>
-    Effect.map(Effect.flip(failPublicly("A route", error)), (shown) =>
-      HttpServerResponse.jsonUnsafe(shown, { status: shown.status, headers: { "cache-control": "no-store" } })
-    )
+    Effect.map(Effect.flip(failPublicly("A route", error)), Failures.toResponse)
 
   let isDraining = false
   let requests = 0
@@ -186,7 +188,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
       yield* Effect.provideService(listening.serve(handle, middleware!), Server, {
         closing: closing.await,
         maxConnections: limits.connections,
-        setBusy
+        setBusy,
+        onProgress
       }) as Effect.Effect<void>
       const drains = yield* Drains
       drains?.add(drain)

@@ -5,6 +5,7 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Context, Deferred, Effect, Exit, Layer, Queue, Random, Schema, Scope } from "effect"
 import { HttpRouter, HttpServer } from "effect/http"
 import { WebSocket } from "ws"
+import * as Fragments from "../src/internal/Fragments.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
 
@@ -53,13 +54,19 @@ const connect = Effect.fnUntraced(function* (url: string, headers: Record<string
   const messages = yield* Queue.unbounded<unknown>()
   const opened = yield* Deferred.make<void, number>()
   const closed = yield* Deferred.make<number>()
+  const frames: Array<string> = []
+  const join = Fragments.makeJoiner()
   const socket = new WebSocket(url, { headers })
   yield* Effect.addFinalizer(() => Effect.sync(() => socket.terminate()))
   socket
     .on("open", () => Deferred.doneUnsafe(opened, Effect.void))
     .on("error", ({ message }) => Deferred.doneUnsafe(opened, Effect.fail(Number(message.slice(-3)))))
     .on("close", (code) => Deferred.doneUnsafe(closed, Effect.succeed(code)))
-    .on("message", (data: Buffer) => Queue.offerUnsafe(messages, JSON.parse(data.toString())))
+    .on("message", (data: Buffer) => {
+      frames.push(data.toString())
+      const message = join(data.toString())
+      if (message !== undefined) Queue.offerUnsafe(messages, JSON.parse(message))
+    })
   yield* Deferred.await(opened)
   const send = (text: string) =>
     Effect.andThen(
@@ -69,7 +76,7 @@ const connect = Effect.fnUntraced(function* (url: string, headers: Record<string
   let id = 0
   const request = (tag: string, payload: unknown, more = {}) =>
     send(JSON.stringify({ _tag: "Request", id: id++, tag, payload, headers: [], ...more }))
-  return { socket, send, request, closed: Deferred.await(closed) }
+  return { socket, frames, send, request, closed: Deferred.await(closed) }
 })
 
 interface Options extends Partial<MachineWeb.Options> {

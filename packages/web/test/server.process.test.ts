@@ -2,6 +2,8 @@
 import * as Caller from "@effect-raft/core/Caller"
 import { expect, it } from "@effect/vitest"
 import { Effect, Fiber, Latch, Layer } from "effect"
+import * as Fragments from "../src/internal/Fragments.ts"
+import * as Rpcs from "../src/internal/Rpcs.ts"
 import * as WebServer from "../src/WebServer.ts"
 import { serve } from "./Served.ts"
 
@@ -41,6 +43,46 @@ it.effect.each(["node", "client"] as const)(
       expect((yield* add("a", { ...ann, "idempotency-key": "k".repeat(1000) })).status).toBe(400)
       expect(yield* add("a", { ...bob, "idempotency-key": key })).toEqual({ status: 200, body: 2 })
     })
+)
+
+it.effect("a socket names its caller, and refuses a command that was made under any other", () =>
+  Effect.gen(function* () {
+    const { request } = yield* (yield* serve()).connect(bob)
+    expect(yield* request(Rpcs.whoAmI, {})).toMatchObject({ exit: { value: "bob" } })
+    const add = (caller: string | null) => request("Add", { key, caller, input: { text: "a" } })
+    for (const caller of ["ann", null]) expect(yield* add(caller)).toMatchObject(failure(401))
+    expect(yield* add("bob")).toMatchObject({ exit: { value: 1 } })
+  })
+)
+
+it.effect("a page sees a large answer arrive in fragments", () =>
+  Effect.gen(function* () {
+    const { add, connect } = yield* serve()
+    const text = "x".repeat(500_000)
+    yield* add(text, ann)
+    const { frames, request } = yield* connect(ann)
+    expect(yield* request("Mine", {})).toMatchObject({ values: [[text]] })
+    expect(Math.max(...frames.map(({ length }) => length))).toBeLessThan(17_000)
+  })
+)
+
+it.effect("a page hears from the server while its large command arrives, and not while it stalls", () =>
+  Effect.gen(function* () {
+    const { cluster, connect, get } = yield* serve()
+    const { frames, send, socket } = yield* connect(ann)
+    // The server has read what was sent, and the client its reaction, by the time that a later request is answered.
+    const settle = Effect.flatMap(get("/notes/Mine"), readText)
+    const sendForASecond = Effect.fnUntraced(function* (part?: string) {
+      if (part !== undefined) socket.send(part, { fin: false })
+      yield* Effect.all([settle, cluster.advance("1 second"), settle])
+      return frames.splice(0)
+    })
+    yield* sendForASecond(`{"_tag":"Request","id":0,"tag":"Add","payload":{"key":"${key}","input":{"text":"`)
+    for (let second = 0; second < 3; second++)
+      expect(yield* sendForASecond("x".repeat(5000))).toEqual([Fragments.empty])
+    expect(yield* sendForASecond()).toEqual([])
+    expect(yield* send('"}}}')).toMatchObject({ exit: { value: 1 } })
+  })
 )
 
 it.effect("the option caller cannot make an operator", () =>

@@ -21,11 +21,14 @@ export const Server = Context.Reference<{
   readonly maxConnections: number
   /** A new connection may displace that of `request` whenever it is not busy. */
   readonly setBusy: (request: object, isBusy: () => boolean) => void
+  /** Runs `notify` a few times a second while parts of a large message arrive on the WebSocket of `request`. */
+  readonly onProgress: (request: object, notify: Effect.Effect<void>) => void
 }>("@effect-raft/web/Server", {
   defaultValue: () => ({
     closing: Effect.never,
     maxConnections: Infinity,
-    setBusy: constVoid
+    setBusy: constVoid,
+    onProgress: constVoid
   })
 })
 

@@ -29,6 +29,15 @@ interface Connection {
   isBusy: () => boolean
   /** For how long it has had unsent bytes. It stays 0 for a WebSocket, because those have a limit of their own. */
   unsentMillis: number
+  /** For the WebSocket of a page. */
+  progress?: Progress
+}
+
+interface Progress {
+  readonly notify: Effect.Effect<void>
+  /** The `deliveredBytes` and `bytesRead` of the connection at the previous check. */
+  deliveredBytes: number
+  bytesRead: number
 }
 
 interface Upload {
@@ -197,15 +206,32 @@ export const make = Effect.fnUntraced(function* (
       if (total <= maxBufferedBytes) return
     }
   })
-  yield* Effect.forkScoped(
-    Effect.forever(Effect.delay(Effect.andThen(closeStalled, checkBuffers), checkMillis))
-  )
+
+  /** Finds the messages that were incomplete at the previous check, still are, and have grown. */
+  const notifyProgress = Effect.sync(() => {
+    for (const [socket, { progress }] of connections) {
+      if (progress === undefined) continue
+      const delivered = deliveredBytes.get(socket) ?? socket.bytesRead
+      const isSameMessage = progress.deliveredBytes === delivered && progress.bytesRead > delivered
+      // Forked, because a write waits for a client that does not read.
+      if (isSameMessage && socket.bytesRead > progress.bytesRead) runFork(progress.notify)
+      progress.deliveredBytes = delivered
+      progress.bytesRead = socket.bytesRead
+    }
+  })
+
+  const check = Effect.all([closeStalled, checkBuffers, notifyProgress], { discard: true })
+  yield* Effect.forkScoped(Effect.forever(Effect.delay(check, checkMillis)))
 
   return {
     /** Must listen before the handler does. */
     onRequest,
     onUpgrade,
     setBusy: (request: object, isBusy: () => boolean) => setBusy(request as IncomingMessage, isBusy),
+    onProgress: (request: object, notify: Effect.Effect<void>) => {
+      const connection = connections.get((request as IncomingMessage).socket)
+      if (connection !== undefined) connection.progress = { notify, deliveredBytes: 0, bytesRead: 0 }
+    },
     /** Node would run all pipelined requests at once, keep their answers, and not end them when their connection closes. */
     awaitTurn: (request: object): Effect.Effect<void> => turns.get(request) ?? Effect.void
   }

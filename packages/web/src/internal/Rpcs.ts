@@ -1,6 +1,6 @@
 /**
- * The protocol of the socket: a contract as an RpcGroup, in JSON. A command carries its idempotency key, and a query is a
- * stream of answers. Pages load this file, so it imports nothing of a node.
+ * The protocol of the socket: a contract as an RpcGroup, in JSON. A command carries its idempotency key and its
+ * caller, and a query is a stream of answers. Pages load this file, so it imports nothing of a node.
  */
 import type { Contract, Method } from "@effect-raft/core/Contract"
 import * as Record from "effect/Record"
@@ -10,6 +10,18 @@ import * as RpcGroup from "effect/rpc/RpcGroup"
 import { ApiError } from "../ApiError.ts"
 
 type Codec = Schema.Codec<unknown, unknown>
+
+/** Returns the id of the socket's caller. A page cannot read it from its cookie. */
+export const whoAmI = "~whoAmI"
+
+const CallerId = Schema.NullOr(Schema.String)
+
+/**
+ * `caller` is the id under which the command was made; the server refuses it on a socket of anyone else. Only a client whose
+ * credentials cannot change may leave it out.
+ */
+export const toCommand = (input: Codec) =>
+  Schema.Struct({ key: Schema.String, caller: Schema.optionalKey(CallerId), input })
 
 /** Only the server adds constructor defaults, so that a retry has the same input. `suspend` hides them from the client. */
 const toInput = ({ payload = {} }: Method): Codec =>
@@ -29,9 +41,10 @@ const toResults = ({ error = Schema.Never, success = Schema.Void }: Method) => (
 /** The server passes `input` to take payloads as they come, because it validates them itself. */
 export const make = ({ commands = {}, queries = {} }: Contract, input: (method: Method) => Codec = toInput) =>
   RpcGroup.make(
+    Rpc.make(whoAmI, { payload: {}, success: CallerId }),
     ...Object.entries(commands).map(([name, method]) =>
       Rpc.make(name as "command", {
-        payload: { key: Schema.String, input: input(method) },
+        payload: toCommand(input(method)),
         ...toResults(method)
       })
     ),

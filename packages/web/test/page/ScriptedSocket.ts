@@ -1,12 +1,13 @@
 /** A WebSocket whose server is the test, in virtual time. */
 import { vi } from "vitest"
+import * as Rpcs from "../../src/internal/Rpcs.ts"
 
 interface Message {
   readonly _tag: string
   readonly id: string | number
   readonly requestId?: string | number
   readonly tag: string
-  readonly payload: { readonly key: string; readonly input: unknown }
+  readonly payload: { readonly key: string; readonly caller: string | null; readonly input: unknown }
 }
 
 /** Fibers yield through `setImmediate`, which stays real. */
@@ -20,6 +21,9 @@ export const advance = async (millis = 0) => {
 export class ScriptedSocket extends EventTarget {
   static all: Array<ScriptedSocket> = []
   static isDown = false
+  /** Whose cookie the browser has. A socket keeps that of its upgrade. */
+  static login: string | null = null
+  readonly caller = ScriptedSocket.login
   readonly url: string
   readonly sent: Array<Message> = []
   readyState = 0
@@ -39,7 +43,11 @@ export class ScriptedSocket extends EventTarget {
   send(text: string) {
     const message = JSON.parse(text) as Message
     this.sent.push(message)
-    if (message._tag === "Ping" && !this.isFrozen) void this.deliver({ _tag: "Pong" })
+    if (this.isFrozen) return
+    if (message._tag === "Ping") this.emit('{"_tag":"Pong"}')
+    if (message.tag !== Rpcs.whoAmI) return
+    const exit = { _tag: "Success", value: this.caller }
+    this.emit(JSON.stringify({ _tag: "Exit", requestId: message.id, exit }))
   }
 
   close(code: number) {
@@ -52,8 +60,12 @@ export class ScriptedSocket extends EventTarget {
     return this.sent.filter((message) => message.tag === tag)
   }
 
+  emit(frame: string) {
+    queueMicrotask(() => this.dispatchEvent(new MessageEvent("message", { data: frame })))
+  }
+
   deliver(message: object) {
-    queueMicrotask(() => this.dispatchEvent(new MessageEvent("message", { data: JSON.stringify(message) })))
+    this.emit(JSON.stringify(message))
     return advance()
   }
 

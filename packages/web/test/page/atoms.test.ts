@@ -1,71 +1,10 @@
-import { Cause, Effect, Exit, Schema } from "effect"
-import { AsyncResult, AtomRegistry } from "effect/reactivity"
-import { afterEach, assert, beforeEach, it, onTestFinished, vi } from "vitest"
-import type { ApiError } from "../../src/ApiError.ts"
+import { Schema } from "effect"
+import { assert, it, vi } from "vitest"
 import * as MachineAtoms from "../../src/MachineAtoms.ts"
+import { board, contract, dropSocket, openPage, sent, socket, useScriptedSockets } from "./Board.ts"
 import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
 
-const id = Schema.Finite.pipe(Schema.withConstructorDefault(Effect.sync(Math.random)))
-const contract = {
-  commands: {
-    Add: {
-      payload: { title: Schema.NonEmptyString, id, label: Schema.optionalKey(Schema.Struct({ id })) },
-      success: Schema.Struct({ count: Schema.Int }),
-      error: Schema.Literal("Taken")
-    }
-  },
-  queries: { Cards: { success: Schema.Array(Schema.String) } }
-}
-const board = MachineAtoms.make(contract, { urls: ["http://a/board", "wss://b/board"] })
-const addCard = board.command("Add", ({ title }, update) =>
-  update("Cards", {}, (all) => [...all, `${title}?`])
-)
-
-beforeEach(() => {
-  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"] })
-  vi.stubGlobal("WebSocket", Object.assign(ScriptedSocket, { all: [], isDown: false }))
-})
-afterEach(() => {
-  vi.useRealTimers()
-  vi.unstubAllGlobals()
-})
-
-const socket = () => ScriptedSocket.all.at(-1)!
-const sent = () => ScriptedSocket.all.flatMap((each) => each.requests("Add")).map(({ payload }) => payload)
-const describeError = (cause: Cause.Cause<unknown>) => {
-  const error = Cause.squash(cause) as ApiError | string
-  return typeof error === "string" ? error : `${error.status} ${error.outcome}`
-}
-const dropSocket = (code = 1006) => {
-  socket().close(code)
-  return advance(1_000)
-}
-
-/** `shown` has everything that the page has displayed since the first answer, which is "x". */
-const openPage = async () => {
-  const registry = AtomRegistry.make()
-  onTestFinished(() => registry.dispose())
-  const shown: Array<string> = []
-  const show = AsyncResult.match<ReadonlyArray<string>, unknown, string, string, string>({
-    onInitial: () => "loading",
-    onFailure: ({ cause }) => describeError(cause),
-    onSuccess: ({ value }) => value.join(" ")
-  })
-  const unsubscribe = registry.subscribe(
-    board.live("Cards", {}),
-    (result) => show(result) !== shown.at(-1) && shown.push(show(result)),
-    { immediate: true }
-  )
-  registry.mount(board.isConnected)
-  await advance()
-  await socket().answer("Cards", ["x"])
-  assert.equal(shown.shift(), "loading")
-  const add = (title: string, more: { label?: {} } = {}) =>
-    registry
-      .get(addCard)({ title, ...more })
-      .then(Exit.match({ onSuccess: ({ count }) => count, onFailure: describeError }))
-  return { registry, shown, add, unsubscribe, isConnected: () => registry.get(board.isConnected) }
-}
+useScriptedSockets()
 
 it("optimistic updates stay, once each, until an answer includes all of their commands", async () => {
   const { add, shown } = await openPage()
@@ -122,11 +61,11 @@ it("a refusal has no effect only if no earlier attempt may have had one", async 
   await advance()
   await socket().refuse("Add", 503)
   await advance(1_000)
-  await socket().refuse("Add", 403)
+  await socket().refuse("Add", 409)
   await socket().failWith("Add", { _tag: "Interrupt", fiberId: 1 })
   await advance(1_000)
-  await socket().refuse("Add", 403)
-  assert.deepEqual(await results, ["403 none", "403 unknown"])
+  await socket().refuse("Add", 409)
+  assert.deepEqual(await results, ["409 none", "409 unknown"])
 })
 
 it("without a server, commands fail after two minutes, are undone, and are never sent again", async () => {

@@ -42,8 +42,10 @@ it.live(
       class LossyWebSocket extends WebSocket {
         constructor(url: string) {
           super(url)
+          let ownReplies = 0
           this.addEventListener("message", (event) => {
-            if (!String(event.data).includes('"Success"') || ++replies % 2 === 0) return
+            // The first reply on a socket is its caller.
+            if (!String(event.data).includes('"Success"') || ++ownReplies === 1 || ++replies % 2 === 0) return
             event.stopImmediatePropagation()
             this.close()
           })
@@ -80,4 +82,16 @@ it.live(
       const denied = yield* Effect.promise(() => add({ title: "denied" }))
       assert.oneOf((yield* Effect.flip(denied)).status, [401, 403])
     })
+)
+
+it.live("a large answer reaches the page unchanged, wherever its fragments end", () =>
+  Effect.gen(function* () {
+    const { address } = Context.get(yield* Layer.build(Server), HttpServer.HttpServer)
+    const board = MachineAtoms.make(contract, { urls: [`${HttpServer.formatAddress(address)}/board`] })
+    const registry = Context.get(yield* Layer.build(AtomRegistry.layer), AtomRegistry.AtomRegistry)
+    const title = "+😀".repeat(50_000)
+    assert.deepEqual(yield* Effect.promise(() => registry.get(board.command("Add"))({ title })), Exit.void)
+    const [received] = yield* AtomRegistry.getResult(registry, board.live("Cards", {}))
+    assert.isTrue(received === title)
+  })
 )

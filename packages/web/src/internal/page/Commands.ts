@@ -1,9 +1,14 @@
-/** Sends the commands of a page one at a time, so that retries keep their order, each with its own idempotency key. */
+/**
+ * Sends the commands of a page one at a time, so that retries keep their order. Each has its own idempotency key, and names the
+ * caller under whom it was made.
+ */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
+import * as Option from "effect/Option"
 import * as Connection from "./Connection.ts"
+import type { OpenSocket } from "./OpenSocket.ts"
 
 /** Far less than the ten minutes for which the cluster remembers a key. */
 const retryMillis = 120_000
@@ -33,6 +38,13 @@ export interface Request {
   readonly input: unknown
 }
 
+/** An attempt's time starts again while a large message is moving: the command itself, its reply, or an answer before that. */
+const timeOutAttempt = (socket: OpenSocket) =>
+  Effect.timeoutOption(socket.awaitProgress, attemptMillis).pipe(
+    Effect.repeat({ while: Option.isSome }),
+    Effect.andThen(Effect.fail(Connection.noReply))
+  )
+
 /** When `closed` opens, all pending commands fail. */
 export const makeSender = (connection: Connection.Connection, closed: Latch.Latch) => {
   let lastDone = Latch.makeUnsafe(true)
@@ -43,6 +55,7 @@ export const makeSender = (connection: Connection.Connection, closed: Latch.Latc
     const [turn, done] = [lastDone, Latch.makeUnsafe()]
     lastDone = done
     pending++
+    const awaitCaller = connection.findCaller()
     const deadlineMillis = (yield* Clock.currentTimeMillis) + retryMillis
     const orElse = () => Effect.fail(Connection.noReply)
     // The refusal of a retry says nothing about the attempts before it.
@@ -50,6 +63,7 @@ export const makeSender = (connection: Connection.Connection, closed: Latch.Latc
 
     const attempts = Effect.gen(function* () {
       yield* turn.await
+      const caller = yield* awaitCaller
       for (let attempt = 1; ; attempt++) {
         const socket = yield* connection.awaitSocket
         if (Latch.isOpen(closed)) return yield* Effect.fail(dropped)
@@ -57,11 +71,12 @@ export const makeSender = (connection: Connection.Connection, closed: Latch.Latc
         if ((yield* Clock.currentTimeMillis) >= deadlineMillis) return yield* orElse()
         uncertainAttempts++
         const exit = yield* socket
-          .call(name as "command", request)
-          .pipe(Effect.timeoutOrElse({ duration: attemptMillis, orElse }), Effect.exit)
+          .call(name as "command", { ...request, caller })
+          .pipe(Effect.raceFirst(timeOutAttempt(socket)), Effect.exit)
         if (Exit.isSuccess(exit)) return exit.value
         const error = socket.closeCode() === messageTooBig ? tooLarge : Connection.toError(exit.cause)
         if (Connection.isApiError(error) && error.outcome === "none") uncertainAttempts--
+        if (Connection.isDenial(error)) yield* connection.checkLogin
         if (!Connection.isRetryable(error)) return yield* Effect.fail(error)
         if (error === Connection.noReply || Connection.shouldMove(attempt)) yield* socket.ended.open
         else yield* Connection.backOff(attempt)

@@ -1,28 +1,12 @@
-/**
- * One WebSocket at a time, to the servers in turn. Each socket has its own RpcClient, because Effect's reconnection neither
- * resets its backoff nor leaves a server that answers only pings.
- */
+/** Keeps one socket open, to the servers in turn, and knows whose login it has. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Predicate from "effect/Predicate"
-import * as Schedule from "effect/Schedule"
-import * as RpcClient from "effect/rpc/RpcClient"
-import type * as RpcGroup from "effect/rpc/RpcGroup"
-import * as RpcSerialization from "effect/rpc/RpcSerialization"
-import * as Socket from "effect/socket/Socket"
 import type { ApiError } from "../../ApiError.ts"
-import type * as Rpcs from "../Rpcs.ts"
-
-export type Group = ReturnType<typeof Rpcs.make>
-
-export interface OpenSocket {
-  readonly call: RpcClient.RpcClient.Flat<RpcGroup.Rpcs<Group>, unknown>
-  /** Opens when the socket has ended. Open it to move to the next server. */
-  readonly ended: Latch.Latch
-  readonly closeCode: () => number | undefined
-}
+import * as OpenSocket from "./OpenSocket.ts"
 
 /**
  * Whether a call moves the page to the next server after so many 503 or 504 in a row. If that has not helped three times, it
@@ -47,6 +31,14 @@ export const isApiError = (error: unknown): error is ApiError => Predicate.isTag
 /** The server gives a `RaftError` one of these statuses only if it `isRetryable`. */
 export const isRetryable = (error: unknown) => isApiError(error) && [503, 504].includes(error.status)
 
+export const isDenial = (error: unknown) => isApiError(error) && [401, 403].includes(error.status)
+
+const neverConnected = makeError(
+  503,
+  "none",
+  "The page has not reached a server yet; try again when it is connected."
+)
+
 /** The declared error or `ApiError` of a failed call. A server that stops can end its calls with an interruption. */
 export const toError = (cause: Cause.Cause<unknown>): unknown => {
   const error = Cause.squash(cause)
@@ -57,46 +49,58 @@ export const toError = (cause: Cause.Cause<unknown>): unknown => {
 }
 
 /** The jitter keeps the pages of a stopped server from arriving at the next one together. */
-export const backOff = (failures: number) =>
-  Effect.sleep(Math.min(2_000, 100 * 2 ** failures) * (1 - Math.random() / 2))
+export const backOff = (
+  failures: number,
+  { baseMillis, maxMillis } = { baseMillis: 100, maxMillis: 2_000 }
+) => Effect.sleep(Math.min(maxMillis, baseMillis * 2 ** failures) * (1 - Math.random() / 2))
 
-export const make = (group: Group, urls: ReadonlyArray<string>, onChange: () => void) => {
-  let current: OpenSocket | undefined
-  const available = Latch.makeUnsafe()
+/** Each check takes a handshake and a lookup of the session, and a page may stay denied for hours. */
+const loginChecks = { baseMillis: 1_000, maxMillis: 30_000 }
+
+interface Listeners {
+  /** A socket has opened or ended. */
+  readonly onChange: () => void
+  /** A socket has another caller than the one before it. Runs before anything is sent on that socket. */
+  readonly onCallerChange: () => void
+}
+
+export const make = (
+  group: OpenSocket.Group,
+  urls: ReadonlyArray<string>,
+  { onCallerChange, onChange }: Listeners
+) => {
+  let current: OpenSocket.OpenSocket | undefined
+  const firstCaller = Deferred.makeUnsafe<string | null, ApiError>()
+  const [available, denied] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
   const isOpen = () => current !== undefined && !Latch.isOpen(current.ended)
 
+  /**
+   * A socket keeps the login of its upgrade, so a denial can outlast a new cookie. This completes when another socket gets a
+   * different caller. Replacing the socket at each check would interrupt the calls that work.
+   */
+  const awaitNewLogin = Effect.fnUntraced(function* (url: string, caller: string | null) {
+    yield* denied.close
+    for (let checks = 0; ; checks++) {
+      yield* denied.await
+      yield* backOff(checks, loginChecks)
+      yield* denied.close
+      const probe = yield* Effect.scoped(OpenSocket.open(group, url))
+      if (probe !== undefined && probe.caller !== caller) return
+    }
+  })
+
   const connect = Effect.fnUntraced(function* (url: string) {
-    const [opened, ended] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
-    let closeCode: number | undefined
-    const open = Effect.sync(() => {
-      const webSocket = new WebSocket(url)
-      webSocket.addEventListener("close", ({ code }) => (closeCode = code))
-      return webSocket
+    const socket = yield* OpenSocket.open(group, url)
+    if (socket === undefined) return
+    if (current !== undefined && current.caller !== socket.caller) onCallerChange()
+    current = socket
+    yield* Effect.forkScoped(Effect.andThen(awaitNewLogin(url, socket.caller), socket.ended.open), {
+      startImmediately: true
     })
-    const socket = yield* Socket.fromWebSocket(
-      Effect.acquireRelease(open, (webSocket) => Effect.sync(() => webSocket.close(1000))),
-      { openTimeout: 3_000, disableReconnects: true }
-    )
-    const protocol = yield* RpcClient.makeProtocolSocket({
-      pingInterval: 2_000,
-      pingTimeout: 5_000,
-      retryPolicy: Schedule.recurs(0)
-    }).pipe(
-      Effect.provideService(Socket.Socket, socket),
-      Effect.provideService(RpcSerialization.RpcSerialization, RpcSerialization.json),
-      Effect.provideService(RpcClient.ConnectionHooks, {
-        onConnect: Effect.asVoid(opened.open),
-        onDisconnect: Effect.asVoid(ended.open)
-      })
-    )
-    const call = yield* RpcClient.make(group, { flatten: true, disableTracing: true }).pipe(
-      Effect.provideService(RpcClient.Protocol, protocol)
-    )
-    yield* Effect.raceFirst(opened.await, ended.await)
-    current = { call, ended, closeCode: () => closeCode }
+    yield* Deferred.succeed(firstCaller, socket.caller)
     yield* available.release
     onChange()
-    yield* ended.await
+    yield* socket.ended.await
     onChange()
   }, Effect.scoped)
 
@@ -105,16 +109,24 @@ export const make = (group: Group, urls: ReadonlyArray<string>, onChange: () => 
     for (let attempt = 0; ; attempt++) {
       const startMillis = yield* Clock.currentTimeMillis
       yield* connect(urls[attempt % urls.length]!)
+      if (attempt === urls.length - 1) yield* Deferred.fail(firstCaller, neverConnected)
       failures = (yield* Clock.currentTimeMillis) - startMillis >= stableMillis ? 0 : failures + 1
       yield* backOff(failures)
     }
   })
 
-  const awaitSocket: Effect.Effect<OpenSocket> = Effect.suspend(() =>
+  const awaitSocket: Effect.Effect<OpenSocket.OpenSocket> = Effect.suspend(() =>
     isOpen() ? Effect.succeed(current!) : Effect.andThen(available.await, awaitSocket)
   )
 
-  return { run, awaitSocket, isOpen }
+  /**
+   * Whose page this is now: the caller of its latest socket. A new page waits for its first socket, but only until it has tried
+   * each server once, because someone else may log in during an outage.
+   */
+  const findCaller = () =>
+    current === undefined ? Deferred.await(firstCaller) : Effect.succeed(current.caller)
+
+  return { run, awaitSocket, isOpen, findCaller, checkLogin: Effect.asVoid(denied.open) }
 }
 
 export type Connection = ReturnType<typeof make>

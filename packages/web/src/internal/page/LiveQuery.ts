@@ -20,6 +20,16 @@ interface Update {
   state: "Pending" | "Succeeded" | "Failed"
 }
 
+/**
+ * How soon a query that has failed is asked again. The server ends a subscription at its first failure, but nearly every failure can
+ * pass: a row returns, a right is granted, an answer shrinks. A denial or a declared error is an ordinary result, and as cheap as an
+ * answer. The other failures are limits and exceptions, which can cost the server much more.
+ */
+const chooseBackoff = (error: unknown) => ({
+  baseMillis: 1_000,
+  maxMillis: Connection.isApiError(error) && !Connection.isDenial(error) ? 60_000 : 5_000
+})
+
 export const make = (
   connection: Connection.Connection,
   name: string,
@@ -54,13 +64,13 @@ export const make = (
   }
 
   const follow = Effect.gen(function* () {
-    let failures = 0
+    let [failures, refusals] = [0, 0]
     while (true) {
       const socket = yield* connection.awaitSocket
       const exit = yield* socket.call(name as "query", input).pipe(
         Stream.runForEach((answer) =>
           Effect.sync(() => {
-            failures = 0
+            failures = refusals = 0
             receive(AsyncResult.success(answer))
           })
         ),
@@ -74,8 +84,9 @@ export const make = (
         yield* Effect.raceFirst(Connection.backOff(failures), socket.ended.await)
       } else {
         receive(AsyncResult.fail(error))
-        // The next server may run another release, or have room.
-        yield* socket.ended.await
+        if (Connection.isDenial(error)) yield* connection.checkLogin
+        // The next socket may have another login, and its server another release, or room.
+        yield* Effect.raceFirst(Connection.backOff(refusals++, chooseBackoff(error)), socket.ended.await)
       }
     }
   })
@@ -100,6 +111,11 @@ export const make = (
         if (!hasPending()) subscribe()
         publish()
       }
+    },
+    /** Forgets the answer and its updates, which were those of another caller. */
+    reset: () => {
+      updates = []
+      receive(AsyncResult.initial(true))
     },
     close: () => {
       fiber?.interruptUnsafe()

@@ -1,0 +1,93 @@
+/**
+ * One WebSocket, from its upgrade until it closes or falls silent. Each socket has its own RpcClient, because Effect's reconnection
+ * neither resets its backoff nor leaves a server that answers only pings.
+ */
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import * as RpcClient from "effect/rpc/RpcClient"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
+import { constPong } from "effect/rpc/RpcMessage"
+import * as RpcSerialization from "effect/rpc/RpcSerialization"
+import * as Socket from "effect/socket/Socket"
+import * as Fragments from "../Fragments.ts"
+import * as Rpcs from "../Rpcs.ts"
+
+export type Group = ReturnType<typeof Rpcs.make>
+
+export interface OpenSocket {
+  readonly call: RpcClient.RpcClient.Flat<RpcGroup.Rpcs<Group>, unknown>
+  /** The id that the server has found for the upgrade. */
+  readonly caller: string | null
+  /** Opens when the socket has ended. Open it to move to the next server. */
+  readonly ended: Latch.Latch
+  /** Completes at the next sign that a large message is moving, in either direction. */
+  readonly awaitProgress: Effect.Effect<void>
+  readonly closeCode: () => number | undefined
+}
+
+const pingTimeoutMillis = 5_000
+
+/** A fragment counts as a pong, because the real one waits behind the large message. */
+const makeSerialization = (progress: Latch.Latch): RpcSerialization.RpcSerialization["Service"] => ({
+  ...RpcSerialization.json,
+  makeUnsafe: () => {
+    const json = RpcSerialization.json.makeUnsafe()
+    const join = Fragments.makeJoiner()
+    const decode = (frame: string | Uint8Array) => {
+      const message = join(frame as string)
+      if (message !== undefined) return json.decode(message)
+      Effect.runSync(progress.release)
+      return [constPong]
+    }
+    return { ...json, decode }
+  }
+})
+
+/** Returns `undefined` if the server cannot be reached, or refuses. A browser does not say which. */
+export const open = Effect.fnUntraced(function* (
+  group: Group,
+  url: string
+): Effect.fn.Return<OpenSocket | undefined, never, Scope.Scope> {
+  const [ended, progress] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
+  const opened = Latch.makeUnsafe()
+  let closeCode: number | undefined
+  const create = Effect.sync(() => {
+    const webSocket = new WebSocket(url)
+    webSocket.addEventListener("close", ({ code }) => (closeCode = code))
+    return webSocket
+  })
+  const socket = yield* Socket.fromWebSocket(
+    Effect.acquireRelease(create, (webSocket) => Effect.sync(() => webSocket.close(1000))),
+    { openTimeout: 3_000, disableReconnects: true }
+  )
+  const protocol = yield* RpcClient.makeProtocolSocket({
+    pingInterval: 2_000,
+    pingTimeout: pingTimeoutMillis,
+    retryPolicy: Schedule.recurs(0)
+  }).pipe(
+    Effect.provideService(Socket.Socket, socket),
+    Effect.provideService(RpcSerialization.RpcSerialization, makeSerialization(progress)),
+    Effect.provideService(RpcClient.ConnectionHooks, {
+      onConnect: Effect.asVoid(opened.open),
+      onDisconnect: Effect.asVoid(ended.open)
+    })
+  )
+  const call = yield* RpcClient.make(group, { flatten: true, disableTracing: true }).pipe(
+    Effect.provideService(RpcClient.Protocol, protocol)
+  )
+  return yield* opened.whenOpen(Effect.timeout(call(Rpcs.whoAmI, {}), pingTimeoutMillis)).pipe(
+    Effect.matchCause({
+      onSuccess: (caller) => ({
+        call,
+        caller,
+        ended,
+        awaitProgress: progress.await,
+        closeCode: () => closeCode
+      }),
+      onFailure: () => undefined
+    }),
+    Effect.raceFirst(Effect.as(ended.await, undefined))
+  )
+})

@@ -1,0 +1,90 @@
+/** The login changes, and nobody calls `reconnect`. */
+import { AtomRegistry } from "effect/reactivity"
+import { assert, it, onTestFinished } from "vitest"
+import { board, dropSocket, makeAdd, openPage, sent, socket, useScriptedSockets } from "./Board.ts"
+import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
+
+useScriptedSockets()
+
+const listCallers = () => sent().map(({ caller }) => caller)
+
+const openPageWithoutQuery = () => {
+  const registry = AtomRegistry.make()
+  onTestFinished(() => registry.dispose())
+  return makeAdd(registry)
+}
+
+it.each(["bob", null])(
+  "commands stay Ann's when the next socket is that of %s, and her answers are dropped",
+  async (login) => {
+    const { add, shown } = await openPage()
+    const sentBefore = add("a")
+    await advance()
+    ScriptedSocket.isDown = true
+    await dropSocket()
+    const queued = add("b")
+    Object.assign(ScriptedSocket, { isDown: false, login })
+    await advance(2_000)
+    assert.equal(shown.at(-1), "loading")
+    void add("c")
+    const next = socket()
+    await next.refuse("Add", 401)
+    await next.refuse("Add", 401)
+    assert.deepEqual([await sentBefore, await queued], ["401 unknown", "401 none"])
+    assert.deepEqual(listCallers(), ["ann", "ann", "ann", login])
+    await next.answer("Cards", ["theirs"])
+    assert.deepEqual(shown, ["x", "x a?", "x a? b?", "loading", "theirs"])
+  }
+)
+
+it("a command of a new page waits for the first socket, also if that is the second server's", async () => {
+  ScriptedSocket.isDown = true
+  void openPageWithoutQuery()("a")
+  await advance()
+  ScriptedSocket.isDown = false
+  await advance(1_000)
+  assert.deepEqual(listCallers(), ["ann"])
+})
+
+it("a page that has never had a socket keeps no command for whoever logs in during the outage", async () => {
+  ScriptedSocket.isDown = true
+  const add = openPageWithoutQuery()
+  const result = add("a")
+  await advance(1_000)
+  Object.assign(ScriptedSocket, { isDown: false, login: "bob" })
+  await advance(3_000)
+  assert.lengthOf(sent(), 0)
+  assert.equal(await result, "503 none")
+  void add("b")
+  await advance()
+  assert.deepEqual(listCallers(), ["bob"])
+})
+
+it.each(["Cards", "Add"])("when %s is denied, the page finds a renewed token", async (name) => {
+  ScriptedSocket.login = null
+  const { add, shown } = await openPage()
+  void add("a")
+  await advance()
+  ScriptedSocket.login = "ann"
+  await socket().refuse(name, 401)
+  await advance(2_000)
+  assert.equal(socket().caller, "ann")
+  await socket().answer("Cards", ["y"])
+  assert.equal(shown.at(-1), "y")
+})
+
+it("a page that stays denied keeps its socket, and checks its login less and less often", async () => {
+  const { registry } = await openPage()
+  const first = socket()
+  for (let second = 0; second < 120; second++) {
+    await first.refuse("Cards", 403)
+    await advance(1_000)
+    assert.isTrue(registry.get(board.isConnected))
+  }
+  assert.isAtLeast(ScriptedSocket.all.length, 6)
+  assert.isAtMost(ScriptedSocket.all.length, 14)
+  assert.deepEqual(
+    ScriptedSocket.all.slice(0, -1).filter(({ readyState }) => readyState === 1),
+    [first]
+  )
+})

@@ -1,0 +1,87 @@
+/** Live queries that have failed, and slow links. */
+import { assert, it } from "vitest"
+import * as Fragments from "../../src/internal/Fragments.ts"
+import { openPage, sent, socket, useScriptedSockets } from "./Board.ts"
+import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
+
+useScriptedSockets()
+
+const toApiError = (status: number) => ({ _tag: "ApiError", status, outcome: "none", message: "" })
+
+it.each([
+  { failure: "a declared error", error: "Missing", maxSeconds: 5 },
+  { failure: "403", error: toApiError(403), maxSeconds: 5 },
+  { failure: "429", error: toApiError(429), maxSeconds: 60 },
+  { failure: "500", error: toApiError(500), maxSeconds: 60 }
+])(
+  "after $failure, a live query is asked again with backoff, and recovers",
+  async ({ error, maxSeconds }) => {
+    const { shown } = await openPage()
+    const first = socket()
+    const failAndCountSeconds = async () => {
+      const requests = first.requests("Cards").length
+      await first.failWith("Cards", { _tag: "Fail", error })
+      let seconds = 0
+      for (; first.requests("Cards").length === requests && seconds < 100; seconds += 0.5) await advance(500)
+      return seconds
+    }
+    for (let failure = 0; failure < 6; failure++) await failAndCountSeconds()
+    assert.approximately(await failAndCountSeconds(), 0.75 * maxSeconds, 0.25 * maxSeconds + 0.5)
+    await first.answer("Cards", ["y"])
+    assert.deepEqual(shown.slice(2), ["y"])
+    // The answer has reset the backoff.
+    assert.isAtMost(await failAndCountSeconds(), 1.5)
+  }
+)
+
+/** One frame a second. Pongs wait behind the large message. */
+const trickle = async (frames: ReadonlyArray<string>) => {
+  const slow = socket()
+  slow.isFrozen = true
+  for (const frame of frames) {
+    await advance(1_000)
+    slow.emit(frame)
+  }
+  await advance()
+}
+
+const large = "x".repeat(500_000)
+const splitAnswer = () =>
+  Fragments.split(
+    JSON.stringify({ _tag: "Chunk", requestId: socket().requests("Cards")[0]!.id, values: [[large]] })
+  )
+
+it("an answer that takes half a minute arrives, and so does the reply that waits behind it", async () => {
+  const { addPlainly, shown } = await openPage()
+  const result = addPlainly("a")
+  await trickle(splitAnswer())
+  assert.lengthOf(ScriptedSocket.all, 1)
+  assert.lengthOf(shown.at(-1)!, large.length)
+  await socket().succeed("Add", { count: 1 })
+  assert.equal(await result, 1)
+})
+
+it("a command whose upload takes a minute is sent once", async () => {
+  const result = (await openPage()).add(large)
+  await trickle(Array.from({ length: 60 }, () => Fragments.empty))
+  assert.lengthOf(sent(), 1)
+  await socket().succeed("Add", { count: 1 })
+  assert.equal(await result, 1)
+})
+
+it("a server that freezes in the middle of a large answer is left, and its fragments are forgotten", async () => {
+  const { shown } = await openPage()
+  await trickle(splitAnswer().slice(0, 10))
+  await advance(7_500)
+  assert.lengthOf(ScriptedSocket.all, 2)
+  await socket().answer("Cards", ["y"])
+  assert.deepEqual(shown, ["x", "y"])
+})
+
+it("a server that answers pings, but never the command, is left after 20 seconds", async () => {
+  void (await openPage()).add("a")
+  await advance(19_000)
+  assert.lengthOf(sent(), 1)
+  await advance(2_000)
+  assert.lengthOf(sent(), 2)
+})
