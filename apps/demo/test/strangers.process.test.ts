@@ -26,11 +26,16 @@ const logIn = (url: string) =>
     async () => (await fetch(`${url}/session`, { method: "PUT" })).headers.get("set-cookie")!.split(";")[0]!
   )
 
-/** Opens a page, holds ten seats for a second, and returns how long each command took. The first waits for the connection. */
+/**
+ * Opens a page, and holds ten seats for a second. Like the template, it shows the seats before one can be picked. Returns how long
+ * that took, and then each command.
+ */
 const visit = Effect.fnUntraced(function* (url: string) {
   const shop = MachineAtoms.make(contract, { urls: [`${url}/shop`] })
   const registry = yield* AtomRegistry.AtomRegistry
-  registry.mount(shop.live("Seats", {}))
+  const seats = shop.live("Seats", {})
+  registry.mount(seats)
+  const [loading] = yield* Effect.timed(Effect.timeout(AtomRegistry.getResult(registry, seats), "2 minutes"))
   const hold = registry.get(shop.command("Hold"))
   const millis: Array<number> = []
   while (millis.length < 10) {
@@ -41,7 +46,7 @@ const visit = Effect.fnUntraced(function* (url: string) {
     millis.push(Duration.toMillis(took))
     yield* Effect.sleep(50)
   }
-  return millis
+  return [Duration.toMillis(loading), ...millis]
 }, Effect.provide(AtomRegistry.layer))
 
 const readPeakMebibytes = ({ pid }: Command.Running) =>
@@ -106,7 +111,7 @@ Command.scenario(
           const elections = (yield* readStatus).term - term
           const logBytes = countLogBytes() - loggedBytes
           yield* Console.log(
-            `${attack}, ${cookies.length} accounts: ${millis.length} commands, p99 ${p99.toFixed(0)} ms, ${elections} elections, ` +
+            `${attack}, ${cookies.length} accounts: ${millis.length} calls, p99 ${p99.toFixed(0)} ms, ${elections} elections, ` +
               `peak so far ${Math.max(...nodes.map(readPeakMebibytes))} MiB, log ${logBytes} bytes`
           )
           expect(logBytes).toBeLessThan(100_000)
