@@ -76,7 +76,7 @@ export interface ScheduleSelector {
  * @since 0.1.0
  */
 export interface ScheduleQuery extends ScheduleSelector {
-  /** Default: all states. */
+  /** "Pending" includes the running jobs. Default: all states. */
   readonly state?: ScheduledItem["state"] | undefined
   /** At most 10,000. Default: 100. */
   readonly limit?: number | undefined

@@ -241,7 +241,7 @@ const Schedule = ({
             <span class="soft">
               {dueMillis > answer.atMillis
                 ? `in ${inShortTime(dueMillis - answer.atMillis)}`
-                : itemState !== "Failed" && "due"}
+                : itemState !== "Failed" && itemState !== "Running" && "due"}
             </span>
           </li>
         ))}

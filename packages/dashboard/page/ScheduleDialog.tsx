@@ -80,7 +80,7 @@ export const ScheduleDialog = (props: {
           value={itemState}
           onChange={({ currentTarget }) => setItemState(currentTarget.value)}
         >
-          <option value="Pending">Pending</option>
+          <option value="Pending">Pending or running</option>
           <option value="Failed">Failed</option>
           <option value="Cron">Crons</option>
         </select>
@@ -120,6 +120,7 @@ interface ItemProps {
 const formatTime = (item: ScheduledItem): string => {
   const ageMillis = state.ageOf(item.dueMillis)
   if (item.state === "Failed") return `failed ${inShortTime(Math.max(0, ageMillis))} ago`
+  if (item.state === "Running") return "running"
   return item.paused ? "paused" : ageMillis < 0 ? `in ${inShortTime(-ageMillis)}` : "due"
 }
 

@@ -130,7 +130,7 @@ const formatPaused = (machine: string, paused: Section["paused"]): ReadonlyArray
         )
       ]
 
-export const countItems = (section: Section, state: ScheduledItem["state"]): number =>
+export const countItems = (section: Section, state: Exclude<ScheduledItem["state"], "Running">): number =>
   section.itemCounts?.[state] ?? 0
 
 const formatStoredSchedule = (section: Section): ReadonlyArray<string> => {

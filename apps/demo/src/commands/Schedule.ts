@@ -42,14 +42,14 @@ const noSuchItem = (id: string) =>
 
 const exitCodesOfChanges = "3 no leader, and nothing has changed; 4 it may or may not have taken effect."
 
-const states = { pending: "Pending", failed: "Failed", cron: "Cron" } as const
+const states = { pending: "Pending", running: "Running", failed: "Failed", cron: "Cron" } as const
 
 const list = Command.make(
   "list",
   {
     ...selectorFlags,
-    state: Flag.Literals("state", ["pending", "failed", "cron"]).pipe(
-      Flag.withDescription("Only the items in this state"),
+    state: Flag.Literals("state", ["pending", "running", "failed", "cron"]).pipe(
+      Flag.withDescription("Only the items in this state; pending includes the running jobs"),
       Flag.map((state) => states[state]),
       Flag.optional
     ),
@@ -72,7 +72,6 @@ const list = Command.make(
 ).pipe(
   Command.withDescription(
     "Print the scheduled commands, jobs and crons, the earliest first. TIME is when an item is due or has failed, in UTC. " +
-      "A job stays pending while it runs. " +
       "Exit codes: 0 done; 2 wrong usage, an unknown machine or name, or this client is not an operator; 3 no leader."
   ),
   Command.withShortDescription("List scheduled commands, jobs and crons")

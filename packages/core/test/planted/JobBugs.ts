@@ -33,6 +33,16 @@ export const jobBugs: ReadonlyArray<Bug> = [
     title: "a job that crashes every leader"
   },
   {
+    name: "a leader that was only cut off counts as crashed",
+    claim,
+    file: "machines/schedule/ScheduleRules.ts",
+    find: "crashes >= item.crashes) return false",
+    replace: "crashes >= 0) return false",
+    unseen: "no simulated job outlasts four elections",
+    test: "core/test/schedule/crashes",
+    title: "a late report takes back"
+  },
+  {
     name: "a late report of a failure counts after an operator's retry",
     claim,
     file: "machines/schedule/ScheduleRules.ts",

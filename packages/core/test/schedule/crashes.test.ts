@@ -3,7 +3,7 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import { crashError } from "../../src/internal/machines/schedule/ScheduleRules.ts"
+import { crashError, deposedError } from "../../src/internal/machines/schedule/ScheduleRules.ts"
 import { PermanentFailure } from "../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "./Tasks.ts"
 
@@ -46,6 +46,67 @@ it.effect(
       assert.include(lines.join("\n"), `the job Work (${(yield* items)[0]!.id}) begins alone`)
     })
   )
+)
+
+/** Cuts off the leader until another one is elected, and for `lateBy` after that. No process ends. */
+const depose = Effect.fnUntraced(function* (
+  cluster: Effect.Success<ReturnType<typeof start>>["cluster"],
+  lateBy: number
+) {
+  const leader = yield* cluster.awaitLeader()
+  yield* cluster.isolate(leader)
+  yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== leader) })
+  yield* Effect.andThen(cluster.advance(lateBy), cluster.heal)
+})
+
+it.effect.each([0, 3_000])(
+  "elections that a leader reports %d ms late are no crashes, but use up the attempts",
+  (lateBy) =>
+    withLog((lines) =>
+      Effect.gen(function* () {
+        const { cluster, items, runs } = yield* start(["a"], () => Effect.never)
+        for (let round = 0; round < 5; round++) {
+          expect(yield* items).toMatchObject([{ state: expect.stringMatching(round < 4 ? "Running" : ".") }])
+          yield* Effect.andThen(depose(cluster, lateBy), cluster.advance("10 seconds"))
+        }
+        // After a late report of the last attempt, the next one is already under way.
+        assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", ...(lateBy > 0 ? ["a 4"] : [])])
+        assert.deepEqual(yield* cluster.client(Tasks).state(), [
+          `a: ${lateBy > 0 ? crashError : deposedError}`
+        ])
+        assert.notInclude(lines.join("\n"), "alone")
+      })
+    )()
+)
+
+it.effect("a late report takes back only its own crash, and the later ones still fail the job", () =>
+  Effect.gen(function* () {
+    const { cluster, crash, items, runs } = yield* start(["a"], () => Effect.never)
+    yield* Effect.andThen(crash, cluster.advance("2 seconds"))
+    yield* Effect.andThen(depose(cluster, 3_000), cluster.advance("3 seconds"))
+    expect(yield* items).toMatchObject([{ state: "Running", attempts: 1, lastError: deposedError }])
+    for (let round = 0; round < 3; round++) yield* Effect.andThen(crash, cluster.advance("3 seconds"))
+    assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", "a 4"])
+    expect(yield* items).toMatchObject([{ state: "Failed", lastError: crashError }])
+  })
+)
+
+it.effect("the leader lists a job as running from its start to its end", () =>
+  Effect.gen(function* () {
+    const { cluster, leader } = yield* start(["slow", "failing"], (name) =>
+      name === "slow"
+        ? Effect.andThen(Effect.sleep("1 second"), Effect.fail("refused"))
+        : Effect.fail("refused")
+    )
+    const node = yield* leader
+    const list = (state: "Pending" | "Running") =>
+      Effect.map(node.scheduled({ state }), (items) => items.map((item) => `${item.key} ${item.state}`))
+    assert.deepEqual(yield* list("Pending"), ["slow Running", "failing Pending"])
+    assert.deepEqual(yield* list("Running"), ["slow Running"])
+    assert.isEmpty(yield* node.scheduled({ state: "Running", name: "Ring" }))
+    yield* cluster.advance("1 second")
+    assert.isEmpty(yield* list("Running"))
+  })
 )
 
 it.effect("a handover does not count as an attempt", () =>
@@ -121,7 +182,7 @@ it.effect("a failure that is reported after an operator's retry does not fail th
     yield* cluster.drive((yield* leader).retryScheduled((yield* items)[0]!.id))
     yield* Effect.andThen(cluster.heal, cluster.advance("8 seconds"))
     assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
-    expect(yield* items).toMatchObject([{ state: "Pending" }])
+    expect(yield* items).toMatchObject([{ state: "Running" }])
   })
 )
 

@@ -12,7 +12,8 @@ import * as Option from "effect/Option"
 export interface JobOptions {
   /**
    * The job is failed when this attempt, or a later one, fails. Default: 20, which take about 7 hours with the default backoff.
-   * A crash of the leader uses up an attempt too. Another job may have caused it, so only the third recorded one in a row fails the job.
+   * An attempt also fails if its node loses the leadership. A crash of the leader uses up an attempt too, but another job may have
+   * caused it, so only the third recorded crash in a row fails the job.
    */
   readonly maxAttempts?: number | undefined
   /**

@@ -18,10 +18,10 @@ export const ScheduledItem = Schema.Struct({
   name: Schema.String,
   kind: Schema.Literals(["Command", "Job"]),
   /**
-   * A job stays "Pending" while it runs. A "Failed" item gets no more attempts unless it is retried. A "Cron" adds a pending
-   * item at each of its times.
+   * Only the leader runs jobs, so the other nodes list a "Running" one as "Pending". A "Failed" item gets no more attempts unless
+   * it is retried. A "Cron" adds a pending item at each of its times.
    */
-  state: Schema.Literals(["Pending", "Failed", "Cron"]),
+  state: Schema.Literals(["Pending", "Running", "Failed", "Cron"]),
   paused: Schema.Boolean,
   /** The expression and the time zone of a cron. */
   cron: Schema.NullOr(Schema.String),

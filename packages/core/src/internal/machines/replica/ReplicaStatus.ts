@@ -3,7 +3,6 @@ import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import type { MachineStatus, ScheduledItem, ScheduledItemDetails } from "../model/RaftStatus.ts"
 import type { SchedulingNode } from "../schedule/Scheduler.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
-import type { Filter } from "../schedule/ScheduleTable.ts"
 import { withoutBuiltIns } from "../definition/Machine.ts"
 import type { Admission } from "./Admission.ts"
 import * as MigrationHistory from "../database/MigrationHistory.ts"
@@ -45,8 +44,8 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
 export const listScheduled = (
   replica: Replica,
   limit: number,
-  filter: Filter = {}
-): ReadonlyArray<ScheduledItem> => ScheduleReport.list(toSources(replica), limit, filter)
+  selection: ScheduleReport.Selection = {}
+): ReadonlyArray<ScheduledItem> => ScheduleReport.list(toSources(replica), limit, selection)
 
 export const describeScheduled = (replica: Replica, id: string): ScheduledItemDetails | null =>
   ScheduleReport.details(toSources(replica), id)

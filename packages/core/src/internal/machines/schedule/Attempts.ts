@@ -3,7 +3,8 @@
  *
  * An item that ends its process cannot report that, and an entry before every run would double the cost of a job. So only a new
  * leader records a start, for the items that its predecessor may have been running. A recorded attempt whose end nobody reports
- * is a crash. Its neighbours crash with the culprit, so after two crashes an item runs alone, and only a third one fails it.
+ * is a crash, until a late report shows that the process has survived. An item's neighbours crash with it, so after two crashes
+ * an item runs alone, and only a third one fails it.
  */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -20,7 +21,7 @@ import type { NewEntry } from "../../raft/model/LogEntry.ts"
 import type { DueQueue } from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
 import { type ScheduleEntry, toProposal } from "./ScheduleEntry.ts"
-import { countCrash, crashError, toLastError } from "./ScheduleRules.ts"
+import { countCrash, crashError, deposedError, toLastError } from "./ScheduleRules.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 
 export interface AttemptingNode extends Proposals.ForwardingNode {
@@ -85,9 +86,15 @@ export type Isolation = ReturnType<typeof makeIsolation>
 export const mustRunAlone = (item: Item, term: number): boolean =>
   countCrash(item, term).crashes >= crashesBeforeAlone
 
-/** `isAmongFirst`: leaders take the oldest items first, so no others can have been running without a record. */
+/**
+ * Whether an item may have been running when a leader was lost, so that its next attempt is recorded. `isAmongFirst`: leaders
+ * take the oldest items first, so no others can have been running without a record.
+ */
 export const needsRecord = (item: Item, { sinceMillis }: Leadership, isAmongFirst: boolean): boolean =>
-  item.startedTerm !== undefined || item.crashes > 0 || (isAmongFirst && item.dueMillis < sinceMillis)
+  item.startedTerm !== undefined ||
+  item.crashes > 0 ||
+  item.lastError === deposedError ||
+  (isAmongFirst && item.dueMillis < sinceMillis)
 
 export const describe = ({ id, kind, name }: Item): string =>
   `the ${kind === "Job" ? "job" : "timer"} ${name} (${id})`
@@ -170,12 +177,15 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     return item?.state === "Pending" && item.dueMillis <= logMillis() ? item : undefined
   }
 
-  /** Records and logs the start of an attempt, or fails an item that has crashed while it ran alone. */
-  const start = Effect.fnUntraced(function* (taken: Item, term: number) {
+  /** Records and logs the start of an attempt, or fails an item that has crashed while it ran alone or has no attempts left. */
+  const start = Effect.fnUntraced(function* (taken: Item, term: number, maxAttempts = Infinity) {
     const item = findDue(taken, term)
     if (item === undefined || item.startedTerm === term) return
     const { attempts, crashes } = countCrash(item, term)
-    if (crashes > crashesBeforeAlone) return yield* fail(item, item.startedTerm ?? term, crashError)
+    // A late report of the last attempt could not fail the job, because the next one had begun.
+    const isExhausted = item.startedTerm !== undefined && item.crashes === 0 && item.attempts >= maxAttempts
+    if (crashes > crashesBeforeAlone || isExhausted)
+      return yield* fail(item, item.startedTerm ?? term, crashError)
     yield* proposeAsLeader(term, { _tag: "AttemptStarted", id: item.id })
     // Not rate-limited, because this may be the last line of the process. Only a change of the leader causes it.
     const text = `${machine.name}: attempt ${attempts + 1} of ${describe(item)} begins`

@@ -19,7 +19,7 @@ import * as Spans from "../../raft/model/Spans.ts"
 import * as Attempts from "./Attempts.ts"
 import * as DueQueue from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
-import { toLastError } from "./ScheduleRules.ts"
+import { deposedError, toLastError } from "./ScheduleRules.ts"
 
 /**
  * The error with which a job's handler fails for good: the job gets no more attempts, and `message` is its last error.
@@ -130,7 +130,7 @@ export const make = Effect.fnUntraced(function* (
       ? attempts.report({ _tag: "AttemptInterrupted", id: item.id, term: leadership.term })
       : Effect.void
 
-  /** Waits for the end of a run, and reports it. A lost leadership is not reported, since the job may have caused it. */
+  /** Waits for the end of a run, and reports it. */
   const supervise = Effect.fnUntraced(function* (run: Run, item: Item, fiber: Fiber.Fiber<unknown, unknown>) {
     const { timeoutMillis } = run.job
     fiber.addObserver(() => end(run, "Returned"))
@@ -155,6 +155,9 @@ export const make = Effect.fnUntraced(function* (
         `${Attempts.describe(item)} is interrupted after the grace period of ${gracePeriodMillis / 1000} s, and will run again`
       )
     if (reason === "HandedOver" || reason === "GraceExpired") yield* reportInterruption(run)
+    // The job may have caused the election by blocking the event loop, so the attempt counts. Without a report it would be a crash.
+    if (reason === "LeadershipLost" && run.isRecorded && node.stopped() === undefined)
+      yield* reportFailure(run, item, Cause.fail(deposedError))
     if (reason === "TimedOut")
       yield* reportFailure(run, item, Cause.fail(`it has timed out after ${timeoutMillis / 1000} s`))
     yield* Effect.timeoutOption(Fiber.await(fiber), interruptionMillis)
@@ -168,13 +171,23 @@ export const make = Effect.fnUntraced(function* (
   const runAttempt = Effect.fnUntraced(function* (run: Run) {
     const { term } = run.leadership
     if (isDraining) return
-    if (run.isRecorded) yield* attempts.start(run.item, term)
+    if (run.isRecorded) yield* attempts.start(run.item, term, run.job.maxAttempts)
     const item = attempts.findDue(run.item, term)
     if (item === undefined || Deferred.isDoneUnsafe(run.ended)) return yield* reportInterruption(run)
     yield* Effect.acquireUseRelease(
-      Effect.forkDetach(callHandler(run.job, item), { startImmediately: true, uninterruptible: false }),
+      Effect.suspend(() => {
+        table.running.add(item.id)
+        return Effect.forkDetach(callHandler(run.job, item), {
+          startImmediately: true,
+          uninterruptible: false
+        })
+      }),
       (fiber) => supervise(run, item, fiber),
-      (fiber) => Effect.sync(() => fiber.interruptUnsafe())
+      (fiber) =>
+        Effect.sync(() => {
+          table.running.delete(item.id)
+          fiber.interruptUnsafe()
+        })
     )
   })
 

@@ -4,7 +4,8 @@ import type * as Schema from "effect/Schema"
 import type { ScheduledItem, ScheduledItemDetails, ScheduleStatus } from "../model/RaftStatus.ts"
 import type { Section } from "../../raft/model/Snapshot.ts"
 import type { Item } from "./Item.ts"
-import type { Filter, ScheduleTable } from "./ScheduleTable.ts"
+import { compare } from "./ItemStore.ts"
+import { matches, type ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../definition/Machine.ts"
 
 export interface Sources {
@@ -17,7 +18,7 @@ const describe = ({ machine, table }: Sources, item: Item): ScheduledItem => ({
   machine: machine.name,
   name: item.name,
   kind: item.kind,
-  state: item.state,
+  state: item.state === "Pending" && table.running.has(item.id) ? "Running" : item.state,
   paused: table.pauses.has(item.name),
   cron: item.cron ?? null,
   key: item.key ?? null,
@@ -50,9 +51,29 @@ export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
   }
 }
 
+export interface Selection {
+  readonly name?: string | undefined
+  /** "Pending" includes the running jobs. */
+  readonly state?: ScheduledItem["state"] | undefined
+}
+
 /** The first items by their due time. */
-export const list = (sources: Sources, limit: number, filter: Filter): ReadonlyArray<ScheduledItem> =>
-  sources.table.scan(filter, limit).map((item) => describe(sources, item))
+export const list = (
+  sources: Sources,
+  limit: number,
+  { name, state }: Selection
+): ReadonlyArray<ScheduledItem> => {
+  const { table } = sources
+  const items =
+    state === "Running"
+      ? Array.from(table.running)
+          .flatMap((id) => table.get(id) ?? [])
+          .filter((item) => matches(item, { name, state: "Pending" }))
+          .sort(compare)
+          .slice(0, limit)
+      : table.scan({ name, state }, limit)
+  return items.map((item) => describe(sources, item))
+}
 
 /** What the metadata of a snapshot says about the table. */
 export const summarize = (table: ScheduleTable): Pick<Section, "itemCounts" | "paused"> => {

@@ -18,6 +18,7 @@ const maxExpiredPerEntry = 256
 const timerRetryMillis = 1_000
 
 export const crashError = "its leader crashed, hung or was cut off during the attempt"
+export const deposedError = "its node lost the leadership during the attempt"
 
 /** UTF-8 cannot store a lone surrogate, so a restored node would have another text. */
 export const toLastError = (message: string): string =>
@@ -92,11 +93,11 @@ const change = (
       table.put({ ...item, startedTerm: undefined })
       return true
     case "AttemptFailed":
-      if (!isCurrent(item, entry)) return false
+      if (!isCurrent(item, entry)) return retractCrash(table, item, entry)
       table.put({ ...endAttempt(item, entry), dueMillis: meta.timestampMillis + entry.backoffMillis })
       return true
     case "Failed":
-      if (!isCurrent(item, entry)) return false
+      if (!isCurrent(item, entry)) return retractCrash(table, item, entry)
       fail(table, endAttempt(item, entry), meta)
       if (entry.onFailure !== undefined) table.put(makeTimer(entry.onFailure, meta))
       return true
@@ -119,6 +120,21 @@ const isCurrent = (item: Item, { attempt, dueMillis, term }: Entry<"AttemptFaile
   item.dueMillis === dueMillis &&
   attempt === item.attempts + 1 &&
   (item.startedTerm ?? term) === term
+
+/**
+ * A leader that was paused or cut off reports its attempt after the next leader has counted it as a crash. The report proves that
+ * its process has survived. The crashes in a row are the item's last attempts, so only those after the reported one remain.
+ */
+const retractCrash = (
+  table: ScheduleTable,
+  item: Item,
+  entry: Entry<"AttemptFailed" | "Failed">
+): boolean => {
+  const crashes = item.attempts - entry.attempt
+  if (item.dueMillis !== entry.dueMillis || crashes < 0 || crashes >= item.crashes) return false
+  table.put({ ...item, crashes, ...(crashes === 0 && { lastError: toLastError(entry.error) }) })
+  return true
+}
 
 /** Only crashes in a row make an item run alone. */
 const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Failed">): Item => ({

@@ -40,6 +40,8 @@ export class ScheduleTable {
   private readonly rows: (() => Table) | undefined
   private store: MemoryStore | RowStore
   readonly pauses = new Pauses()
+  /** The ids of the jobs that this node is running, for operators. It is no part of the replicated state. */
+  readonly running = new Set<string>()
   /** Has no empty groups. */
   private byGroup = new Map<string, Group & Totals>()
   private readonly putListeners = new Set<Listener>()
