@@ -43,6 +43,7 @@ export type {
   StoredRow,
   Table
 } from "./internal/machines/model/OnDisk.ts"
+export type { KeptKey, KeyStore } from "./internal/machines/model/KeyStore.ts"
 export { warningShare } from "./internal/machines/model/Monitor.ts"
 export { Drains } from "./internal/service/ports/Drains.ts"
 export * as HandlerChecks from "./internal/machines/definition/HandlerChecks.ts"

@@ -166,25 +166,26 @@ describe.each([
     })
   )
 
-  it.effect("keys and quotas survive snapshots and downtime, and end after ten minutes of uptime", () =>
+  const patient = { electionTimeout: "30 seconds", heartbeatInterval: "10 seconds" } as const
+
+  it.effect("keys survive snapshots and downtime, and end after ten minutes of uptime", () =>
     Effect.gen(function* () {
       const { add, cluster, follower, leader } = yield* start({
-        electionTimeout: "30 seconds",
-        heartbeatInterval: "10 seconds",
+        ...patient,
         snapshotEveryEntries: 3,
         snapshotTrailingEntries: 0
       })
       yield* add(ann, "a", 1)
       yield* cluster.stop(follower)
-      yield* add(bob, "a", 1, { width: 1024 * 1024 - 10 })
-      for (let entry = 0; entry < 8; entry++) expect(yield* add(bob, "b", 1)).toBe("Overloaded")
+      yield* add(bob, "a", 1, { width: 1_000_000 })
+      for (let entry = 0; entry < 8; entry++) expect(yield* add(ann, "a", 1)).toBe(1)
       yield* cluster.start(follower)
       yield* cluster.advance("1 minute")
 
       const backup = yield* cluster.drive(cluster.node(leader).backup)
       const { keys, sessionBytes } = backup.header.snapshot.machines![0]!
-      expect(keys!.usedBytes).toBeGreaterThan(1024 * 1024)
-      expect(sessionBytes > 1024 * 1024).toBe(Counter === InMemory)
+      expect(keys!.usedBytes).toBeGreaterThan(1_000_000)
+      expect(sessionBytes > 1_000_000).toBe(Counter === InMemory)
       yield* Backup.load(yield* Backup.open(backup.bytes), [Counter])
 
       for (const id of cluster.nodeIds) yield* cluster.kill(id)
@@ -192,14 +193,31 @@ describe.each([
       for (const id of cluster.nodeIds) yield* cluster.start(id)
       yield* cluster.awaitLeader({ within: "10 minutes" })
       yield* cluster.advance("8 minutes")
-      expect([yield* add(ann, "a", 1), yield* add(bob, "b", 1), yield* add(ann, "b", 1)]).toEqual([
-        1,
-        "Overloaded",
-        3
-      ])
+      expect([yield* add(ann, "a", 1), yield* add(ann, "b", 1)]).toEqual([1, 3])
       yield* cluster.advance("3 minutes")
-      expect([yield* add(ann, "a", 1), yield* add(bob, "b", 1), yield* add(ann, "b", 1)]).toEqual([4, 5, 3])
+      expect([yield* add(ann, "a", 1), yield* add(ann, "b", 1)]).toEqual([4, 3])
     }).pipe(Effect.provide(Digest.layerWebCrypto))
+  )
+
+  it.effect(
+    "a caller that has used its allowance is refused alone, also after a restart, until its keys expire",
+    () =>
+      Effect.gen(function* () {
+        const { add, cluster } = yield* start(patient)
+        // A large reply is kept only if it fits, so it takes ever smaller ones to fill the allowance.
+        const widths = [1_000_000, 100_000, 10_000, 1_000].flatMap((width, at) =>
+          Array.from({ length: at === 0 ? 16 : 12 }, () => width)
+        )
+        for (const [key, width] of widths.entries())
+          yield* add(bob, `${key}`, 0, { width, exactlyOnce: false })
+        expect([yield* add(bob, "a", 1), yield* add(ann, "a", 1)]).toEqual(["Overloaded", 1])
+
+        for (const id of cluster.nodeIds) yield* cluster.restart(id)
+        yield* cluster.awaitLeader({ within: "10 minutes" })
+        expect(yield* add(bob, "a", 1)).toBe("Overloaded")
+        yield* cluster.advance("11 minutes")
+        expect(yield* add(bob, "a", 1)).toBe(2)
+      })
   )
 })
 
@@ -214,7 +232,7 @@ it.effect("a denied retry whose key's row is damaged fails with StorageFailure",
     yield* cluster.drive(add)
     const database = cluster.stateOf(InSql, leader) as unknown as Database
     database.onFault = toStorageError("SQLite", "state.0.db")
-    database.db.exec("UPDATE raft_rows_keys SET value = x'00'")
+    database.db.exec("UPDATE raft_rows_keys SET reply = x'00'")
     const { message } = yield* cluster.drive(Effect.flip(add))
     expect(message).toMatch(/^The node stopped because its storage failed: .*raft_rows_keys/)
   })

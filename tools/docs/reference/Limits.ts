@@ -1,5 +1,6 @@
 /** The limits that have no setting of their own, from their constants. */
 import { maxMillis, maxPartBytes } from "../../../packages/core/src/internal/machines/database/Limits.ts"
+import { inMemory, onDisk } from "../../../packages/core/src/internal/machines/sessions/KeyTable.ts"
 import { ResolvedConfig } from "../../../packages/core/src/internal/raft/model/ResolvedConfig.ts"
 import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
 import { constantOf } from "./Source.ts"
@@ -18,6 +19,9 @@ const limit = (module: string, name: string): string => {
   return name.endsWith("Bytes") ? formatBytes(value) : format(value)
 }
 
+const describeAllowance = (name: keyof typeof onDisk): string =>
+  `${formatBytes(inMemory[name])}; in a SQL machine ${formatBytes(onDisk[name])}`
+
 const settings = ResolvedConfig.make({})
 
 export const limits = (): string =>
@@ -28,12 +32,13 @@ export const limits = (): string =>
       ["pending requests per connection", format(settings.maxClientRequests), "`Overloaded`"],
       ["streams per connection", format(settings.maxClientStreams), "`Overloaded`"],
       ["sessions", format(settings.maxSessions), "`Overloaded`"],
+      ["idempotency keys of a caller", describeAllowance("callerBytes"), "`Overloaded`"],
+      ["all idempotency keys", describeAllowance("tableBytes"), "`Overloaded`"],
       [
-        "idempotency keys of a caller",
-        limit("core/machines/sessions/KeyTable", "maxCallerBytes"),
+        "idempotency keys of a caller, while all keys take over half of their limit",
+        describeAllowance("lightCallerBytes"),
         "`Overloaded`"
       ],
-      ["all idempotency keys", limit("core/machines/sessions/KeyTable", "maxTableBytes"), "`Overloaded`"],
       ["pending commands per session", format(settings.maxSessionReplies), "waits, then `Overloaded`"],
       ...[
         ["nested levels in a payload's field", "maxDepth"],

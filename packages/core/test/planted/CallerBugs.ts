@@ -8,7 +8,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "all callers share their idempotency keys",
     claim: "each caller has its own keys (docs/guides/http-api.md)",
-    file: "machines/sessions/KeyStore.ts",
+    file: "machines/model/IdempotencyKey.ts",
     find: "string => owner + key",
     replace: "string => owner.slice(0, 0) + key",
     machine: "SqlJournals"

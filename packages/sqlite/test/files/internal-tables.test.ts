@@ -34,9 +34,7 @@ const makeUsedDatabase = () => {
     for (let row = 0; row < rows; row++) sql.run`INSERT INTO orders DEFAULT VALUES`
     return {}
   })
-  database
-    .nodeTable("schedule")
-    .insert({ id: "a", key: "k", group: "g", dueMillis: 1, value: Buffer.from("a secret") })
+  database.schedule.insert({ id: "a", key: "k", group: "g", dueMillis: 1, value: Buffer.from("a secret") })
   onDisk.scrub!(database)
   database.db.exec(Position.create)
   database.commit()

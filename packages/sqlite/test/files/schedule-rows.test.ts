@@ -73,9 +73,7 @@ it.live("items are found by their keys after a restart, and a backup has them in
 
 const withOneRow = () => {
   const database = inMemory([])
-  database
-    .nodeTable("schedule")
-    .insert({ id: "a", key: "k", group: "g", dueMillis: 1, value: Uint8Array.of(1) })
+  database.schedule.insert({ id: "a", key: "k", group: "g", dueMillis: 1, value: Uint8Array.of(1) })
   return database
 }
 
@@ -88,7 +86,7 @@ it.each(["value = x'02'", "value = NULL", "due = 2", "key = 'l'", "grp = 'h'"])(
     expect(Digest.compute(database.db)).not.toBe(digest)
     const faults: Array<unknown> = []
     database.onFault = (cause) => (faults[0] = cause)
-    expect(() => database.nodeTable("schedule").get("a")).toThrow("does not match its checksum")
+    expect(() => database.schedule.get("a")).toThrow("does not match its checksum")
     expect(faults.map(isUnreadable)).toEqual([true])
   }
 )
@@ -98,5 +96,5 @@ it("queries and migrations cannot reach the rows, and other migrations keep them
   expect(() => database.all`SELECT * FROM raft_rows_schedule`).toThrow("belong to the node")
   expect(() => database.migrate(["DROP INDEX raft_rows_schedule_due"])).toThrow("belong to the node")
   database.migrate(["CREATE TABLE a (b); ALTER TABLE a RENAME TO c"])
-  expect(database.nodeTable("schedule").withKey("k")?.id).toBe("a")
+  expect(database.schedule.withKey("k")?.id).toBe("a")
 })

@@ -27,7 +27,7 @@ export const cases = <State, R = never>(
 ): ReadonlyArray<ContractCase<R>> => {
   const kit = makeKit(options)
   const { losePower } = options
-  const table = options.structure.onDisk?.table
+  const table = options.structure.onDisk?.schedule
   return [
     ...commitCases(kit),
     ...copyCases(kit),

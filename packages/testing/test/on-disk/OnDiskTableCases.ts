@@ -1,4 +1,4 @@
-/** The cases of `OnDiskContract` for a state that has `table`. */
+/** The cases of `OnDiskContract` for a state that has `schedule`. */
 import type { Row, Table } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import { chunksOf, expectEqual, type Kit, positionOf, readAll } from "./OnDiskContractKit.ts"
@@ -22,11 +22,11 @@ const scanIds = (rows: Table, after = beforeAll, limit = 10) =>
 
 export const tableCases = <State, R>(
   { commit, open, test }: Kit<State, R>,
-  table: (state: State, name: string) => Table
+  table: (state: State) => Table
 ) => {
-  const rowsOf = ({ state }: { readonly state: State }) => table(state, "schedule")
+  const rowsOf = ({ state }: { readonly state: State }) => table(state)
   return [
-    test("a table finds a row by its id and its key until it is deleted, and another table does not", (directory) =>
+    test("a table finds a row by its id and its key until it is deleted", (directory) =>
       Effect.gen(function* () {
         const files = yield* open(directory)
         const rows = rowsOf(files)
@@ -36,7 +36,6 @@ export const tableCases = <State, R>(
         yield* expectEqual(listFields(rows.get("a")), listFields(row), "the row with the id")
         yield* expectEqual(listFields(rows.get("b")), listFields(makeRow("b")), "a row without a key")
         yield* expectEqual(rows.withKey("clé")?.sequence, sequence, "the sequence of the row with the key")
-        yield* expectEqual(table(files.state, "other").get("a"), undefined, "the row in another table")
         rows.delete(sequence)
         yield* expectEqual(rows.get("a") ?? rows.withKey("clé"), undefined, "a deleted row")
         yield* expectEqual(scanIds(rows), ["b"], "a scan after a deletion")

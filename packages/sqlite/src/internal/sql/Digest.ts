@@ -9,6 +9,7 @@ import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
 import { digestOf } from "@effect-raft/core/StateMachine"
 import * as Iterable from "effect/Iterable"
 import * as Catalog from "./Catalog.ts"
+import * as KeyRows from "./KeyRows.ts"
 import * as NodeTables from "./NodeTables.ts"
 import { scrubTable } from "./ScrubTable.ts"
 import { sizeOf } from "./Values.ts"
@@ -99,8 +100,12 @@ const hash = (db: DatabaseSync, digest: number, scans: Iterable<ReturnType<typeo
   return { digest, cursor: undefined }
 }
 
-const hashSlice = (db: DatabaseSync, digest: number, cursor?: Cursor) => {
-  const tables = tablesOf(db)
+const hashSlice = (
+  db: DatabaseSync,
+  tables: ReadonlyArray<Catalog.Table>,
+  digest: number,
+  cursor?: Cursor
+) => {
   const first = tables.findIndex(({ name }) => name === cursor?.table)
   const scans = Iterable.map(tables.slice(Math.max(0, first)), (table) =>
     scan(db, table, cursor !== undefined && table.name === cursor.table ? cursor.key : "First")
@@ -117,11 +122,11 @@ export const compute = (db: DatabaseSync): number => {
   let schema = 0
   for (const { name, sql } of Catalog.definitionsOf(db))
     if (!Catalog.isReserved(name)) schema = addText(schema, sql)
-  const first = hashSlice(db, addRow(schema, readScrub(db)))
+  const tables = tablesOf(db)
+  const first = hashSlice(db, tables, addRow(schema, readScrub(db)))
   let { digest } = first
   if (first.cursor === undefined) return digest
   // An edited handler shows first in the newest rows, which mostly have the highest keys.
-  const tables = tablesOf(db)
   for (const table of tables) digest = hash(db, digest, [scan(db, table, "Last")], 1 / tables.length).digest
   return digest
 }
@@ -129,8 +134,11 @@ export const compute = (db: DatabaseSync): number => {
 /** Adds the next slice to the running hash. `begin` opens the transaction. A small database is not changed. */
 export const scrub = (db: DatabaseSync, begin: () => void): void => {
   const [last, running = 0n, table, ...key] = readScrub(db)
+  // Idempotency keys can arrive faster than they would be hashed, and then a pass would never end. Each has its own checksum.
+  const tables = tablesOf(db).filter(({ name }) => name !== KeyRows.table)
   const { cursor, digest } = hashSlice(
     db,
+    tables,
     Number(running),
     typeof table === "string" ? { table, key } : undefined
   )

@@ -26,7 +26,8 @@ export const make = (
       observe: (database, observer) => void (database.stats.observer = observer)
     },
     evaluation,
-    table: (database, name) => database.nodeTable(name),
+    schedule: (database) => database.schedule,
+    keys: (database) => database.keys,
     scrub: (database) => database.maintain((db) => Digest.scrub(db, () => database.begin())),
     migrations: makeMigrations(migrations)
   },

@@ -14,7 +14,7 @@ import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
 import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from "../model/Handler.ts"
-import { toCall } from "../model/IdempotencyKey.ts"
+import { toCall, toId } from "../model/IdempotencyKey.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import { warningShare } from "../model/Monitor.ts"
@@ -37,7 +37,6 @@ import {
 } from "./EvaluatedCommand.ts"
 import * as Limits from "./Limits.ts"
 import { PlannedSchedule } from "./PlannedSchedule.ts"
-import { toId } from "../sessions/KeyStore.ts"
 import type { KeyTable } from "../sessions/KeyTable.ts"
 
 /** What an evaluation reads of a replica. */

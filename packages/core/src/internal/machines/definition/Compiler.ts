@@ -227,7 +227,8 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     evaluation: onDisk?.evaluation,
     usedBytes: onDisk?.usedBytes,
     scrub: onDisk?.scrub,
-    table: onDisk?.evaluation && onDisk.table,
+    scheduleRows: onDisk?.evaluation && onDisk.schedule,
+    keyRows: onDisk?.evaluation && onDisk.keys,
     validate: structure?.validate,
     interceptors: []
   }

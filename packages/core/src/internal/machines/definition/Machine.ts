@@ -110,7 +110,8 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   readonly hasMemoryQuota: boolean
   /** Opens the files in which a node with a directory keeps the state. The simulator replaces them, for either `kind`. */
   readonly onDisk: OnDisk<unknown> | undefined
-  readonly table: OnDisk<unknown>["table"]
+  readonly scheduleRows: OnDisk<unknown>["schedule"]
+  readonly keyRows: OnDisk<unknown>["keys"]
   readonly migrations: Migrations<unknown> | undefined
   /** Present if the `kind` is "Disk". */
   readonly evaluation: OnDisk<unknown>["evaluation"]

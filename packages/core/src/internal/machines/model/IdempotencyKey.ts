@@ -58,6 +58,9 @@ export const toCall = ({ digest, key }: IdempotencyKey, caller: Caller | undefin
   }
 }
 
+/** Unambiguous, because an owner is a JSON array. */
+export const toId = ({ key, owner }: Pick<KeyedCall, "key" | "owner">): string => owner + key
+
 /** Why a key is invalid, or `undefined`. Anonymous callers share their keys, so only one that cannot be guessed is private. */
 export const validate = ({ digest, isAnonymous, key }: KeyedCall): string | undefined => {
   if (!keyPattern.test(key) || !Number.isSafeInteger(digest) || digest < 0)

@@ -12,6 +12,7 @@ import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { ApplyMeta } from "./ApplyMeta.ts"
+import type { KeyStore } from "./KeyStore.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 
 /** Opens the files of a state. A node whose storage has no directory does not call it, and keeps the state in memory. */
@@ -51,10 +52,15 @@ export interface OnDisk<State> {
   /** With it only the leader runs handlers, and the log gets what they wrote. */
   readonly evaluation?: Evaluation<State> | undefined
   /**
-   * A table for the node's own rows, whose `name` consists of lowercase letters. Must be fast. Needs `evaluation`. Without it
+   * The table for the node's timers, jobs and crons. Must be fast. Needs `evaluation`. Without it
    * the schedule is part of each position, and is limited to 8 MiB.
    */
-  table?(this: void, state: State, name: string): Table
+  schedule?(this: void, state: State): Table
+  /**
+   * The idempotency keys of callers, as rows that handlers cannot see. Must be fast. Needs `evaluation`. Without it the keys are
+   * part of each position, and have the small allowance of a machine in memory.
+   */
+  keys?(this: void, state: State): KeyStore
 }
 
 /** A statement without its values, and how the database runs it. */

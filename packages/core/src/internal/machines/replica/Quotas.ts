@@ -84,7 +84,8 @@ const findDisk = ({ config, disk }: QuotaNode, all: ReadonlyArray<Replica>): Res
     setting: "diskQuotaBytes",
     quotaBytes:
       config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes ?? Infinity)),
-    measure: () => replica.machine.usedBytes!(replica.view().state)
+    // The idempotency keys have an allowance of their own. No command could delete them to make room.
+    measure: () => Math.max(0, replica.machine.usedBytes!(replica.view().state) - replica.keys.diskBytes)
   }
 }
 

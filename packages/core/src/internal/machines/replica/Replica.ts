@@ -125,13 +125,13 @@ const applyInterceptor = (backend: StateBackend, interceptor: Interceptor): Stat
 })
 
 export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers): Replica => {
-  const { table } = machine
-  const schedule = new ScheduleTable(table && (() => table(backend.applied.state, "schedule")))
+  const { keyRows, scheduleRows } = machine
+  const schedule = new ScheduleTable(scheduleRows && (() => scheduleRows(backend.applied.state)))
   let backend: StateBackend = makeBackend(machine, files, schedule)
   const { replayCheck } = backend
   let liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
   const sessions = new SessionTable()
-  const keys = new KeyTable(table && (() => table(backend.applied.state, "keys")))
+  const keys = new KeyTable(keyRows && (() => keyRows(backend.applied.state)))
   const planner = new Planner(machine, schedule)
   let version = machine.firstVersion
   let upgradeIndex: LogIndex | undefined

@@ -6,99 +6,130 @@
  * every configuration. At a limit the new call is refused: if keys were evicted, a stranger could get a retry applied twice.
  */
 import type { Caller } from "../../../Caller.ts"
-import type { Table } from "../model/OnDisk.ts"
+import type { KeptKey, KeyStore } from "../model/KeyStore.ts"
 import { CommandFailed, IdempotencyKeyReused, Overloaded } from "../../../RaftError.ts"
 import { encodeKeyError, isRefusal, isSuccess } from "../definition/Codecs.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { type IdempotencyKey, type KeyedCall, toCall } from "../model/IdempotencyKey.ts"
 import type { Section } from "../../raft/model/Snapshot.ts"
-import { type KeyStore, MemoryKeys, RowKeys, sizeOf, toId } from "./KeyStore.ts"
+import { MemoryKeys } from "./MemoryKeys.ts"
 
 /** In `uptimeMillis`, so the time in which no retry could succeed does not count. */
 const retentionMillis = 10 * 60_000
-
-const maxCallerBytes = 1024 * 1024
-const maxTableBytes = 64 * 1024 * 1024
-/** The upper half of the table is only for callers below this, so that a few busy accounts cannot lock out all others. */
-const lightCallerBytes = 4 * 1024
-/** A larger reply is kept only if it fits into its caller's quota and the lower half of the table. */
-const smallReplyBytes = 1024
+/** Keys expire at whole seconds, so that a busy table removes many at once instead of one at each entry. */
+const expiryStepMillis = 1_000
 /** Bounds the time that one entry takes. */
 const maxExpiredPerEntry = 256
 
+/** How much space the keys may take. */
+interface Allowance {
+  readonly callerBytes: number
+  readonly tableBytes: number
+  /** The upper half of the table is only for callers below this, so that a few busy accounts cannot lock out all others. */
+  readonly lightCallerBytes: number
+}
+
+const [kibibyte, mebibyte] = [1024, 1024 * 1024]
+
+export const inMemory: Allowance = {
+  callerBytes: mebibyte,
+  tableBytes: 64 * mebibyte,
+  lightCallerBytes: 4 * kibibyte
+}
+
+/** The lower half holds the keys of about 5,000 commands a second. */
+export const onDisk: Allowance = {
+  callerBytes: 32 * mebibyte,
+  tableBytes: 2048 * mebibyte,
+  lightCallerBytes: 128 * kibibyte
+}
+
+/** A larger reply is kept only if it fits into its caller's allowance and the lower half of the table. */
+const smallReplyBytes = 1024
+
 export class KeyTable {
-  private readonly rows: (() => Table) | undefined
-  private store: KeyStore
-  /** The sum of {@link sizeOf} for all keys. */
+  /** A function, because a snapshot may replace the keys. */
+  private readonly store: () => KeyStore
+  private readonly allowance: Allowance
+  /** Stays empty if the keys are rows, which are in the snapshot of their state. */
+  private memory = new MemoryKeys()
+  /** The sum of `KeyStore.sizeOf` for all keys. */
   bytes = 0
   /** Before this uptime, {@link expire} has nothing to do. */
   nextExpiryMillis = Infinity
 
   /** Without `rows` the keys are in memory. */
-  constructor(rows?: () => Table) {
-    this.rows = rows
-    this.store = rows === undefined ? new MemoryKeys() : new RowKeys(rows)
+  constructor(rows?: () => KeyStore) {
+    this.store = rows ?? (() => this.memory)
+    this.allowance = rows === undefined ? inMemory : onDisk
+  }
+
+  /** An upper bound on the space that the keys take in a state on disk. */
+  get diskBytes(): number {
+    return this.allowance === onDisk ? this.bytes : 0
   }
 
   has(key: IdempotencyKey | undefined, caller: Caller): boolean {
-    return key !== undefined && this.bytes > 0 && this.store.get(toId(toCall(key, caller))) !== undefined
+    if (key === undefined || this.bytes === 0) return false
+    return this.store().get(toCall(key, caller).owner, key.key) !== undefined
   }
 
   /** The encoded reply to a call that must not be applied; `undefined` for a new one that has room. Changes nothing. */
   findReply(call: KeyedCall): Uint8Array | undefined {
     if (this.bytes === 0) return undefined
-    const kept = this.store.get(toId(call))
+    const store = this.store()
+    const kept = store.get(call.owner, call.key)
     if (kept !== undefined)
       return kept.digest === call.digest ? kept.reply : encodeKeyError(new IdempotencyKeyReused())
-    const usedBytes = this.store.usedBytes(call.owner)
-    if (usedBytes >= maxCallerBytes) return refuse(maxCallerBytes)
-    const limit = usedBytes < lightCallerBytes ? maxTableBytes : maxTableBytes / 2
+    const { callerBytes, lightCallerBytes, tableBytes } = this.allowance
+    const usedBytes = store.usedBytes(call.owner)
+    if (usedBytes >= callerBytes) return refuse(callerBytes)
+    const limit = usedBytes < lightCallerBytes ? tableBytes : tableBytes / 2
     return this.bytes >= limit ? refuse(limit) : undefined
   }
 
   /** Keeps the reply to a call that has run. After a denial or a full quota, the key stays unused. */
   recordReply(call: KeyedCall, { index, uptimeMillis }: LogClock, answer: Uint8Array | CommandFailed): void {
     if (answer instanceof Uint8Array && isRefusal(answer)) return
-    const reply =
-      answer instanceof Uint8Array && this.fitsQuota(call, answer)
-        ? answer
-        : encodeMissingReply(index, answer)
-    const kept = { ...call, expiresMillis: Math.ceil(uptimeMillis) + retentionMillis, reply }
-    this.store.insert(kept)
-    this.bytes += sizeOf(kept)
-    this.nextExpiryMillis = Math.min(this.nextExpiryMillis, kept.expiresMillis)
+    const { digest, key, owner } = call
+    const expiresMillis = Math.ceil(uptimeMillis / expiryStepMillis) * expiryStepMillis + retentionMillis
+    const reply = answer instanceof Uint8Array ? answer : encodeMissingReply(index, answer)
+    const whole = { owner, key, digest, expiresMillis, reply }
+    const kept = this.fitsAllowance(whole) ? whole : { ...whole, reply: encodeMissingReply(index, answer) }
+    const store = this.store()
+    store.insert(kept)
+    this.bytes += store.sizeOf(kept)
+    this.nextExpiryMillis = Math.min(this.nextExpiryMillis, expiresMillis)
   }
 
   /** Removes the oldest keys whose time is over. A key counts until it is removed. */
   expire(uptimeMillis: number): void {
-    for (let count = 0; count < maxExpiredPerEntry; count++) {
-      const oldest = this.store.oldest()
-      this.nextExpiryMillis = oldest?.expiresMillis ?? Infinity
-      if (oldest === undefined || oldest.expiresMillis > uptimeMillis) return
-      this.store.delete(oldest)
-      this.bytes -= sizeOf(oldest)
-    }
+    const { freedBytes, nextExpiryMillis } = this.store().removeExpired(uptimeMillis, maxExpiredPerEntry)
+    this.bytes -= freedBytes
+    this.nextExpiryMillis = nextExpiryMillis
   }
 
   /** Later changes do not affect the result. */
   snapshot(): { readonly totals: Section["keys"]; readonly chunks: Iterable<Uint8Array> } {
     if (this.bytes === 0) return { totals: undefined, chunks: [] }
-    const { chunks, sizeBytes } = this.store.snapshot()
+    const { chunks, sizeBytes } = this.memory.snapshot()
     return { totals: { usedBytes: this.bytes, savedBytes: sizeBytes }, chunks }
   }
 
   /** Replaces the table with a {@link snapshot}, or empties it. Throws if the bytes are invalid. Rows come with their state. */
   restore(totals?: Section["keys"], saved?: Uint8Array): void {
-    if (this.rows === undefined) this.store = new MemoryKeys(saved)
+    this.memory = new MemoryKeys(saved)
     this.bytes = totals?.usedBytes ?? 0
     this.nextExpiryMillis = this.bytes === 0 ? Infinity : 0
   }
 
-  private fitsQuota({ owner }: KeyedCall, { byteLength }: Uint8Array): boolean {
+  private fitsAllowance(kept: KeptKey): boolean {
+    if (kept.reply.byteLength <= smallReplyBytes) return true
+    const store = this.store()
+    const bytes = store.sizeOf(kept)
     return (
-      byteLength <= smallReplyBytes ||
-      (this.store.usedBytes(owner) + byteLength <= maxCallerBytes &&
-        this.bytes + byteLength <= maxTableBytes / 2)
+      store.usedBytes(kept.owner) + bytes <= this.allowance.callerBytes &&
+      this.bytes + bytes <= this.allowance.tableBytes / 2
     )
   }
 }
