@@ -19,8 +19,8 @@ it.live(
       yield* Cli.run(["postgres", "--quick", "--seconds", "0.1", "--directory", directory])
 
       const tables = String((yield* TestConsole.logLines).at(-1))
-      // Nine loads, the restart, and the writes beside live queries have a ratio. Any verdict will do.
-      assert.lengthOf(tables.match(/\| (met|\*\*missed|not measured)/g) ?? [], 11, tables)
+      // Ten loads, the restart, and the writes beside live queries have a ratio. Any verdict will do.
+      assert.lengthOf(tables.match(/\| (met|\*\*missed|not measured)/g) ?? [], 12, tables)
       assert.match(tables, /\| transfer, stored function \| 64 \| [\d,]+ \/ [\d,]+ \|/)
       assert.match(tables, /\| live fan-out, subscribers 30 \| 1 \| \d/)
       assert.match(tables, /\| live reconnect, subscribers 30 \| 1 \| \d/)

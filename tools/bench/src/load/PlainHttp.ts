@@ -16,11 +16,19 @@ export const connect = Effect.fnUntraced(function* (
     Effect.sync(() => new NodeHttp.Agent({ keepAlive: true })),
     (opened) => Effect.sync(() => opened.destroy())
   )
-  return (method: string, path: string, body?: Uint8Array | string) =>
+  return (method: string, path: string, body?: Uint8Array | string, more?: NodeHttp.OutgoingHttpHeaders) =>
     Effect.callback<string | undefined, BenchFailed>((resume) => {
       const fail = ({ message }: { readonly message: string }) =>
         resume(Effect.fail(new BenchFailed({ message: `${method} ${path}: ${message}` })))
-      const request = NodeHttp.request({ agent, hostname, port, method, path, headers }, (response) => {
+      const options = {
+        agent,
+        hostname,
+        port,
+        method,
+        path,
+        headers: more ? { ...headers, ...more } : headers
+      }
+      const request = NodeHttp.request(options, (response) => {
         let text = ""
         response.setEncoding("latin1").on("data", (part: string) => (text += part))
         response.on("error", fail).on("end", () => {

@@ -15,6 +15,9 @@ export type Audit = typeof Audit.Type
 export const Note = Schema.Struct({ slot: Int, version: Int, body: Schema.String })
 export type Note = typeof Note.Type
 
+/** A command with these is applied once for its user and its key, and a retry gets the first reply. */
+export type KeyHeaders = Readonly<Record<"user" | "idempotency-key", string>>
+
 export const commands = {
   Transfer: { payload: Schema.Struct({ aid: Int, tid: Int, bid: Int, delta: Int }), success: Int },
   NewOrder: {

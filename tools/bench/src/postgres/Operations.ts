@@ -12,6 +12,7 @@ interface Request {
   readonly path: string
   /** Only a write has one. */
   readonly payload?: object
+  readonly headers?: Api.KeyHeaders
   readonly isRight: (answer: unknown) => boolean
 }
 
@@ -23,6 +24,13 @@ const transfer = (sizes: Sizes): Request => {
   const payload = { aid: randomBelow(sizes.accounts), bid, tid, delta: randomBelow(10_001) - 5000 }
   return { path: "Transfer", payload, isRight: Number.isInteger }
 }
+
+const users = 2000
+
+const keyedTransfer = (sizes: Sizes): Request => ({
+  ...transfer(sizes),
+  headers: { user: `user-${randomBelow(users)}`, "idempotency-key": crypto.randomUUID() }
+})
 
 const newOrder = (sizes: Sizes): Request => {
   const d = randomBelow(sizes.districts)
@@ -62,6 +70,7 @@ const signUp = (): Request => ({
 
 const requests = {
   transfer,
+  "keyed transfer": keyedTransfer,
   "new-order": newOrder,
   "point read": pointRead,
   "50 rows": fiftyRows,
@@ -87,6 +96,7 @@ export const loads: ReadonlyArray<Load> = [
     target: { atMost: 0.6, aim: 0.35 },
     storedTarget: { atMost: 1.1, aim: 0.7 }
   },
+  { case: { operation: "keyed transfer", clients: 64 }, target: { atMost: 0.6, aim: 0.4 } },
   {
     case: { operation: "new-order", clients: 64 },
     target: { atMost: 0.5, aim: 0.3 },
@@ -94,9 +104,9 @@ export const loads: ReadonlyArray<Load> = [
   },
   { case: { operation: "point read", clients: 64 }, target: { atMost: 1, aim: 0.7 } },
   { case: { operation: "50 rows", clients: 64 }, target: { atMost: 1.2, aim: 0.8 } },
-  { case: { operation: "job", clients: 64 }, target: { atMost: 0.6, aim: 0.35 } },
-  { case: { operation: "transfer", clients: 1 }, target: { atMost: 2.4, aim: 1.5 } },
-  { case: { operation: "point read", clients: 1 }, target: { atMost: 2.4, aim: 1.5 } }
+  { case: { operation: "job", clients: 64 }, target: { atMost: 0.4, aim: 0.2 } },
+  { case: { operation: "transfer", clients: 1 }, target: { atMost: 2.4, aim: 1.3 } },
+  { case: { operation: "point read", clients: 1 }, target: { atMost: 2.4, aim: 1.3 } }
 ]
 
 export const restart = { case: { operation: "restart" }, target: { atMost: 2.4, aim: 1.3 } }
@@ -104,8 +114,13 @@ export const restart = { case: { operation: "restart" }, target: { atMost: 2.4, 
 export type Routes = "bench" | "stored"
 
 /** Counts a write for the audit. A wrong answer is a defect, which ends the benchmark. */
-const send = (stack: Stack.Stack, turn: number, routes: Routes, { isRight, path, payload }: Request) =>
-  Effect.matchEffect(Stack.appOf(stack, turn).call(`/${routes}/${path}`, payload), {
+const send = (
+  stack: Stack.Stack,
+  turn: number,
+  routes: Routes,
+  { headers, isRight, path, payload }: Request
+) =>
+  Effect.matchEffect(Stack.appOf(stack, turn).call(`/${routes}/${path}`, payload, headers), {
     onFailure: (error) => {
       if (payload !== undefined) stack.writes.failed++
       return Effect.fail(error)
@@ -172,7 +187,14 @@ export const measure = Effect.fnUntraced(function* (
 })
 
 /** Counts instead of times, so that V8 has optimized as much on a slow machine. The first write and read warm up shared code. */
-const warmUpCounts = { transfer: 8000, "new-order": 2000, "point read": 12_000, "50 rows": 2000, job: 3200 }
+const warmUpCounts = {
+  transfer: 8000,
+  "keyed transfer": 4000,
+  "new-order": 2000,
+  "point read": 12_000,
+  "50 rows": 2000,
+  job: 3200
+}
 
 export const warmUp = Effect.fnUntraced(function* (stack: Stack.Stack, routes: Routes, load: Load["case"]) {
   let remaining = load.clients === 1 ? 500 : warmUpCounts[load.operation]
@@ -193,8 +215,14 @@ export const measureRestart = Effect.fnUntraced(function* (stack: Stack.Stack) {
   return { restartMillis }
 })
 
-/** Fails unless the sums of the tables agree, and they have as many writes as were acknowledged. */
+/** Fails unless a retry with a key is applied once, the sums of the tables agree, and they have as many writes as were acknowledged. */
 export const audit = Effect.fnUntraced(function* (stack: Stack.Stack) {
+  const retried = keyedTransfer(stack.sizes)
+  const sendAgain = (turn: number) =>
+    Stack.appOf(stack, turn).call("/bench/Transfer", retried.payload, retried.headers)
+  if ((yield* sendAgain(0)) !== (yield* sendAgain(1)))
+    return yield* new BenchFailed({ message: `${stack.name} has answered a retry with a different reply` })
+  stack.writes.acknowledged++
   const { acknowledged, failed } = stack.writes
   const { balanced, writes } = (yield* Stack.appOf(stack, 0).call("/bench/Audit")) as Api.Audit
   if (balanced !== 1)

@@ -5,6 +5,7 @@
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Effect from "effect/Effect"
+import type { Headers } from "effect/http/Headers"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
@@ -14,7 +15,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as GraphileWorker from "graphile-worker"
 import * as NodeHttp from "node:http"
-import { Pool, type PoolClient } from "pg"
+import { DatabaseError, Pool, type PoolClient } from "pg"
 import * as Api from "./Api.ts"
 import * as Tables from "./Tables.ts"
 
@@ -44,7 +45,9 @@ const makeSql =
 
 const sql = makeSql(pool)
 
-const inTransaction = async <A>(work: (sql: ReturnType<typeof makeSql>) => Promise<A>): Promise<A> => {
+type Sql = ReturnType<typeof makeSql>
+
+const inTransaction = async <A>(work: (sql: Sql) => Promise<A>): Promise<A> => {
   const client = await pool.connect()
   try {
     await client.query("BEGIN")
@@ -59,15 +62,33 @@ const inTransaction = async <A>(work: (sql: ReturnType<typeof makeSql>) => Promi
   }
 }
 
-const transfer = ({ aid, bid, delta, tid }: Transfer) =>
-  inTransaction(async (sql) => {
-    await sql`UPDATE accounts SET abalance = abalance + ${delta} WHERE aid = ${aid}`
-    const [{ abalance }] = await sql<{ abalance: number }>`SELECT abalance FROM accounts WHERE aid = ${aid}`
-    await sql`UPDATE tellers SET tbalance = tbalance + ${delta} WHERE tid = ${tid}`
-    await sql`UPDATE branches SET bbalance = bbalance + ${delta} WHERE bid = ${bid}`
-    await sql`INSERT INTO history VALUES (${tid}, ${bid}, ${aid}, ${delta}, CURRENT_TIMESTAMP)`
-    return abalance
-  })
+const writeTransfer = async (sql: Sql, { aid, bid, delta, tid }: Transfer) => {
+  await sql`UPDATE accounts SET abalance = abalance + ${delta} WHERE aid = ${aid}`
+  const [{ abalance }] = await sql<{ abalance: number }>`SELECT abalance FROM accounts WHERE aid = ${aid}`
+  await sql`UPDATE tellers SET tbalance = tbalance + ${delta} WHERE tid = ${tid}`
+  await sql`UPDATE branches SET bbalance = bbalance + ${delta} WHERE bid = ${bid}`
+  await sql`INSERT INTO history VALUES (${tid}, ${bid}, ${aid}, ${delta}, CURRENT_TIMESTAMP)`
+  return abalance
+}
+
+const uniqueViolation = "23505"
+
+/** A key costs one more statement: its insert fails for a retry, which undoes the transaction. */
+const transfer = async (payload: Transfer, { "idempotency-key": key, user }: Headers) => {
+  try {
+    return await inTransaction(async (sql) => {
+      const reply = await writeTransfer(sql, payload)
+      if (key !== undefined)
+        await sql`INSERT INTO idempotency_keys VALUES (${user}, ${key}, ${reply}, CURRENT_TIMESTAMP)`
+      return reply
+    })
+  } catch (error) {
+    if (!(error instanceof DatabaseError) || error.code !== uniqueViolation) throw error
+    const [{ reply }] = await sql<{ reply: number }>`
+      SELECT reply FROM idempotency_keys WHERE owner = ${user} AND key = ${key}`
+    return reply
+  }
+}
 
 const newOrder = ({ c, d, lines, w }: NewOrder) =>
   inTransaction(async (sql) => {
@@ -135,7 +156,7 @@ let jobsRun = 0
 
 const Handlers = HttpApiBuilder.group(api, "bench", (group) =>
   group
-    .handle("Transfer", ({ payload }) => Effect.promise(() => transfer(payload)))
+    .handle("Transfer", ({ payload, request }) => Effect.promise(() => transfer(payload, request.headers)))
     .handle("NewOrder", ({ payload }) => Effect.promise(() => newOrder(payload)))
     .handle("StoredTransfer", ({ payload }) => Effect.promise(() => storedTransfer(payload)))
     .handle("StoredNewOrder", ({ payload }) => Effect.promise(() => storedNewOrder(payload)))

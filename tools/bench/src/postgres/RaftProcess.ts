@@ -142,8 +142,8 @@ const measureHeap = Effect.sync(() => {
 
 const Routes = Layer.mergeAll(
   MachineWeb.layer("bench", contract, Backend, {
-    caller: () => Effect.succeed(Caller.web("load")),
-    // One caller stands for all users, so it gets the default totals.
+    caller: ({ headers }) => Effect.succeed(Caller.web(headers["user"] ?? "load")),
+    // Without a key one caller stands for all users, so it gets the default totals.
     limits: { callsPerCaller: 2048, socketsPerCaller: 10_000, subscriptionsPerCaller: 50_000 }
   }),
   addProbe(

@@ -14,7 +14,11 @@ import * as Waiting from "./Waiting.ts"
 
 export interface App extends Member.Member {
   /** A POST if there is a payload, and otherwise a GET. Returns the JSON of a response with status 200. */
-  readonly call: (path: string, payload?: object) => Effect.Effect<unknown, BenchFailed>
+  readonly call: (
+    path: string,
+    payload?: object,
+    headers?: Api.KeyHeaders
+  ) => Effect.Effect<unknown, BenchFailed>
 }
 
 export interface Stack {
@@ -61,9 +65,9 @@ const makeApp = Effect.fnUntraced(function* (
     hasProbe: false
   })
   const send = yield* PlainHttp.connect(member.clientAddress, { "content-type": "application/json" })
-  const call: App["call"] = (path, payload) =>
+  const call: App["call"] = (path, payload, headers) =>
     Effect.flatMap(
-      payload === undefined ? send("GET", path) : send("POST", path, JSON.stringify(payload)),
+      payload === undefined ? send("GET", path) : send("POST", path, JSON.stringify(payload), headers),
       (body) =>
         body === undefined
           ? Effect.fail(new BenchFailed({ message: `${path}: status 404` }))
@@ -127,7 +131,9 @@ export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: 
 /** PostgreSQL with the initial rows, and three processes that use its primary. */
 export const startPostgres = Effect.fnUntraced(function* (directory: string, sizes: Tables.Sizes) {
   const database = yield* Database.start(directory)
-  yield* database.execute([Tables.create("postgres"), Tables.functions, ...Tables.makeSeeds(sizes)].join(";"))
+  yield* database.execute(
+    [Tables.create("postgres"), Tables.keys, Tables.functions, ...Tables.makeSeeds(sizes)].join(";")
+  )
   yield* database.execute("VACUUM ANALYZE")
   const program = yield* bundle(directory, "PostgresProcess")
   const apps = yield* Effect.forEach(yield* Cluster.freePorts(3), (port, at) =>

@@ -104,6 +104,11 @@ export const audit = `SELECT
     (SELECT sum(sold) FROM stock) = (SELECT coalesce(sum(quantity), 0) FROM lines)
   AS INTEGER) AS balanced`
 
+/** Only PostgreSQL needs it, because a node keeps the keys itself. The index is for their expiry, which no run lasts long enough for. */
+export const keys = `
+  CREATE TABLE idempotency_keys (owner TEXT, key TEXT, reply INTEGER, created TIMESTAMP, PRIMARY KEY (owner, key));
+  CREATE INDEX ON idempotency_keys (created)`
+
 /** The transactions of `PostgresProcess.ts` as stored functions, which take one round trip. */
 export const functions = `
   CREATE FUNCTION transfer(a int, t int, b int, amount int) RETURNS int LANGUAGE plpgsql AS $$
