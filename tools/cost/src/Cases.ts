@@ -1,4 +1,5 @@
 /** The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and record again. */
+import * as Caller from "@effect-raft/core/Caller"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as EtcdServer from "@effect-raft/etcd/EtcdServer"
@@ -149,6 +150,7 @@ class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
   commands: {
     Put: {
       payload: { key: Schema.String, value: Schema.String },
+      allow: () => true,
       apply: (sql, { key, value }) => {
         sql.run`REPLACE INTO pairs VALUES (${key}, ${value})`
       }
@@ -180,6 +182,16 @@ const pairs: Subject<Pairs["Service"]> = {
 const text = "x".repeat(valueBytes)
 const putRow: Call<Pairs["Service"]> = (client, sequence) => client.Put({ key: toKey(sequence), value: text })
 const getRow: Call<Pairs["Service"]> = (client, sequence) => client.Get({ key: toKey(sequence) })
+
+// The same writes as a page makes them: for a web user, and with an idempotency key
+
+const users = Array.from({ length: 64 }, (_, at) => Caller.web(`user-${at}`))
+let keyCount = 0
+
+const putRowOnce: Call<Pairs["Service"]> = (client, sequence) =>
+  client
+    .Put({ key: toKey(sequence), value: text }, { idempotencyKey: `${keyCount++}`.padStart(36, "0") })
+    .pipe(Effect.provideService(Caller.Current, users[sequence % users.length]))
 
 // The same writes, while the leader has live queries for other keys of the table
 
@@ -227,6 +239,7 @@ export const cases: ReadonlyArray<Case> = [
   makeCase("order-64", shop, order, { callers: 64 }),
   makeCase("sqlite-1", pairs, putRow),
   makeCase("sqlite-64", pairs, putRow, { callers: 64 }),
+  makeCase("sqlite-keyed-64", pairs, putRowOnce, { callers: 64 }),
   makeCase("sqlite-get-64", pairs, getRow, { callers: 64, warmUp: putRow }),
   makeCase("live-1", watchedPairs(1), putUnwatchedRow),
   { ...makeCase("live-1000", watchedPairs(1000), putUnwatchedRow), atMost: { times: 1.05, of: "live-1" } },
