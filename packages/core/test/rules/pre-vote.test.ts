@@ -27,7 +27,6 @@ describe("a pre-vote changes nothing", () => {
 
   it.each([
     ["follower", follower],
-    ["pre-candidate", preCandidate],
     ["candidate", candidate],
     ["leader", leader]
   ])("neither term nor vote nor role of a %s that receives the request, whatever its term", (_, make) => {
@@ -193,8 +192,23 @@ describe("a pre-candidate", () => {
   it("grants a node with a higher id if that has a longer log, or after one attempt without a result", () => {
     const node = preCandidate({ term: 3, log: [3], membership: rivals })
     expect(node.receives("n2", ask(4, [3, 3])).sent).toEqual([["n2", granted({ by: 3, requestedTerm: 4 })]])
-    node.timesOut().receives("n2", ask(4, [3]))
-    expect(node.sent).toEqual([["n2", granted({ by: 3, requestedTerm: 4 })]])
+    const again = preCandidate({ term: 3, log: [3], membership: rivals }).timesOut()
+    expect(again.receives("n2", ask(4, [3])).sent).toEqual([["n2", granted({ by: 3, requestedTerm: 4 })]])
+  })
+
+  it("gives up its attempt when it grants a pre-vote, so that a third node cannot make both of them candidates", () => {
+    const node = preCandidate({ term: 3, membership: rivals }).receives("n0", ask(4))
+    expect(node.actionsOf("Persist")).toEqual([])
+    node.receives("n2", granted({ by: 3, requestedTerm: 4 }))
+    expect([node.role, node.state.currentTerm]).toEqual(["Follower", 3])
+    // It tries again in its own turn.
+    expect(node.electionDeadlineMillis).toBe(node.nowMillis + 40)
+  })
+
+  it("no longer gives up after two election timeouts without a leader, because the rival may get no replies", () => {
+    const node = preCandidate({ term: 3, membership: rivals }).timesOut().receives("n0", ask(4))
+    expect(node.nowMillis).toBe(200)
+    expect(node.receives("n2", granted({ by: 3, requestedTerm: 4 })).role).toBe("Candidate")
   })
 
   it("grants a node whose last log term is higher, however long its own log is (section 5.4.1)", () => {

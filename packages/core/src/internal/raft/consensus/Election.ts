@@ -242,6 +242,7 @@ export const onPreVote = (
   )
   const { role } = state
   if (!granted) return campaignIfLearnerWithNewerLog(checked, message, context)
+  if (role._tag === "PreCandidate") return yieldToRival(state, context)
   if (role._tag !== "Follower") return state
   const electionDeadlineMillis = ElectionTimeout.deadlineAfterPreVote(
     state,
@@ -251,6 +252,15 @@ export const onPreVote = (
   return electionDeadlineMillis === role.electionDeadlineMillis
     ? state
     : { ...state, role: { ...role, electionDeadlineMillis } }
+}
+
+/**
+ * A pre-candidate that has granted a rival's pre-vote gives up its own attempt, and waits like a follower that has granted one.
+ * Otherwise the other voters, who may grant any number of pre-votes, could make both of them candidates in one term.
+ */
+const yieldToRival = (state: NodeState, context: StepContext): NodeState => {
+  const deadlineMillis = ElectionTimeout.deadlineAfterPreVote(state, context.nowMillis, context)
+  return deadlineMillis > context.nowMillis ? waitWithoutLeader(state, deadlineMillis, context) : state
 }
 
 /**
