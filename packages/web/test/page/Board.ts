@@ -26,7 +26,8 @@ const addCard = board.command("Add", ({ title }, update) =>
 export const useScriptedSockets = () => {
   beforeEach(() => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"] })
-    vi.stubGlobal("WebSocket", Object.assign(ScriptedSocket, { all: [], isDown: false, login: "ann" }))
+    const network = { all: [], isDown: false, login: "ann", openMillis: () => 0 }
+    vi.stubGlobal("WebSocket", Object.assign(ScriptedSocket, network))
   })
   afterEach(() => {
     vi.useRealTimers()

@@ -23,6 +23,8 @@ export class ScriptedSocket extends EventTarget {
   static isDown = false
   /** Whose cookie the browser has. A socket keeps that of its upgrade. */
   static login: string | null = null
+  /** How long the handshakes of TCP, TLS and the upgrade take. */
+  static openMillis = (_url: string) => 0
   readonly caller = ScriptedSocket.login
   readonly url: string
   readonly sent: Array<Message> = []
@@ -33,11 +35,14 @@ export class ScriptedSocket extends EventTarget {
     super()
     this.url = url
     ScriptedSocket.all.push(this)
-    setImmediate(() => {
+    const open = () => {
       if (ScriptedSocket.isDown || this.readyState !== 0) return this.close(1006)
       this.readyState = 1
       this.dispatchEvent(new Event("open"))
-    })
+    }
+    const millis = ScriptedSocket.openMillis(url)
+    if (millis === 0) setImmediate(open)
+    else setTimeout(open, millis)
   }
 
   send(text: string) {

@@ -1,7 +1,7 @@
 /** Live queries that have failed, and slow links. */
 import { assert, it } from "vitest"
 import * as Fragments from "../../src/internal/Fragments.ts"
-import { openPage, sent, socket, useScriptedSockets } from "./Board.ts"
+import { dropSocket, openPage, sent, socket, useScriptedSockets } from "./Board.ts"
 import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
 
 useScriptedSockets()
@@ -84,4 +84,35 @@ it("a server that answers pings, but never the command, is left after 20 seconds
   assert.lengthOf(sent(), 1)
   await advance(2_000)
   assert.lengthOf(sent(), 2)
+})
+
+it.each([4_000, 9_000])("a page connects over a link whose handshakes take %i ms", async (millis) => {
+  const { shown } = await openPage()
+  ScriptedSocket.openMillis = () => millis
+  await dropSocket()
+  await advance(30_000)
+  assert.equal(socket().readyState, 1)
+  await socket().answer("Cards", ["y"])
+  assert.deepEqual(shown, ["x", "y"])
+
+  // The next socket, and the check for a new login, get that much time at once.
+  const sockets = ScriptedSocket.all.length
+  await dropSocket()
+  await advance(millis + 500)
+  assert.lengthOf(ScriptedSocket.all, sockets + 1)
+  ScriptedSocket.login = "bob"
+  await socket().refuse("Cards", 401)
+  await advance(2 * millis + 3_000)
+  assert.equal(shown.at(-1), "loading")
+})
+
+it("on a fast link, a server that never accepts costs three seconds each time", async () => {
+  await openPage()
+  ScriptedSocket.openMillis = (url) => (url === "wss://b/board" ? 3_600_000 : 0)
+  for (let round = 0; round < 3; round++) {
+    await advance(5_000)
+    await dropSocket()
+    await advance(3_000)
+    assert.equal(socket().readyState, 1)
+  }
 })

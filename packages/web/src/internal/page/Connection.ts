@@ -57,6 +57,12 @@ export const backOff = (
 /** Each check takes a handshake and a lookup of the session, and a page may stay denied for hours. */
 const loginChecks = { baseMillis: 1_000, maxMillis: 30_000 }
 
+/**
+ * How long a socket may take to open. That is three round trips with TLS, so a short timeout never connects on a slow link, but
+ * a long one keeps every page waiting at a dead server. So an attempt gets twice the time that the previous one took.
+ */
+const openTimeout = { minMillis: 3_000, maxMillis: 12_000 }
+
 interface Listeners {
   /** A socket has opened or ended. */
   readonly onChange: () => void
@@ -74,6 +80,17 @@ export const make = (
   const [available, denied] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
   const isOpen = () => current !== undefined && !Latch.isOpen(current.ended)
 
+  let timeoutMillis = openTimeout.minMillis
+  const open = Effect.fnUntraced(function* (url: string) {
+    const startMillis = yield* Clock.currentTimeMillis
+    const socket = yield* OpenSocket.open(group, url, timeoutMillis)
+    const tookMillis = (yield* Clock.currentTimeMillis) - startMillis
+    // A server that refuses at once says nothing about the link.
+    const minMillis = socket === undefined ? timeoutMillis : openTimeout.minMillis
+    timeoutMillis = Math.min(openTimeout.maxMillis, Math.max(minMillis, 2 * tookMillis))
+    return socket
+  })
+
   /**
    * A socket keeps the login of its upgrade, so a denial can outlast a new cookie. This completes when another socket gets a
    * different caller. Replacing the socket at each check would interrupt the calls that work.
@@ -84,13 +101,13 @@ export const make = (
       yield* denied.await
       yield* backOff(checks, loginChecks)
       yield* denied.close
-      const probe = yield* Effect.scoped(OpenSocket.open(group, url))
+      const probe = yield* Effect.scoped(open(url))
       if (probe !== undefined && probe.caller !== caller) return
     }
   })
 
   const connect = Effect.fnUntraced(function* (url: string) {
-    const socket = yield* OpenSocket.open(group, url)
+    const socket = yield* open(url)
     if (socket === undefined) return
     if (current !== undefined && current.caller !== socket.caller) onCallerChange()
     current = socket

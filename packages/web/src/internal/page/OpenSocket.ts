@@ -48,7 +48,8 @@ const makeSerialization = (progress: Latch.Latch): RpcSerialization.RpcSerializa
 /** Returns `undefined` if the server cannot be reached, or refuses. A browser does not say which. */
 export const open = Effect.fnUntraced(function* (
   group: Group,
-  url: string
+  url: string,
+  timeoutMillis: number
 ): Effect.fn.Return<OpenSocket | undefined, never, Scope.Scope> {
   const [ended, progress] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
   const opened = Latch.makeUnsafe()
@@ -60,7 +61,7 @@ export const open = Effect.fnUntraced(function* (
   })
   const socket = yield* Socket.fromWebSocket(
     Effect.acquireRelease(create, (webSocket) => Effect.sync(() => webSocket.close(1000))),
-    { openTimeout: 3_000, disableReconnects: true }
+    { openTimeout: timeoutMillis, disableReconnects: true }
   )
   const protocol = yield* RpcClient.makeProtocolSocket({
     pingInterval: 2_000,
