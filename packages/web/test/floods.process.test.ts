@@ -5,6 +5,7 @@ import { expect, it } from "@effect/vitest"
 import { Deferred, Effect, Fiber, Logger, Metric } from "effect"
 import * as TestClock from "effect/testing/TestClock"
 import { createConnection } from "node:net"
+import * as Rpcs from "../src/internal/Rpcs.ts"
 import { serve } from "./Served.ts"
 
 const ann = { user: "ann" }
@@ -133,6 +134,32 @@ it.effect.each(["messages", "control frames"])(
       ])
       yield* cluster.advance("1 second")
       expect(yield* Fiber.join(last)).toEqual({ _tag: "Pong" })
+    })
+)
+
+it.effect.each([Rpcs.whoAmI, "Unknown"])(
+  "a client that asks for %s and reads no replies is not read either, until it does",
+  (tag) =>
+    Effect.gen(function* () {
+      const { add, connect, get } = yield* serve()
+      // More than the kernel buffers, so that all later replies wait.
+      yield* Effect.replicateEffect(add("x".repeat(1_000_000), ann), 7)
+      const countNotes = Effect.flatMap(get("/notes/Mine", ann), (response) =>
+        Effect.promise(async () => ((await response.json()) as Array<string>).length)
+      )
+      const { frames, socket } = yield* connect(ann)
+      const send = (id: number | string, method: string, payload = {}) =>
+        socket.send(JSON.stringify({ _tag: "Request", id, tag: method, payload }))
+      socket.once("message", () => socket.pause())
+      send("large", "Mine")
+      yield* waitUntil(() => socket.isPaused)
+
+      for (let id = 0; id < 200; id++) send(id, tag)
+      send("last", "Add", { key: "key", input: { text: "a" } })
+      expect(yield* Effect.replicateEffect(countNotes, 5)).toEqual([7, 7, 7, 7, 7])
+      socket.resume()
+      yield* waitUntil(() => frames.some((frame) => frame.includes('"last"')))
+      expect(yield* countNotes).toBe(8)
     })
 )
 

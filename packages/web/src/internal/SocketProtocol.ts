@@ -4,6 +4,7 @@
  */
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Queue from "effect/Queue"
@@ -42,18 +43,39 @@ const encode = (message: FromServerEncoded): string =>
 /** The reader of the socket fails too, and ends it. */
 const logWriteError = (error: Socket.SocketError) => Effect.logDebug("A write to a socket has failed", error)
 
+/**
+ * A write to a client that does not read waits, and keeps its whole request in memory. No limit of calls counts a request that
+ * is refused, or `whoAmI`. So the server stops reading a socket while this many of its writes wait.
+ */
+const maxWaitingWrites = 16
+
+const makeSender = (writer: Socket.Writer) => {
+  const hasRoom = Latch.makeUnsafe(true)
+  let waiting = 0
+  const endWrite = Effect.sync(() => {
+    if (waiting-- === maxWaitingWrites) hasRoom.openUnsafe()
+  })
+  // `writeAll` hands over all fragments at once, so no other message gets between them.
+  const send = (message: FromServerEncoded) =>
+    Effect.suspend(() => {
+      const write = writer.writeAll(Fragments.split(encode(message)))
+      if (++waiting === maxWaitingWrites) hasRoom.closeUnsafe()
+      return Effect.ensuring(write, endWrite)
+    })
+  return { send, hasRoom }
+}
+
 /** `route` gets each request with the size of its frame, and returns the request that the `RpcServer` is to run. */
 export const make = Effect.fnUntraced(function* (route: (request: Request, bytes: number) => RequestEncoded) {
-  const writers = new Map<number, Socket.Writer>()
+  const senders = new Map<number, ReturnType<typeof makeSender>>()
   const disconnects = yield* Queue.make<number>()
   let nextClientId = 0
   let deliver!: (clientId: number, message: FromClientEncoded) => Effect.Effect<void>
 
-  // `writeAll` hands over all fragments at once, so no other message gets between them.
   const send = (clientId: number, message: FromServerEncoded) =>
-    Effect.suspend(
-      () => writers.get(clientId)?.writeAll(Fragments.split(encode(message))) ?? Effect.void
-    ).pipe(Effect.catch(logWriteError))
+    Effect.suspend(() => senders.get(clientId)?.send(message) ?? Effect.void).pipe(
+      Effect.catch(logWriteError)
+    )
 
   const protocol = yield* RpcServer.Protocol.make((write) => {
     deliver = write
@@ -61,7 +83,7 @@ export const make = Effect.fnUntraced(function* (route: (request: Request, bytes
       send,
       disconnects,
       end: () => Effect.void,
-      clientIds: Effect.sync(() => new Set(writers.keys())),
+      clientIds: Effect.sync(() => new Set(senders.keys())),
       initialMessage: Effect.succeedNone,
       supportsAck: true,
       supportsTransferables: false,
@@ -83,11 +105,12 @@ export const make = Effect.fnUntraced(function* (route: (request: Request, bytes
     const request = yield* HttpServerRequest
     const socket = yield* Effect.orDie(request.upgrade)
     const writer = yield* socket.writer
+    const sender = makeSender(writer)
     const clientId = nextClientId++
     yield* Effect.acquireRelease(
-      Effect.sync(() => writers.set(clientId, writer)),
+      Effect.sync(() => senders.set(clientId, sender)),
       () => {
-        writers.delete(clientId)
+        senders.delete(clientId)
         return Queue.offer(disconnects, clientId)
       }
     )
@@ -95,7 +118,11 @@ export const make = Effect.fnUntraced(function* (route: (request: Request, bytes
     const { onProgress } = yield* Server
     onProgress(request.source, Effect.catch(writer.write(Fragments.empty), logWriteError))
     const receiveAll = Effect.flatMap(pull, (frames) =>
-      Effect.forEach(frames, (frame) => receive(clientId, frame), { discard: true })
+      Effect.forEach(
+        frames,
+        (frame) => sender.hasRoom.whenOpen(Effect.suspend(() => receive(clientId, frame))),
+        { discard: true }
+      )
     )
     return yield* Effect.forever(receiveAll, { disableYield: true })
   })
