@@ -1,5 +1,6 @@
 /** A machine of private notes on a real port, and clients that send whatever they are told to. Time is virtual. */
 import * as Caller from "@effect-raft/core/Caller"
+import type * as RaftConfig from "@effect-raft/core/RaftConfig"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Context, Deferred, Effect, Exit, Layer, Queue, Random, Schema, Scope } from "effect"
@@ -83,17 +84,19 @@ interface Options extends Partial<MachineWeb.Options> {
   readonly via?: "node" | "client"
   readonly connections?: number
   readonly size?: number
+  readonly config?: RaftConfig.RaftConfig
   readonly drainDelay?: number
 }
 
 export const serve = Effect.fnUntraced(function* ({
+  config = {},
   connections = 1000,
   drainDelay = 0,
   size = 1,
   via = "node",
   ...options
 }: Options = {}) {
-  const cluster = yield* RaftTest.make(Notes, { size, app: Layer.empty })
+  const cluster = yield* RaftTest.make(Notes, { size, config, app: Layer.empty })
   const leader = yield* cluster.awaitLeader()
   yield* cluster.at(Notes, leader).Clear()
   const machine: Context.Context<Notes> =

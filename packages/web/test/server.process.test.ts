@@ -66,6 +66,20 @@ it.effect("a page sees a large answer arrive in fragments", () =>
   })
 )
 
+it.effect(
+  "one answer arrives whole, although its JSON is larger than a socket's limit for unsent bytes",
+  () =>
+    Effect.gen(function* () {
+      const { add, connect } = yield* serve({ config: { maxLiveQueryBytes: "1 GiB" } })
+      // JSON takes six bytes for each of these characters.
+      const text = "\u0001".repeat(150_000)
+      yield* Effect.replicateEffect(add(text, ann), 35)
+      const { closed, request } = yield* connect(ann)
+      const answer = yield* Effect.raceFirst(request("Mine", {}), closed)
+      expect(answer).toHaveProperty("values.0.length", 35)
+    })
+)
+
 it.effect("a page hears from the server while its large command arrives, and not while it stalls", () =>
   Effect.gen(function* () {
     const { cluster, connect, get } = yield* serve()

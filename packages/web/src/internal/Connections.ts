@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import { constFalse, constTrue } from "effect/Function"
 import type { IncomingMessage, Server, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
+import * as Fragments from "./Fragments.ts"
 import type * as Refusals from "./Refusals.ts"
 
 const maxUnsentBytes = 16 * 1024 * 1024
@@ -53,6 +54,7 @@ const deliveredBytes = new WeakMap<Socket, number>()
 export class BoundedWebSocket extends NodeWS.WebSocket {
   /** `ws` has no public way to tell how much of an incomplete message it holds. */
   declare protected readonly _socket: Socket
+  private isWithinMessage = false
 
   override emit(event: string | symbol, ...args: Array<unknown>) {
     // When a connection breaks, `ws` delivers all frames that it has not read yet at once.
@@ -62,7 +64,9 @@ export class BoundedWebSocket extends NodeWS.WebSocket {
   }
 
   override send(data: string, ...options: Array<unknown>) {
-    if (this.bufferedAmount > maxUnsentBytes) this.terminate()
+    // All fragments of a message are sent at once, so the client has had no chance to read the earlier ones.
+    if (!this.isWithinMessage && this.bufferedAmount > maxUnsentBytes) this.terminate()
+    this.isWithinMessage = Fragments.isContinued(data)
     super.send(data, ...(options as []))
   }
 

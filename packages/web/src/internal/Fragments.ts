@@ -15,6 +15,10 @@ const maxLength = 16 * 1024
 
 export const empty = marker
 
+/** Whether more of the same message follows this frame. */
+export const isContinued = (frame: unknown) =>
+  typeof frame === "string" && frame !== empty && frame.startsWith(marker)
+
 const isHighSurrogate = (code: number) => code >= 0xd800 && code <= 0xdbff
 
 /** `message` is a JSON object. */
