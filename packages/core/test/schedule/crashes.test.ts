@@ -66,7 +66,7 @@ it.effect.each([0, 3_000])(
       Effect.gen(function* () {
         const { cluster, items, runs } = yield* start(["a"], () => Effect.never)
         for (let round = 0; round < 5; round++) {
-          expect(yield* items).toMatchObject([{ state: expect.stringMatching(round < 4 ? "Running" : ".") }])
+          expect(yield* items).toMatchObject([round < 4 ? { state: "Running" } : {}])
           yield* Effect.andThen(depose(cluster, lateBy), cluster.advance("10 seconds"))
         }
         // After a late report of the last attempt, the next one is already under way.
