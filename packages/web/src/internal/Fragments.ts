@@ -11,7 +11,7 @@ import * as Array from "effect/Array"
 const marker = "+"
 
 /** In UTF-16 code units. A fragment must arrive within the page's ping timeout, which for ASCII takes 3.5 kB a second. */
-const maxLength = 16 * 1024
+export const maxLength = 16 * 1024
 
 export const empty = marker
 

@@ -69,6 +69,27 @@ it("a command whose upload takes a minute is sent once", async () => {
   assert.equal(await result, 1)
 })
 
+it("a command that a proxy holds back for a minute is sent once, and after its reply a frozen server is left", async () => {
+  const result = (await openPage()).add(large)
+  socket().isFrozen = true
+  await advance(60_000)
+  assert.lengthOf(sent(), 1)
+  await socket().succeed("Add", { count: 1 })
+  assert.equal(await result, 1)
+  await advance(8_500)
+  assert.lengthOf(ScriptedSocket.all, 2)
+})
+
+it.each([
+  { when: "after it has reported progress", length: 500_000, frames: [Fragments.empty], seconds: 8.5 },
+  { when: "when the slowest link would have finished", length: 35_000, frames: [], seconds: 18.5 }
+])("a server that freezes during an upload is left $when", async ({ frames, length, seconds }) => {
+  void (await openPage()).add("x".repeat(length))
+  await trickle(frames)
+  await advance(1_000 * seconds)
+  assert.lengthOf(ScriptedSocket.all, 2)
+})
+
 it("a server that freezes in the middle of a large answer is left, and its fragments are forgotten", async () => {
   const { shown } = await openPage()
   await trickle(splitAnswer().slice(0, 10))

@@ -2,6 +2,7 @@
  * One WebSocket, from its upgrade until it closes or falls silent. Each socket has its own RpcClient, because Effect's reconnection
  * neither resets its backoff nor leaves a server that answers only pings.
  */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
@@ -29,19 +30,56 @@ export interface OpenSocket {
 
 const pingTimeoutMillis = 5_000
 
-/** A fragment counts as a pong, because the real one waits behind the large message. */
-const makeSerialization = (progress: Latch.Latch): RpcSerialization.RpcSerialization["Service"] => ({
+/** The slowest link that a page supports: 3.5 kB a second. */
+const minBytesPerMilli = 3.5
+
+/**
+ * A fragment counts as a pong, because the real one waits behind the large message.
+ *
+ * Some proxies, and the throttling in a browser's developer tools, hold a message back until it is complete. The server can't
+ * report the progress of such an upload. So until it does, the page answers its own pings with `receive`, for as long as the slowest
+ * link would need.
+ */
+const makeSerialization = (
+  clock: Clock.Clock,
+  progress: Latch.Latch,
+  receive: (frame: string) => void
+): RpcSerialization.RpcSerialization["Service"] => ({
   ...RpcSerialization.json,
   makeUnsafe: () => {
     const json = RpcSerialization.json.makeUnsafe()
     const join = Fragments.makeJoiner()
-    const decode = (frame: string | Uint8Array) => {
-      const message = join(frame as string)
-      if (message !== undefined) return json.decode(message)
-      Effect.runSync(progress.release)
-      return [constPong]
+    let upload: { readonly id: unknown; readonly untilMillis: number } | undefined
+    let ownFragments = 0
+
+    const encode = (message: unknown) => {
+      const { _tag, id } = message as { readonly _tag: string; readonly id?: unknown }
+      const text = json.encode(message)!
+      const nowMillis = clock.currentTimeMillisUnsafe()
+      if (text.length > Fragments.maxLength)
+        upload = { id, untilMillis: nowMillis + text.length / minBytesPerMilli }
+      else if (_tag === "Ping" && upload !== undefined && nowMillis < upload.untilMillis) {
+        ownFragments++
+        receive(Fragments.empty)
+      }
+      return text
     }
-    return { ...json, decode }
+
+    const decode = (frame: string | Uint8Array) => {
+      if (frame === Fragments.empty) {
+        if (ownFragments > 0) ownFragments--
+        else upload = undefined
+      }
+      const text = join(frame as string)
+      if (text === undefined) {
+        Effect.runSync(progress.release)
+        return [constPong]
+      }
+      const messages = json.decode(text) as ReadonlyArray<{ readonly requestId?: unknown }>
+      if (messages.some(({ requestId }) => requestId === upload?.id)) upload = undefined
+      return messages
+    }
+    return { encode, decode }
   }
 })
 
@@ -54,11 +92,15 @@ export const open = Effect.fnUntraced(function* (
   const [ended, progress] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
   const opened = Latch.makeUnsafe()
   let closeCode: number | undefined
+  let created: WebSocket | undefined
   const create = Effect.sync(() => {
-    const webSocket = new WebSocket(url)
-    webSocket.addEventListener("close", ({ code }) => (closeCode = code))
-    return webSocket
+    created = new WebSocket(url)
+    created.addEventListener("close", ({ code }) => (closeCode = code))
+    return created
   })
+  const serialization = makeSerialization(yield* Clock.Clock, progress, (data) =>
+    created?.dispatchEvent(new MessageEvent("message", { data }))
+  )
   const socket = yield* Socket.fromWebSocket(
     Effect.acquireRelease(create, (webSocket) => Effect.sync(() => webSocket.close(1000))),
     { openTimeout: timeoutMillis, disableReconnects: true }
@@ -69,7 +111,7 @@ export const open = Effect.fnUntraced(function* (
     retryPolicy: Schedule.recurs(0)
   }).pipe(
     Effect.provideService(Socket.Socket, socket),
-    Effect.provideService(RpcSerialization.RpcSerialization, makeSerialization(progress)),
+    Effect.provideService(RpcSerialization.RpcSerialization, serialization),
     Effect.provideService(RpcClient.ConnectionHooks, {
       onConnect: Effect.asVoid(opened.open),
       onDisconnect: Effect.asVoid(ended.open)
