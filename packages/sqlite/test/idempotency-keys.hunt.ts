@@ -3,7 +3,9 @@ import * as Caller from "@effect-raft/core/Caller"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { expect, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type { Database } from "../src/internal/sql/Database.ts"
 import * as SqlMachine from "../src/SqlMachine.ts"
@@ -29,11 +31,11 @@ it.effect(
   () =>
     Effect.gen(function* () {
       // The keys alone take more than this quota.
-      const cluster = yield* RaftTest.make(Likes, { config: { diskQuotaBytes: "16 MiB" } })
+      const cluster = yield* RaftTest.make(Likes, { app: Layer.empty, config: { diskQuotaBytes: "16 MiB" } })
       const leader = yield* cluster.awaitLeader()
+      // Each call through `cluster.at` would move the clock by itself.
       const like = (number: number, idempotencyKey: string, nodeId = cluster.nodeIds[number % 3]!) =>
-        cluster
-          .at(Likes, nodeId)
+        Context.get(cluster.app(nodeId), Likes)
           .Like({}, { idempotencyKey })
           .pipe(Effect.provideService(Caller.Current, users[number % users.length]))
       const measure = () => {
