@@ -156,7 +156,7 @@ const handler = Effect.fnUntraced(
       yield* fs.writeFile(file, bytes, { flag: "wx" })
     }
     const note =
-      "Its SQLite needs Node 24.16 or a later 24, or 26.1 or newer. Yours is neither, " +
+      "Its SQLite needs Node 24.16 or a later 24, or 26.1 or newer. The `node` on your PATH is neither, " +
       `so the project installs Node ${nodeVersion} for its scripts.`
     return yield* Console.log(
       [

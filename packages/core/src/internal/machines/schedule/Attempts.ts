@@ -158,7 +158,9 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     const error = toLastError(message)
     const command = Result.try(() => encodeOnFailure(item, error))
     const note = Result.isFailure(command) ? `. Its onFailure cannot run: ${messageOf(command.failure)}` : ""
-    const text = `${describe(item)} is failed after attempt ${attempt}: ${error}${note}`
+    // The next leader may have begun another attempt, and then a late report does not fail the item.
+    const unless = node.state().role._tag === "Leader" ? "" : ", unless the next leader is already running it"
+    const text = `${describe(item)} is failed after attempt ${attempt}${unless}: ${error}${note}`
     yield* warn(`failed ${item.name}`, text, cause)
     const { dueMillis, id } = item
     yield* report({ _tag: "Failed", id, dueMillis, term, attempt, error, ...Result.getOrUndefined(command) })
