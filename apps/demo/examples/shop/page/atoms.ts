@@ -1,5 +1,5 @@
 /** The page's connection to the shop: one WebSocket, with live queries and commands as atoms. */
-import * as MachineAtoms from "@effect-raft/web/MachineAtoms"
+import { MachineAtoms } from "@effect-raft/web"
 import { contract } from "../src/contract.ts"
 
 /** Repeats the request while the server restarts or has no leader. */

@@ -1,8 +1,6 @@
 /** What each process runs beside its node: the web server, the jobs and the dashboard. */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
-import * as MachineWeb from "@effect-raft/web/MachineWeb"
-import * as StaticFiles from "@effect-raft/web/StaticFiles"
-import * as WebServer from "@effect-raft/web/WebServer"
+import { MachineWeb, StaticFiles, WebServer } from "@effect-raft/web"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
