@@ -7,7 +7,7 @@ const oldest = { major: 22, minor: 19 }
 
 /**
  * Why the binary cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also have a version of
- * Node, but the binary is tested on Node only: docs/guides/operating.md, "Flags for Node".
+ * Node, but the binary is tested on Node only: docs/compatibility.md, "Versions of Node".
  */
 export const check = (
   versions: Readonly<Partial<Record<"node" | "bun" | "deno", string>>>
