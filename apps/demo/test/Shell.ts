@@ -36,7 +36,7 @@ const endless = [
   { command: /^effect-raft serve /, ready: / ready: / },
   { command: /^effect-raft up /, ready: /leader n\d/ },
   { command: /^curl -N /, ready: /\S/ },
-  { command: /^node \S+\.ts/, ready: /^/ }
+  { command: /^node (\S+\.ts|.* bundle\/main\.mjs)/, ready: /^/ }
 ]
 
 const prelude = `

@@ -1,4 +1,4 @@
-/** The shell blocks of the guides to operating, TLS and backups. */
+/** The shell blocks of the guides to operating, members, repairs, TLS, backups and restores. */
 import * as Archive from "@effect-raft/archive/Archive"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -34,16 +34,21 @@ const replaceDeadNode = Effect.fnUntraced(function* (guide: { readonly next: () 
   expect((yield* paste(guide.next())).output).toContain("n2, n3, n4 are the voters")
 }, Effect.scoped)
 
-const loseAllMachines = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
+const loseAllMachines = Effect.fnUntraced(function* (backups: { readonly next: () => string }) {
+  const guide = yield* Shell.page("docs/guides/restore.md")
   const { paste, untilReady, url } = yield* Shell.open()
   const serve = `effect-raft serve ${Shell.singleNode} --archive file:archive --archive-retention 30`
   const { started } = yield* paste(serve)
   yield* untilReady(1)
   yield* paste("curl -X PUT -d kept 127.0.0.1:7101/kv/key")
   yield* ArchivedShop.awaitArchived([url(1)])
+  const checked = yield* paste(`ARCHIVE=file:archive\n${backups.next()}`)
+  expect(checked.output).toMatch(/all writes are archived[^]*^history/m)
   yield* Shell.kill(started)
 
   yield* paste(`rm -r data; ARCHIVE=file:archive\n${guide.next()}`)
+  expect((yield* paste(guide.next())).output.match(/^restored: .*data\/n[123],/gm)).toHaveLength(3)
+  yield* paste("rm -r data")
   yield* paste(
     "effect-raft restore restored.backup --directory data/n1 --node-id n1 --member n1=127.0.0.1:7001 --continue-after $(date +%s)"
   )
@@ -61,7 +66,8 @@ class LaterShop extends SqlMachine.Service<LaterShop>()("test/Shop", {
   migrations: [orders, "ALTER TABLE orders ADD COLUMN paid INT NOT NULL DEFAULT 0"]
 }) {}
 
-const bringRowsBackAndDevelop = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
+const bringRowsBackAndDevelop = Effect.gen(function* () {
+  const guide = yield* Shell.page("docs/guides/undo-delete.md")
   const { address, directory, paste, untilReady, url } = yield* Shell.open()
   const http = address(101)
   const options = {
@@ -95,14 +101,14 @@ const bringRowsBackAndDevelop = Effect.fnUntraced(function* (guide: { readonly n
     const { output } = yield* paste(`${variables}\n${guide.next()}`)
     const mistake = /^(\d+) .*rows: 2$/m
     expect(output).toMatch(mistake)
-    const recipe = `${variables} INDEX=${mistake.exec(output)![1]}\n${guide.next()}`
+    const recipe = `${variables} INDEX=${mistake.exec(output)![1]}\n${guide.next()}${guide.next()}${guide.next()}`
     expect((yield* paste(recipe)).output).toContain("2 rows changed")
     expect((yield* paste(recipe)).output).toContain("0 rows changed")
     yield* expectAllRows
     yield* paste("effect-raft backup monday.backup")
   }).pipe(Effect.provide(NodeRaft.layer(LaterShop, options)))
 
-  const restore = guide.next()
+  const restore = (yield* Shell.page("docs/guides/develop-with-a-backup.md")).next()
   const dev = NodeRaft.layerDev(LaterShop, { directory: `${directory}/.effect-raft-dev`, http })
   yield* paste(restore)
   yield* Effect.provide(write("DELETE FROM orders"), dev)
@@ -111,40 +117,44 @@ const bringRowsBackAndDevelop = Effect.fnUntraced(function* (guide: { readonly n
     yield* expectAllRows
     expect((yield* (yield* RaftNode).status).machines[0]!.schedule.paused).toBe("All")
   }).pipe(Effect.provide(dev))
-}, Effect.scoped)
+}).pipe(Effect.scoped)
 
 scenario("a reader starts a cluster, changes its members, recovers it and restores a backup", () =>
   Effect.gen(function* () {
     const { paste, untilReady } = yield* Shell.open()
     const guide = yield* Shell.page("docs/guides/operating.md")
+    const members = yield* Shell.page("docs/guides/members.md")
+    const repairs = yield* Shell.page("docs/guides/repair.md")
     const backups = yield* Shell.page("docs/guides/backup.md")
 
     const founded = yield* paste(withOthers(guide.next()))
     const [n2, n3, n1] = founded.started
     yield* Effect.forEach([1, 2, 3], untilReady)
+    expect((yield* paste(guide.next())).output).toContain("Leader")
     yield* paste("curl -X PUT -d kept 127.0.0.1:7101/kv/key")
-    const added = yield* paste(guide.next())
+    const added = yield* paste(members.next())
     expect(added.output).toContain("n4 is a voter")
+    expect((yield* paste(members.next())).output).not.toMatch(/^n4 +voter/m)
+    yield* Shell.kill(added.started)
 
     expect((yield* paste(backups.next())).output).toContain("monday.backup")
 
-    yield* replaceDeadNode(guide)
+    yield* replaceDeadNode(repairs)
 
     yield* Shell.kill([n3!])
-    const repaired = yield* paste(guide.next())
+    const repaired = yield* paste(repairs.next())
     expect(repaired.output).toContain("n3 is a voter")
 
     // A linearizable read shows that the survivor has the key.
     yield* paste("curl 127.0.0.1:7102/kv/key")
-    yield* Shell.kill([n1!, n2!, ...added.started, ...repaired.started])
-    const recovered = yield* paste(guide.next())
+    yield* Shell.kill([n1!, n2!, ...repaired.started])
+    const recovered = yield* paste(repairs.next() + repairs.next())
     yield* untilReady(2)
     expect((yield* paste("curl 127.0.0.1:7102/kv/key")).output).toBe("kept")
 
     yield* Shell.kill(recovered.started)
-    expect((yield* paste(`rm -r data\n${backups.next()}`)).output).toMatch(/^restored: .*data\/n1,/m)
 
     yield* loseAllMachines(backups)
-    yield* bringRowsBackAndDevelop(backups)
+    yield* bringRowsBackAndDevelop
   })
 )

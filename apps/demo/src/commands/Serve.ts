@@ -44,7 +44,7 @@ const flags = {
   allowedHosts: Flags.hostName("allowed-host").pipe(
     Flag.withDescription(
       "A host name that HTTP clients use for this node, besides localhost, IP addresses and the name in --http-url; can be " +
-        "given several times. Requests for other host names are refused (docs/guides/operating.md)"
+        "given several times. Requests for other host names are refused (docs/reference/operating.md)"
     ),
     Flag.atLeast(0)
   ),
