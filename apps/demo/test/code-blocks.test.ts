@@ -37,12 +37,16 @@ const isNamedByTest = (example: string) => {
 const running = new Set(
   find(`${examples}**/*.ts`).filter((file) => file.endsWith(".test.ts") || isNamedByTest(file))
 )
+// The login guide's files are beside their test, because they need a library that only that package has.
+running.add("packages/web/test/guide-web.process.test.ts")
 for (const file of running)
   for (const [, imported] of textOf(file).matchAll(/ from "(\.[^"]*\.ts)"/g))
     running.add(posix.join(posix.dirname(file), imported!))
 
 // packed.process.test.ts opens the shop in a browser.
 running.add(`${examples}shop/page/Page.tsx`)
+// web-guides.process.test.ts renders this one.
+running.add(`${examples}web/Page.tsx`)
 
 const isRun = (file: string) =>
   running.has(file) || /^packages\/[^/]+\/(src\/|test\/.*\.test\.ts$)/.test(file)

@@ -1,7 +1,5 @@
 /** The code of docs/guides/timers-and-jobs.md. */
 import * as RaftTest from "../src/RaftTest.ts"
-import { assert, it } from "@effect/vitest"
-import { TestClock } from "effect/testing"
 
 // guide: machine
 import { StateMachine } from "@effect-raft/core"
@@ -54,6 +52,9 @@ const Jobs = Signups.layerJobs({
 // guide: end
 
 // guide: test
+import { assert, it } from "@effect/vitest"
+import { TestClock } from "effect/testing"
+
 it.effect("a signup expires after a day, unless it is confirmed", () => {
   const sent: Array<string> = []
   const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => void sent.push(to)) })

@@ -1,12 +1,10 @@
 /** The example of docs/guides/http-api.md that joins the user's own HttpApi, word for word. */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import * as MachineHttp from "@effect-raft/web/MachineHttp"
-import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import { assert, it } from "@effect/vitest"
 import { Context, Effect, Layer, Schema, Stream } from "effect"
 import { HttpEffect, HttpRouter, HttpServer } from "effect/http"
-import { HttpApi, HttpApiMiddleware, HttpApiTest } from "effect/http-api"
+import { HttpApiMiddleware, HttpApiTest } from "effect/http-api"
 
 const contract = {
   commands: { Hold: { payload: { seat: Schema.String } } },
@@ -45,6 +43,9 @@ it.effect("the routes are added to a router, with the OpenAPI document", () =>
 )
 
 // guide: group
+import { MachineHttp, MachineWeb } from "@effect-raft/web"
+import { HttpApi } from "effect/http-api"
+
 const Api = HttpApi.make("tickets").add(MachineHttp.group("shop", contract).prefix("/api"))
 const Handlers = MachineWeb.layerGroup(Api, "shop", contract, Shop, options)
 // guide: end

@@ -1,111 +1,19 @@
-/** The application of docs/guides/http-api.md, word for word, on a real port. The test plays the provider and the browser. */
+/** The application of docs/guides/login.md on a real port. The test plays the provider and the browser. */
 import * as Caller from "@effect-raft/core/Caller"
-import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
-import * as MachineAtoms from "@effect-raft/web/MachineAtoms"
-import * as MachineWeb from "@effect-raft/web/MachineWeb"
-import * as WebServer from "@effect-raft/web/WebServer"
+import { MachineAtoms, MachineWeb, WebServer } from "@effect-raft/web"
 import { assert, it } from "@effect/vitest"
-import { Context, Effect, Exit, Layer, Schema, Stream } from "effect"
+import { Context, Effect, Exit, Layer, Stream } from "effect"
 import { HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
 import { AsyncResult, AtomRegistry } from "effect/reactivity"
 import * as jose from "jose"
 import { afterEach, vi } from "vitest"
+import { contract } from "./login/contract.ts"
+import { options, Routes } from "./login/Routes.ts"
+import { Shop } from "./login/Shop.ts"
 
-// guide: contract
-const payload = { seat: Schema.NonEmptyString.check(Schema.isMaxLength(40)) }
-const contract = {
-  commands: { Hold: { payload }, Release: { payload } },
-  queries: { MySeats: { success: Schema.Array(Schema.String) } }
-}
-// guide: end
-
-// guide: allow
-const isCustomer = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller.Caller) =>
-  kind === "web" && id !== null && sql.get`SELECT 1 FROM banned WHERE id = ${id}` === undefined
-
-const Seats = SqlMachine.implement(contract, {
-  Hold: {
-    allow: isCustomer,
-    apply: (sql, { seat }, { caller }) => {
-      sql.run`INSERT INTO seats VALUES (${seat}, ${caller.id})`
-    }
-  },
-  Release: {
-    allow: (sql, { seat }, caller) =>
-      isCustomer(sql, {}, caller) &&
-      sql.get`SELECT 1 FROM seats WHERE seat = ${seat} AND owner = ${caller.id}` !== undefined,
-    apply: (sql, { seat }) => {
-      sql.run`DELETE FROM seats WHERE seat = ${seat}`
-    }
-  },
-  MySeats: {
-    allow: isCustomer,
-    read: (sql, _, { caller }) =>
-      sql.all<{ seat: string }>`SELECT seat FROM seats WHERE owner = ${caller.id}`.map(({ seat }) => seat)
-  }
-})
-
-class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
-  migrations: [
-    "CREATE TABLE seats (seat TEXT PRIMARY KEY, owner TEXT NOT NULL)",
-    "CREATE TABLE banned (id TEXT PRIMARY KEY)"
-  ],
-  queries: Seats.queries,
-  commands: {
-    ...Seats.commands,
-    // Not in the contract, and without `allow`: only for operators.
-    Ban: {
-      payload: { id: Schema.String },
-      apply: (sql, { id }) => {
-        sql.run`INSERT INTO banned VALUES (${id})`
-      }
-    }
-  }
-}) {}
-// guide: end
-
-// guide: login
-// `jwks_uri` and `issuer` are in the provider's /.well-known/openid-configuration.
-const keys = jose.createRemoteJWKSet(new URL("https://id.example/jwks"))
-const expected = { issuer: "https://id.example", audience: "your-client-id", requiredClaims: ["exp"] }
-
-const isBadToken = (error: unknown) =>
-  error instanceof jose.errors.JOSEError && /^ERR_(JWT|JWS|JWKS_NO_MATCH|JOSE_NOT_SUPPORTED)/.test(error.code)
-
-/** The user's id, or null. Fails if the provider's keys cannot be fetched. */
-const verify = (token = "") =>
-  Effect.tryPromise(() => jose.jwtVerify(token, keys, expected)).pipe(
-    Effect.map((verified) => verified.payload.sub ?? null),
-    Effect.catch(({ cause }) => (isBadToken(cause) ? Effect.succeed(null) : Effect.die(cause)))
-  )
-
-const cookie = { path: "/", httpOnly: true, secure: true, sameSite: "lax" } as const
-const setToken = (token: string) =>
-  HttpServerResponse.setCookieUnsafe(HttpServerResponse.empty(), "__Host-token", token, cookie)
-
-// Not POST, which a form on another site could send.
-const Login = HttpRouter.addAll([
-  HttpRouter.route("PUT", "/session", ({ headers }) => {
-    const token = headers["authorization"]?.replace(/^Bearer /, "") ?? ""
-    return Effect.map(verify(token), (id) =>
-      id === null ? HttpServerResponse.empty({ status: 401 }) : setToken(token)
-    )
-  }),
-  HttpRouter.route("DELETE", "/session", Effect.succeed(setToken("")))
-])
-// guide: end
-
-// guide: serve
-const options: MachineWeb.Options = {
-  origins: ["https://tickets.example"],
-  caller: ({ cookies }) => Effect.map(verify(cookies["__Host-token"]), Caller.web)
-}
-const Routes = Layer.merge(MachineWeb.layer("shop", contract, Shop, options), Login)
 const serve = (address: WebServer.Options) =>
   Layer.provideMerge(HttpRouter.serve(Routes, { disableLogger: true }), WebServer.layer(address))
-// guide: end
 
-// guide: own routes
 const Tickets = HttpRouter.add(
   "GET",
   "/tickets.txt",
@@ -115,7 +23,6 @@ const Tickets = HttpRouter.add(
     return HttpServerResponse.text(`Tickets of ${caller?.id}: ${seats.join(", ")}`)
   })
 ).pipe(Layer.provide(MachineWeb.layerCaller(options)))
-// guide: end
 
 const Streamed = HttpRouter.add(
   "GET",
@@ -126,18 +33,16 @@ const Streamed = HttpRouter.add(
 ).pipe(Layer.provide(MachineWeb.layerCaller(options)))
 
 vi.stubGlobal("location", new URL("https://tickets.example"))
-// guide: atoms
 const shop = MachineAtoms.make(contract, { urls: ["/shop"] })
 const mySeats = shop.live("MySeats", {})
 const hold = shop.command("Hold", ({ seat }, update) => update("MySeats", {}, (all) => [...all, seat]))
-// guide: end
 vi.unstubAllGlobals()
 afterEach(() => vi.unstubAllGlobals())
 
 const provider = await jose.generateKeyPair("RS256")
 const stranger = await jose.generateKeyPair("RS256")
 const published = { keys: [{ ...(await jose.exportJWK(provider.publicKey)), kid: "1" }] }
-const claims = { iss: expected.issuer, aud: expected.audience, sub: "ann", exp: 2 ** 32 }
+const claims = { iss: "https://id.example", aud: "your-client-id", sub: "ann", exp: 2 ** 32 }
 
 const sign = (changes: object, key: jose.CryptoKey | Uint8Array = provider.privateKey, header = {}) =>
   new jose.SignJWT({ ...claims, ...changes })

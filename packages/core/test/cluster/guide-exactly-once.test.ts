@@ -14,17 +14,25 @@ class Counter extends StateMachine.Service<Counter>()("app/Counter", {
       success: Schema.Int,
       apply: (total, { by }) => ({ state: total + by, success: total + by })
     }
-  }
+  },
+  queries: { Total: { success: Schema.Int, read: (total) => total } }
 }) {}
 
 // guide: use
-import * as Effect from "effect/Effect"
+import { Effect, Stream } from "effect"
 
 const countTwice = Effect.gen(function* () {
   const counter = yield* Counter
-  // Each is applied once, also if the leader crashes.
+  // Each is applied once, even if the leader crashes.
   yield* counter.Increment({ by: 2 })
   return yield* counter.Increment({ by: 2 })
+})
+// guide: end
+
+// guide: key
+const countOrder = Effect.fn(function* (orderId: string) {
+  const counter = yield* Counter
+  return yield* counter.Increment({ by: 1 }, { idempotencyKey: `count-${orderId}` })
 })
 // guide: end
 
@@ -41,8 +49,28 @@ const countOnce = Effect.gen(function* () {
 })
 // guide: end
 
+// guide: reads
+const readTwice = Effect.gen(function* () {
+  const counter = yield* Counter
+  const latest = yield* counter.Total()
+  const maybeOld = yield* counter.Total(undefined, { consistency: "stale" })
+  return { latest, maybeOld }
+})
+// guide: end
+
+// guide: changes
+const waitForTen = Effect.gen(function* () {
+  const counter = yield* Counter
+  yield* counter.Total.changes().pipe(
+    Stream.takeUntil((total) => total >= 10),
+    Stream.runForEach((total) => Effect.log(`The total is ${total}`))
+  )
+})
+// guide: end
+
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
+import * as References from "effect/References"
 import { readFileSync } from "node:fs"
 
 it.effect("the examples do what the guide says", () =>
@@ -51,6 +79,14 @@ it.effect("the examples do what the guide says", () =>
     const run = Effect.provideService(Counter, cluster.client(Counter))
     assert.strictEqual(yield* run(countTwice), 4)
     assert.strictEqual(yield* run(countOnce), 6)
+    assert.strictEqual(yield* run(countOrder("a")), 7)
+    assert.strictEqual(yield* run(countOrder("a")), 7)
+    const { latest, maybeOld } = yield* run(readTwice)
+    assert.strictEqual(latest, 7)
+    assert.isAtMost(maybeOld, 7)
+    yield* Effect.all([run(waitForTen), run(countTwice)], { concurrency: 2 }).pipe(
+      Effect.provideService(References.MinimumLogLevel, "None")
+    )
   })
 )
 

@@ -1,0 +1,24 @@
+import { SqlMachine } from "@effect-raft/sqlite"
+import { contract, SeatTaken } from "./contract.ts"
+
+const Seats = SqlMachine.implement(contract, {
+  Hold: {
+    allow: () => true,
+    apply: (sql, { seat }) => {
+      if (sql.get`SELECT 1 FROM seats WHERE seat = ${seat}` !== undefined)
+        return { error: new SeatTaken({ seat }) }
+      sql.run`INSERT INTO seats VALUES (${seat})`
+      return undefined
+    }
+  },
+  HeldSeats: {
+    allow: () => true,
+    read: (sql) => sql.all<{ seat: string }>`SELECT seat FROM seats ORDER BY seat`.map(({ seat }) => seat)
+  }
+})
+
+export class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
+  migrations: ["CREATE TABLE seats (seat TEXT PRIMARY KEY)"],
+  commands: Seats.commands,
+  queries: Seats.queries
+}) {}

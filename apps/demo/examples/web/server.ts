@@ -1,0 +1,19 @@
+import { Caller } from "@effect-raft/core"
+import { NodeRaft } from "@effect-raft/node"
+import { MachineWeb, WebServer } from "@effect-raft/web"
+import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import { Effect, Layer } from "effect"
+import { HttpRouter } from "effect/http"
+import { contract } from "./contract.ts"
+import { Shop } from "./Shop.ts"
+
+const Routes = MachineWeb.layer("shop", contract, Shop, {
+  // There is no login yet, so every visitor is anonymous.
+  caller: () => Effect.succeed(Caller.web(null))
+})
+
+const Web = HttpRouter.serve(Routes).pipe(Layer.provide(WebServer.layer({ port: 7300, drainDelay: 0 })))
+
+const Node = NodeRaft.layer(Shop, { nodeId: "n1", members: { n1: "127.0.0.1:7001" }, directory: "data/n1" })
+
+NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Web, Node)))

@@ -1,0 +1,47 @@
+import type { Caller } from "@effect-raft/core"
+import { SqlMachine } from "@effect-raft/sqlite"
+import { Schema } from "effect"
+import { contract } from "./contract.ts"
+
+const isCustomer = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller.Caller) =>
+  kind === "web" && id !== null && sql.get`SELECT 1 FROM banned WHERE id = ${id}` === undefined
+
+const Seats = SqlMachine.implement(contract, {
+  Hold: {
+    allow: isCustomer,
+    apply: (sql, { seat }, { caller }) => {
+      sql.run`INSERT INTO seats VALUES (${seat}, ${caller.id})`
+    }
+  },
+  Release: {
+    allow: (sql, { seat }, caller) =>
+      isCustomer(sql, {}, caller) &&
+      sql.get`SELECT 1 FROM seats WHERE seat = ${seat} AND owner = ${caller.id}` !== undefined,
+    apply: (sql, { seat }) => {
+      sql.run`DELETE FROM seats WHERE seat = ${seat}`
+    }
+  },
+  MySeats: {
+    allow: isCustomer,
+    read: (sql, _, { caller }) =>
+      sql.all<{ seat: string }>`SELECT seat FROM seats WHERE owner = ${caller.id}`.map(({ seat }) => seat)
+  }
+})
+
+export class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
+  migrations: [
+    "CREATE TABLE seats (seat TEXT PRIMARY KEY, owner TEXT NOT NULL)",
+    "CREATE TABLE banned (id TEXT PRIMARY KEY)"
+  ],
+  queries: Seats.queries,
+  commands: {
+    ...Seats.commands,
+    // Not in the contract, and without `allow`: only for operators.
+    Ban: {
+      payload: { id: Schema.String },
+      apply: (sql, { id }) => {
+        sql.run`INSERT INTO banned VALUES (${id})`
+      }
+    }
+  }
+}) {}
