@@ -30,9 +30,10 @@ const countTwice = Effect.gen(function* () {
 // guide: end
 
 // guide: key
+// The id is a random UUID that the order got when it was created.
 const countOrder = Effect.fn(function* (orderId: string) {
   const counter = yield* Counter
-  return yield* counter.Increment({ by: 1 }, { idempotencyKey: `count-${orderId}` })
+  return yield* counter.Increment({ by: 1 }, { idempotencyKey: orderId })
 })
 // guide: end
 
@@ -79,8 +80,9 @@ it.effect("the examples do what the guide says", () =>
     const run = Effect.provideService(Counter, cluster.client(Counter))
     assert.strictEqual(yield* run(countTwice), 4)
     assert.strictEqual(yield* run(countOnce), 6)
-    assert.strictEqual(yield* run(countOrder("a")), 7)
-    assert.strictEqual(yield* run(countOrder("a")), 7)
+    const orderId = crypto.randomUUID()
+    assert.strictEqual(yield* run(countOrder(orderId)), 7)
+    assert.strictEqual(yield* run(countOrder(orderId)), 7)
     const { latest, maybeOld } = yield* run(readTwice)
     assert.strictEqual(latest, 7)
     assert.isAtMost(maybeOld, 7)
