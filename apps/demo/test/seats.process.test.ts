@@ -6,15 +6,20 @@ import * as Effect from "effect/Effect"
 import * as Command from "./Command.ts"
 import * as Shell from "./Shell.ts"
 
-Command.scenario("the seats on one process, on three, and restored from a backup", () =>
+Command.scenario("the seats as layers, on one process, on three, and restored from a backup", () =>
   Effect.gen(function* () {
-    const files = ["SeatsV0.ts", "Seats.ts", "one.ts", "node.ts", "client.ts"].map((file) => `seats/${file}`)
+    const files = ["SeatsV0.ts", "Seats.ts", "memory.ts", "tcp.ts", "one.ts", "node.ts", "client.ts"].map(
+      (file) => `seats/${file}`
+    )
     const { directory, paste, start, untilReady } = yield* Shell.open(files)
     const outputOf = Effect.fnUntraced(function* (file: string, ...args: ReadonlyArray<string>) {
       const child = yield* start(file, ...args)
       expect(yield* child.ended).toBe(0)
       return child.stdout()
     })
+    for (const file of ["memory.ts", "tcp.ts"])
+      expect(yield* outputOf(file)).toContain("n2 says that ann holds a1")
+
     // The default port of `layerDev` may be in use on this machine.
     const one = NodePath.join(directory, "one.ts")
     const source = NodeFs.readFileSync(one, "utf8")

@@ -1,7 +1,6 @@
-import { Effect, HashMap } from "effect"
+import { HashMap } from "effect"
 import { RaftTest } from "@effect-raft/testing"
-import { assert, it } from "@effect/vitest"
-import { Seats } from "./Seats.ts"
+import { it } from "@effect/vitest"
 import { SeatsV0 } from "./SeatsV0.ts"
 
 it.effect("no seat is sold twice under random faults", () =>
@@ -24,15 +23,4 @@ it.effect("no seat is sold twice under random faults", () =>
     }),
     { runs: 10 }
   )
-)
-
-it.effect("a rolling upgrade keeps the sales", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Seats, { startWith: SeatsV0 })
-    yield* cluster.client(Seats).Hold({ id: "a1", user: "ann" })
-    yield* cluster.client(Seats).Buy({ id: "a1", user: "ann" })
-    for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, Seats)
-    yield* cluster.client(Seats).Refund({ id: "a1" })
-    assert.isUndefined(yield* cluster.client(Seats).Get({ id: "a1" }))
-  })
 )

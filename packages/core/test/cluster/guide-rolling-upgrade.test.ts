@@ -1,12 +1,10 @@
 /** The examples of docs/guides/rolling-upgrade.md. Its code blocks are copied from this file, and the last test compares them. */
-import * as StateMachine from "@effect-raft/core/StateMachine"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { assert, it } from "@effect/vitest"
-import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import { readFileSync } from "node:fs"
 
 // guide: versions
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as Schema from "effect/Schema"
+
 class CounterV0 extends StateMachine.Service<CounterV0>()("app/Counter", {
   state: Schema.Struct({ total: Schema.Int }),
   initial: { total: 0 },
@@ -42,6 +40,10 @@ class Counter extends StateMachine.Service<Counter>()("app/Counter", {
 // guide: end
 
 // guide: test
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+
 it.effect("a rolling upgrade keeps the total", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { startWith: CounterV0 })
