@@ -1,4 +1,4 @@
-/** The program and the shell blocks in the guide to Effect's cluster, and a client of its nodes. */
+/** The program and the shell blocks in the guides to Effect's cluster, and a client of its nodes. */
 import { ClusterMachine } from "@effect-raft/cluster"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
@@ -54,12 +54,13 @@ scenario(
       )
       expect(runners.length).toBeGreaterThan(0)
 
-      yield* findAndRetry(guide.next)
+      const operating = yield* Shell.page("docs/guides/operating-workflows.md")
+      yield* findAndRetry(operating.next)
 
       yield* Shell.kill(started.slice(0, 1))
       const file = join(directory, "node.ts")
       const joining = localized('join: true, address: "10.0.0.4:7001",')
       writeFileSync(file, readFileSync(file, "utf8").replace(/members: .*/, joining))
-      expect((yield* paste(guide.next())).output).toContain("n2, n3, n4 are the voters")
+      expect((yield* paste(operating.next())).output).toContain("n2, n3, n4 are the voters")
     })
 )

@@ -1,16 +1,14 @@
-/** The cache of docs/guides/cluster.md, which stands in this file word for word. */
+/** The cache of docs/guides/queues.md, which stands in this file word for word. */
 import { assert, it } from "@effect/vitest"
-import { Effect, Layer, Schema } from "effect"
-import { Persistable, PersistedCache, Persistence } from "effect/persistence"
 import { TestClock } from "effect/testing"
 import { readFileSync } from "node:fs"
-import * as KeyValueStore from "../src/KeyValueStore.ts"
 import { Kv } from "../src/Kv.ts"
 
-let computed = 0
-const computeReport = (month: string) => Effect.sync(() => `${month}: ${++computed}`)
-
 // guide: cache
+import * as KeyValueStore from "@effect-raft/kv/KeyValueStore"
+import { Effect, Layer, Schema } from "effect"
+import { Persistable, PersistedCache, Persistence } from "effect/persistence"
+
 class Report extends Persistable.Class<{ payload: { month: string } }>()("Report", {
   primaryKey: ({ month }) => month,
   success: Schema.String
@@ -23,6 +21,9 @@ const reports = PersistedCache.make(({ month }: Report) => computeReport(month),
 
 const persistence = Persistence.layerKvs.pipe(Layer.provide(KeyValueStore.layer({ prefix: "cache/" })))
 // guide: end
+
+let computed = 0
+const computeReport = (month: string) => Effect.sync(() => `${month}: ${++computed}`)
 
 it.effect("a report is computed once a day, also by a cache that was just opened", () =>
   Effect.gen(function* () {
@@ -37,6 +38,6 @@ it("the guide shows this file", () => {
   const [, code] = /^\/\/ guide: cache\n([^]*?)\/\/ guide: end/m.exec(
     readFileSync(new URL(import.meta.url), "utf8")
   )!
-  const guide = readFileSync(new URL("../../../docs/guides/cluster.md", import.meta.url), "utf8")
+  const guide = readFileSync(new URL("../../../docs/guides/queues.md", import.meta.url), "utf8")
   assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
 })

@@ -23,7 +23,7 @@ const seed = Number(process.env["SEED"] ?? 1)
 /** The response, or the error as text. */
 type Answer = { readonly header?: { readonly revision: number } | undefined } | string
 
-/** The differences that docs/guides/etcd.md lists. */
+/** The differences that docs/reference/etcd.md lists. */
 const listed: Record<string, (request: Request, etcd: Answer, ours: Answer) => boolean> = {
   "a request with two mistakes gets the error of either": ([name], etcd, ours) =>
     (name === "Txn" || name === "Put") &&
