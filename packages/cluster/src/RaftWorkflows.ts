@@ -45,7 +45,9 @@ export {
  * @since 0.1.0
  */
 export interface ListOptions {
+  /** Only the executions of this workflow. */
   readonly name?: string | undefined
+  /** Only the executions in this state. */
   readonly state?: State | undefined
   /** Only those that started at least so long ago. */
   readonly olderThan?: Duration.Input | undefined

@@ -132,7 +132,7 @@ export const Service =
        * with `MigrationFailed` if one fails, and with `MigrationChanged` if the text of an applied one was edited.
        */
       readonly migrations: ReadonlyArray<string | { readonly name: string; readonly sql: string }>
-      /** As in `StateMachine.Service`. If it throws, access is denied. */
+      /** Which clients are operators, as in `StateMachine.Service`. If a rule throws, access is denied. */
       readonly allow?: StateMachine.MachineAllow<ReadSql>
       /** Replicated through the log. `apply` returns nothing, `{ success }` or `{ error }`. */
       readonly commands?: StateMachine.Commands<
@@ -146,11 +146,11 @@ export const Service =
         "Disk",
         ReadSql
       >
-      /** As in `StateMachine.Service`. */
+      /** Side effects that commands can start with `meta.schedule`, as in `StateMachine.Service`. */
       readonly jobs?: StateMachine.Jobs<JN, JP>
       /** Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO, "Disk">
-      /** As in `StateMachine.Service`. */
+      /** Commands and jobs that run periodically, as in `StateMachine.Service`. */
       readonly crons?: NoInfer<StateMachine.Crons<StateMachine.Items<CN, CP> | StateMachine.Items<JN, JP>>>
       /**
        * How many rows of tables and recursions a query may visit on the event loop before it fails with `QueryTooExpensive`.

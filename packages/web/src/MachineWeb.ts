@@ -45,17 +45,17 @@ import * as SocketHandler from "./internal/SocketHandler.ts"
  * @since 0.1.0
  */
 export interface Limits {
-  /** Default: 10,000. */
+  /** Open WebSockets. Default: 10,000. */
   readonly sockets?: number
-  /** Default: 32. */
+  /** The WebSockets of one caller. Default: 32. */
   readonly socketsPerCaller?: number
   /** Commands and queries. Each counts once for every 64 KiB of its input. Default: 2,048. */
   readonly calls?: number
-  /** Default: 256. */
+  /** The commands and queries of one caller. Default: 256. */
   readonly callsPerCaller?: number
   /** Live queries. Each counts once for every KiB of its input. Default: 50,000. */
   readonly subscriptions?: number
-  /** Default: 1,024. */
+  /** The live queries of one caller. Default: 1,024. */
   readonly subscriptionsPerCaller?: number
   /** The bytes that have arrived of unfinished HTTP bodies above 16 KiB. Default: 256 MiB. */
   readonly uploadBytes?: number
@@ -90,6 +90,7 @@ export interface Options<R = never> {
    * maximum: 5 minutes, because a request must not wait in a socket until its idempotency key is forgotten.
    */
   readonly maxConnectionAge?: Duration.Input | undefined
+  /** How many sockets, calls and live queries may be open at once. */
   readonly limits?: Limits | undefined
 }
 

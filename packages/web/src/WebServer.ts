@@ -36,8 +36,9 @@ import * as SlicedEvents from "./internal/SlicedEvents.ts"
  * @since 0.1.0
  */
 export interface Options<R = never> {
-  /** Default: "127.0.0.1". */
+  /** The address to listen on. Default: "127.0.0.1". */
   readonly host?: string | undefined
+  /** The TCP port to listen on. */
   readonly port: number
   /** How long it serves on after it has turned unready. Longer than the proxy needs to notice. Default: 5 seconds. */
   readonly drainDelay?: Duration.Input | undefined
@@ -48,6 +49,7 @@ export interface Options<R = never> {
    * 620 seconds; nginx has 60, Caddy 120, and Google's load balancer 600.
    */
   readonly idleTimeout?: Duration.Input | undefined
+  /** Limits for all connections together. */
   readonly limits?:
     | {
         /**

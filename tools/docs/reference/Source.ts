@@ -20,22 +20,33 @@ const sentencesOf = (comment: string): ReadonlyArray<string> =>
   comment
     .replaceAll(/^ *\* ?/gm, "")
     .replace(/^@[^]*/m, "")
-    .replaceAll(/\{@link (.*?)\}/g, "`$1`")
+    .replaceAll(/\{@link (?:D\.)?(.*?)\}/g, "`$1`")
     .replaceAll(/\s+/g, " ")
     .trim()
-    .split(/(?<=\.) /)
+    .split(/(?<=\.) | (?=Default: )/)
 
-/** The fields of an exported interface, each with the sentences of its docstring. */
-export const fieldsOf = (file: string, name: string) =>
-  Array.from(
-    find(file, new RegExp(String.raw`^export interface ${name}\b([^]*?)^\}`, "m")).matchAll(
-      new RegExp(String.raw`(?:${docstring}\s*)?readonly (\w+)(\?)?:`, "g")
-    ),
-    ([, comment, field, optional]) => {
-      if (comment === undefined) throw new Error(`${name}.${field} in packages/${file} has no docstring`)
-      return { name: field!, isRequired: optional === undefined, sentences: sentencesOf(comment) }
-    }
+/**
+ * The fields of an object type, each with the sentences of its docstring. `start` is the name of an interface or a type, or
+ * else the whole first line of an anonymous type. The formatter's indentation tells where the type ends, and which
+ * fields belong to a nested one.
+ */
+export const fieldsOf = (file: string, start: string) => {
+  const head = /^\w+$/.test(start)
+    ? String.raw`^(?:export )?(?:interface|type) ${start}\b`
+    : `${start.replace("?", "\\?")}$`
+  const [, , body = ""] = new RegExp(String.raw`^( *)${head}.*\n((?:\1[ {>].*\n|\n)*)`, "m").exec(read(file)) ?? []
+  const fields = Array.from(
+    body.matchAll(new RegExp(String.raw`(?:${docstring}\n)?^( *)readonly (\w+)(\?)?:`, "gm"))
   )
+  if (fields.length === 0) throw new Error(`packages/${file} has no fields in ${start}`)
+  const depth = Math.min(...fields.map(([, , indent]) => indent!.length))
+  return fields
+    .filter(([, , indent]) => indent!.length === depth)
+    .map(([, comment, , name, optional]) => {
+      if (comment === undefined) throw new Error(`${name} of ${start} in packages/${file} has no docstring`)
+      return { name: name!, isRequired: optional === undefined, sentences: sentencesOf(comment) }
+    })
+}
 
 /** The first sentence of the docstring of an exported class. */
 export const summaryOf = (file: string, name: string): string =>

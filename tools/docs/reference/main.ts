@@ -15,6 +15,7 @@ Settings, limits, metrics and errors, generated from the source by \`pnpm docs:r
 ## Settings
 
 Write durations as \`"500 millis"\` and sizes as \`"4 MiB"\`. \`effect-raft serve --help\` lists the command's flags.
+If an optional setting has no default in its table, its description says what it adds.
 
 ${settings()}
 

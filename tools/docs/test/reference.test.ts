@@ -1,7 +1,21 @@
-import { readFileSync } from "node:fs"
+import { globSync, readFileSync } from "node:fs"
 import { expect, it } from "vitest"
 import { file, reference } from "../reference/main.ts"
+import { groups } from "../reference/Settings.ts"
+import { packages, read } from "../reference/Source.ts"
 
 it("docs/reference.md has the current settings, limits, metrics and errors", () => {
   expect(readFileSync(file, "utf8"), "run `pnpm docs:reference`").toBe(reference())
+})
+
+it("the reference has a table for each interface of options in a public module", () => {
+  const listed = new Set(groups.flatMap(([, , ...sources]) => sources.map((source) => source.join(" "))))
+  const declared = globSync("*/src/*.ts", { cwd: packages }).flatMap((path) =>
+    Array.from(read(path).matchAll(/^export interface (\w*Options)\b/gm), ([, name]) => `${path.replaceAll("\\", "/")} ${name}`)
+  )
+  // The table of a node names the options of `layerDev`. The contract suite is for authors of a storage.
+  expect(declared.filter((name) => !listed.has(name)).toSorted()).toEqual([
+    "node/src/NodeRaft.ts DevOptions",
+    "testing/src/RaftStorageContract.ts ContractOptions"
+  ])
 })

@@ -32,6 +32,7 @@ export interface ExportOptions extends Reader.ReadOptions {
   readonly sqlOnly?: boolean | undefined
   /** An empty directory with room for twice the database; the caller removes it. Without it, the database is in memory. */
   readonly directory?: string | undefined
+  /** Is told how far each step of the export has come. */
   readonly onProgress?:
     | ((step: {
         readonly label: string

@@ -28,7 +28,9 @@ export interface RunOptions<M extends Machines = never> {
   readonly app?: Layer.Layer<never, unknown, Services<M>> | undefined
   /** The number of members. */
   readonly size?: number | undefined
+  /** The number of simulated clients. */
   readonly clients?: number | undefined
+  /** The rate of calls, in virtual time. */
   readonly operationsPerSecond?: number | undefined
   /** How long clients and faults run, in virtual time. */
   readonly duration?: Duration.Input | undefined

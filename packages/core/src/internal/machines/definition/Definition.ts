@@ -192,13 +192,14 @@ export type Origin<S, P, Without> = [P] extends [Previous]
           Exclude<keyof OwnMethods<P>, Tags<P["~types"]["command"]> | QueryNames<OwnMethods<P>> | Without>
         >
   : {
+      /** The first version must have one. */
       readonly state: unknown
       /**
        * The number of this version, if the classes of the earlier ones were deleted. A new cluster begins with it, and a node
        * refuses older data and backups. Default: 0.
        */
       readonly version?: number
-      /** Only in the first version. For a Structure a function, because every node needs its own. */
+      /** The state of a new cluster. Only in the first version. For a Structure a function, because every node needs its own. */
       readonly initial: InitialOf<S>
     }
 
@@ -355,12 +356,26 @@ export type SuccessAt<A, K> = Success<At<A, K>>
 export type ErrorAt<E, K> = Failure<At<E, K>>
 
 export type Payloads<P> = {
-  readonly [K in keyof P]: { readonly payload?: P[K] & (Schema.Struct.Fields | AnyStruct) }
+  readonly [K in keyof P]: {
+    /** The input of the method: a `Schema.Struct`, or its fields. Default: no input. */
+    readonly payload?: P[K] & (Schema.Struct.Fields | AnyStruct)
+  }
 }
-export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
-type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
+export type Successes<A> = {
+  readonly [K in keyof A]: {
+    /** The Schema of the result. Default: no result. */
+    readonly success?: A[K] & PlainSchema
+  }
+}
+type Errors<E> = {
+  readonly [K in keyof E]: {
+    /** The Schema of the errors that the handler may return as `{ error }`. */
+    readonly error?: E[K] & PlainSchema
+  }
+}
 type Appliers<State, P, A, Out, Meta, Kind, ReadState> = {
   readonly [K in keyof Out]: {
+    /** For a machine in memory: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
     /** The role that a client's certificate needs for this command. Default: that of the previous version, or `writer`. */
     readonly role?: CertificateRole
@@ -371,19 +386,23 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState> = {
     readonly freesSpace?: boolean
     /** Without it, only operators may call this method. */
     readonly allow?: NoInfer<Allow<ReadState, Payload<At<P, K>>>>
+    /** The synchronous handler. In memory it returns `{ state, success }` or `{ error }`; in SQL nothing, `{ success }` or `{ error }`. */
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: Meta) => Out[K]
   }
 }
 type Readers<State, P, A, Out, Kind> = {
   readonly [K in keyof Out]: {
+    /** For a machine in memory: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
     /** Without it, only operators may call this method. */
     readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
+    /** The synchronous handler. It returns the answer itself, without `{ success }` around it, or `{ error }`. */
     readonly read: (state: State, payload: Payload<At<P, K>>, meta: QueryMeta) => Out[K]
   }
 }
 export type Openers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
+    /** For a machine in memory: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: CodecsAt<P, A, K>
     /** Without it, only operators may call this method. */
     readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
@@ -466,7 +485,7 @@ export type Consistency = "linearizable" | "lease" | "stale"
  * @since 0.1.0
  */
 export interface QueryOptions {
-  /** Default: "linearizable". */
+  /** How recent the state must be that the query sees; see {@link Consistency}. Default: "linearizable". */
   readonly consistency?: Consistency | undefined
 }
 
