@@ -1,4 +1,4 @@
-/** The example of the guide "State in SQLite". */
+/** The example of the guides "Write a SQL machine" and "Query and correct the data". */
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { expect } from "@effect/vitest"
@@ -24,7 +24,14 @@ Command.scenario(
       expect(yield* outputOf("member", "list")).toMatch(/n1[^]*n2[^]*n3/)
       expect((yield* Http.request("GET", `${url(2)}/`)).text).toContain("<title>")
 
-      yield* paste((yield* Shell.page("docs/guides/sqlite.md")).next())
+      const guide = yield* Shell.page("docs/guides/sql-operator.md")
+      const read = (yield* paste(guide.next())).output
+      expect(read).toContain("CREATE TABLE stock")
+      expect(read).toMatch(/customer +orders\nn1 +\d/)
+      expect((yield* paste(guide.next())).output).toContain('[{"item":"tea"}]')
+      expect((yield* paste(guide.next())).output).toBe("1 row changed\n")
+      expect((yield* paste(guide.next())).output).toContain("2 rows changed")
+      yield* paste(guide.next())
       const db = new DatabaseSync(NodePath.join(directory, "shop.db"))
       expect(db.prepare("SELECT DISTINCT customer FROM orders").all()).toHaveLength(3)
       db.close()

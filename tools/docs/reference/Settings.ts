@@ -9,57 +9,152 @@ type Group = readonly [title: string, what: string, ...Array<Source>]
 const definition = "core/src/internal/machines/definition/Definition.ts"
 const http = "node/src/internal/http/Settings.ts"
 
-const method: ReadonlyArray<Source> = [[definition, "Payloads"], [definition, "Successes"], [definition, "Errors"]]
+const method: ReadonlyArray<Source> = [
+  [definition, "Payloads"],
+  [definition, "Successes"],
+  [definition, "Errors"]
+]
 
 const nodes: ReadonlyArray<Group> = [
-  ["Node", "The options of `NodeRaft.layer`. `NodeRaft.layerDev` takes only `directory`, `http`, `clients` and `config`, all optional", ["core/src/RaftNode.ts", "Options"], ["node/src/NodeRaft.ts", "Options"], [http, "Security"]],
-  ["Timeouts, backpressure and snapshots", "A node's option `config`", ["core/src/RaftConfig.ts", "RaftConfig"]],
+  [
+    "Node",
+    "The options of `NodeRaft.layer`. `NodeRaft.layerDev` takes only `directory`, `http`, `clients` and `config`, all optional",
+    ["core/src/RaftNode.ts", "Options"],
+    ["node/src/NodeRaft.ts", "Options"],
+    [http, "Security"]
+  ],
+  [
+    "Timeouts, backpressure and snapshots",
+    "A node's option `config`",
+    ["core/src/RaftConfig.ts", "RaftConfig"]
+  ],
   ["HTTP server", "A node's option `http`", [http, "Options"]],
-  ["Server for native clients", "A node's option `clients`, and the options of `TcpClientServer.layer`. On a node, `tls` and `insecure` are the node's own", ["transport-tcp/src/TcpClientServer.ts", "Options"]],
-  ["TLS files", "The option `tls` of a node, a client or a transport", ["transport-tcp/src/internal/tls/Credentials.ts", "TlsFiles"]],
-  ["Client", "The options of `NodeRaft.layerClient`", ["core/src/RaftConfig.ts", "ClientOptions"], ["node/src/NodeRaft.ts", "ClientOptions"], [http, "Security"]],
-  ["Client of several groups", "A client in `Groups` takes the options of a client, except `groupId` and `clusterId`, with different `endpoints`", ["core/src/Groups.ts", "ClientOptions"]],
+  [
+    "Server for native clients",
+    "A node's option `clients`, and the options of `TcpClientServer.layer`. On a node, `tls` and `insecure` are the node's own",
+    ["transport-tcp/src/TcpClientServer.ts", "Options"]
+  ],
+  [
+    "TLS files",
+    "The option `tls` of a node, a client or a transport",
+    ["transport-tcp/src/internal/tls/Credentials.ts", "TlsFiles"]
+  ],
+  [
+    "Client",
+    "The options of `NodeRaft.layerClient`",
+    ["core/src/RaftConfig.ts", "ClientOptions"],
+    ["node/src/NodeRaft.ts", "ClientOptions"],
+    [http, "Security"]
+  ],
+  [
+    "Client of several groups",
+    "A client in `Groups` takes the options of a client, except `groupId` and `clusterId`, with different `endpoints`",
+    ["core/src/Groups.ts", "ClientOptions"]
+  ],
   ["Admin client", "The options of `Admin.make`", ["node/src/Admin.ts", "Options"]]
 ]
 
 const machines: ReadonlyArray<Group> = [
-  ["SQL machine", "The definition that `SqlMachine.Service` takes", ["sqlite/src/SqlMachine.ts", "definition: {"]],
-  ["Machine in memory", "The definition that `StateMachine.Service` takes", [definition, ": {"], ["core/src/StateMachine.ts", "definition: {"], [definition, "Migration"]],
+  [
+    "SQL machine",
+    "The definition that `SqlMachine.Service` takes",
+    ["sqlite/src/SqlMachine.ts", "definition: {"]
+  ],
+  [
+    "Machine in memory",
+    "The definition that `StateMachine.Service` takes",
+    [definition, ": {"],
+    ["core/src/StateMachine.ts", "definition: {"],
+    [definition, "Migration"]
+  ],
   ["Access to a machine", "A machine's option `allow`", [definition, "MachineAllow"]],
   ["Command", "An entry in a machine's `commands`", ...method, [definition, "Appliers"]],
   ["Query", "An entry in a machine's `queries`", ...method, [definition, "Readers"]],
-  ["Stream", "An entry in a machine's `streams`", [definition, "Payloads"], [definition, "Successes"], [definition, "Openers"]],
-  ["Feature", "The last argument of `SqlMachine.implement` and `StateMachine.implement`. The latter also needs the machine's `state`", ["core/src/internal/machines/definition/Feature.ts", "Options"]],
+  [
+    "Stream",
+    "An entry in a machine's `streams`",
+    [definition, "Payloads"],
+    [definition, "Successes"],
+    [definition, "Openers"]
+  ],
+  [
+    "Feature",
+    "The last argument of `SqlMachine.implement` and `StateMachine.implement`. The latter also needs the machine's `state`",
+    ["core/src/internal/machines/definition/Feature.ts", "Options"]
+  ],
   ["Calling a command", "The argument after a command's payload", [definition, "CommandOptions"]],
   ["Calling a query", "The argument after a query's payload", [definition, "QueryOptions"]],
   ["Calling a stream", "The argument after a stream's payload", [definition, "StreamOptions"]]
 ]
 
 const jobs: ReadonlyArray<Group> = [
-  ["Job", "An entry in a machine's `jobs`", [definition, "Payloads"], ["core/src/internal/machines/definition/JobPolicy.ts", "JobOptions"]],
-  ["Running jobs", "The last argument of a machine's `layerJobs`", ["core/src/internal/service/layers/MachineLayers.ts", "JobsOptions"]],
-  ["Scheduling a timer or a job", "The last argument of `meta.schedule`", ["core/src/internal/machines/model/ApplyMeta.ts", "ScheduleOptions"]],
-  ["Cron", "An entry in a machine's `crons`. It also has the `payload` of its command or job", [definition, "CronOf"]]
+  [
+    "Job",
+    "An entry in a machine's `jobs`",
+    [definition, "Payloads"],
+    ["core/src/internal/machines/definition/JobPolicy.ts", "JobOptions"]
+  ],
+  [
+    "Running jobs",
+    "The last argument of a machine's `layerJobs`",
+    ["core/src/internal/service/layers/MachineLayers.ts", "JobsOptions"]
+  ],
+  [
+    "Scheduling a timer or a job",
+    "The last argument of `meta.schedule`",
+    ["core/src/internal/machines/model/ApplyMeta.ts", "ScheduleOptions"]
+  ],
+  [
+    "Cron",
+    "An entry in a machine's `crons`. It also has the `payload` of its command or job",
+    [definition, "CronOf"]
+  ]
 ]
 
 const web: ReadonlyArray<Group> = [
   ["A machine on the web", "The options of the layers in `MachineWeb`", ["web/src/MachineWeb.ts", "Options"]],
   ["Limits for web callers", "The option `limits` of `MachineWeb`", ["web/src/MachineWeb.ts", "Limits"]],
   ["Web server", "The options of `WebServer.layer`", ["web/src/WebServer.ts", "Options"]],
-  ["Limits of the web server", "The option `limits` of `WebServer.layer`", ["web/src/WebServer.ts", "readonly limits?:"]],
+  [
+    "Limits of the web server",
+    "The option `limits` of `WebServer.layer`",
+    ["web/src/WebServer.ts", "readonly limits?:"]
+  ],
   ["Static files", "The options of `StaticFiles`", ["web/src/StaticFiles.ts", "Options"]],
   ["Atoms in a page", "The options of `MachineAtoms`", ["web/src/MachineAtoms.ts", "Options"]]
 ]
 
 const backups: ReadonlyArray<Group> = [
-  ["Archive", "The options of `Archive.layer`", ["archive/src/internal/archiver/Layer.ts", "Options"], ["archive/src/internal/archiver/Archiver.ts", "Settings"]],
-  ["Export from an archive", "The options of `Archive.export`", ["archive/src/internal/reading/Reader.ts", "ReadOptions"], ["archive/src/internal/reading/Export.ts", "ExportOptions"]],
-  ["Import of a SQLite file", "The options of `SqlBackup.fromFile`", ["sqlite/src/SqlBackup.ts", "options: {"]]
+  [
+    "Archive",
+    "The options of `Archive.layer`",
+    ["archive/src/internal/archiver/Layer.ts", "Options"],
+    ["archive/src/internal/archiver/Archiver.ts", "Settings"]
+  ],
+  [
+    "Export from an archive",
+    "The options of `Archive.export`",
+    ["archive/src/internal/reading/Reader.ts", "ReadOptions"],
+    ["archive/src/internal/reading/Export.ts", "ExportOptions"]
+  ],
+  [
+    "Import of a SQLite file",
+    "The options of `SqlBackup.fromFile`",
+    ["sqlite/src/SqlBackup.ts", "options: {"]
+  ]
 ]
 
 const ports: ReadonlyArray<Group> = [
-  ["TCP transport between nodes", "The options of `TcpTransport.layer`, for a node that you compose from layers", ["transport-tcp/src/TcpTransport.ts", "Options"]],
-  ["TCP transport of a client", "The options of `TcpClientTransport.layer`", ["transport-tcp/src/TcpClientTransport.ts", "Options"]],
+  [
+    "TCP transport between nodes",
+    "The options of `TcpTransport.layer`, for a node that you compose from layers",
+    ["transport-tcp/src/TcpTransport.ts", "Options"]
+  ],
+  [
+    "TCP transport of a client",
+    "The options of `TcpClientTransport.layer`",
+    ["transport-tcp/src/TcpClientTransport.ts", "Options"]
+  ],
   ["File storage", "The options of `FileStorage.layer`", ["storage-file/src/FileStorage.ts", "Options"]]
 ]
 
@@ -69,13 +164,27 @@ const services: ReadonlyArray<Group> = [
   ["etcd server", "The options of `EtcdServer`", ["etcd/src/EtcdServer.ts", "Options"]],
   ["etcd client", "The options of `EtcdClient`", ["etcd/src/EtcdClient.ts", "Options"]],
   ["Import from etcd", "The options of `EtcdImport`", ["etcd/src/EtcdImport.ts", "Options"]],
-  ["Effect's cluster", "The options of `RaftCluster`", ["cluster/src/RaftCluster.ts", "Options"], ["cluster/src/internal/storage/RaftMessageStorage.ts", "Options"]],
-  ["Listing workflows", "The options with which `RaftWorkflows` lists executions", ["cluster/src/RaftWorkflows.ts", "ListOptions"]]
+  [
+    "Effect's cluster",
+    "The options of `RaftCluster`",
+    ["cluster/src/RaftCluster.ts", "Options"],
+    ["cluster/src/internal/storage/RaftMessageStorage.ts", "Options"]
+  ],
+  [
+    "Listing workflows",
+    "The options with which `RaftWorkflows` lists executions",
+    ["cluster/src/RaftWorkflows.ts", "ListOptions"]
+  ]
 ]
 
 const tests: ReadonlyArray<Group> = [
   ["Test cluster", "The options of `RaftTest.make`", ["testing/src/RaftTest.ts", "Options"]],
-  ["Simulation", "The options of `RaftTest.simulate`", ["testing/src/internal/simulation/Simulate.ts", "RunOptions"], ["testing/src/internal/simulation/Simulate.ts", "SimulateOptions"]]
+  [
+    "Simulation",
+    "The options of `RaftTest.simulate`",
+    ["testing/src/internal/simulation/Simulate.ts", "RunOptions"],
+    ["testing/src/internal/simulation/Simulate.ts", "SimulateOptions"]
+  ]
 ]
 
 export const groups = [...nodes, ...machines, ...jobs, ...web, ...backups, ...ports, ...services, ...tests]
@@ -105,7 +214,9 @@ export const settings = (): string =>
   groups
     .map(([title, what, ...sources]) => {
       // As in TypeScript, a later interface replaces the field of an earlier one.
-      const fields = new Map(sources.flatMap((source) => fieldsOf(...source)).map((field) => [field.name, field]))
+      const fields = new Map(
+        sources.flatMap((source) => fieldsOf(...source)).map((field) => [field.name, field])
+      )
       const rows = Array.from(fields.values(), rowOf)
       const link = `[Source](../packages/${sources[0]![0]})`
       return `### ${title}\n\n${what}. ${link}.\n\n${table(["option", "default", "meaning"], rows)}`

@@ -34,7 +34,8 @@ export const fieldsOf = (file: string, start: string) => {
   const head = /^\w+$/.test(start)
     ? String.raw`^(?:export )?(?:interface|type) ${start}\b`
     : `${start.replace("?", "\\?")}$`
-  const [, , body = ""] = new RegExp(String.raw`^( *)${head}.*\n((?:\1[ {>].*\n|\n)*)`, "m").exec(read(file)) ?? []
+  const [, , body = ""] =
+    new RegExp(String.raw`^( *)${head}.*\n((?:\1[ {>].*\n|\n)*)`, "m").exec(read(file)) ?? []
   const fields = Array.from(
     body.matchAll(new RegExp(String.raw`(?:${docstring}\n)?^( *)readonly (\w+)(\?)?:`, "gm"))
   )

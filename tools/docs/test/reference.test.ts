@@ -11,7 +11,10 @@ it("docs/reference.md has the current settings, limits, metrics and errors", () 
 it("the reference has a table for each interface of options in a public module", () => {
   const listed = new Set(groups.flatMap(([, , ...sources]) => sources.map((source) => source.join(" "))))
   const declared = globSync("*/src/*.ts", { cwd: packages }).flatMap((path) =>
-    Array.from(read(path).matchAll(/^export interface (\w*Options)\b/gm), ([, name]) => `${path.replaceAll("\\", "/")} ${name}`)
+    Array.from(
+      read(path).matchAll(/^export interface (\w*Options)\b/gm),
+      ([, name]) => `${path.replaceAll("\\", "/")} ${name}`
+    )
   )
   // The table of a node names the options of `layerDev`. The contract suite is for authors of a storage.
   expect(declared.filter((name) => !listed.has(name)).toSorted()).toEqual([

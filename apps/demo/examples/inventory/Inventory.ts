@@ -2,6 +2,7 @@ import { Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 
 export class SoldOut extends Schema.TaggedError<SoldOut>()("SoldOut", { item: Schema.String }) {}
+export class UnknownItem extends Schema.TaggedError<UnknownItem>()("UnknownItem", { item: Schema.String }) {}
 
 export class Inventory extends SqlMachine.Service<Inventory>()("app/Inventory", {
   migrations: [
@@ -29,6 +30,15 @@ export class Inventory extends SqlMachine.Service<Inventory>()("app/Inventory", 
     }
   },
   queries: {
+    StockOf: {
+      payload: { item: Schema.String },
+      success: Schema.Int,
+      error: UnknownItem,
+      read: (sql, { item }) => {
+        const row = sql.get<{ count: number }>`SELECT count FROM stock WHERE item = ${item}`
+        return row === undefined ? { error: new UnknownItem({ item }) } : row.count
+      }
+    },
     OrdersOf: {
       payload: { customer: Schema.String },
       success: Schema.Array(Schema.Struct({ id: Schema.Int })),
