@@ -1,4 +1,4 @@
-/** The example of the guides "Write a SQL machine" and "Query and correct the data". */
+/** The example of the guides "Write a SQL machine" and "Read and correct rows". */
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { expect } from "@effect/vitest"
@@ -24,7 +24,7 @@ Command.scenario(
       expect(yield* outputOf("member", "list")).toMatch(/n1[^]*n2[^]*n3/)
       expect((yield* Http.request("GET", `${url(2)}/`)).text).toContain("<title>")
 
-      const guide = yield* Shell.page("docs/guides/sql-operator.md")
+      const guide = yield* Shell.page("docs/guides/correcting-rows.md")
       const read = (yield* paste(guide.next())).output
       expect(read).toContain("CREATE TABLE stock")
       expect(read).toMatch(/customer +orders\nn1 +\d/)
