@@ -53,6 +53,30 @@ it("the counter prints what the README says", () => {
   assert.match(printed, /^2\n2\n(.* INFO .*\n)*$/)
 })
 
+it("the bank prints its balance", () => {
+  const printed = execFileSync(process.execPath, [resolve(root, "apps/demo/examples/readme-bank.ts")], {
+    encoding: "utf8"
+  })
+  assert.strictEqual(printed, "42\n")
+})
+
+it.live.each(["memory", "tcp"])("the counter that is composed as layers prints 2 over %s", (transport) =>
+  Effect.gen(function* () {
+    // The program uses ports from 7001 on, which may be taken here.
+    const base = yield* Ports.freeBase((from) => [from + 1, from + 2, from + 3])
+    const program = textOf("apps/demo/examples/readme-layers.ts")
+      .replaceAll(/\b700(\d)\b/g, (_, number) => `${base + Number(number)}`)
+      .replace("process.argv[2]", JSON.stringify(transport))
+    const printed = execFileSync(process.execPath, ["--input-type=module-typescript"], {
+      cwd: resolve(root, "apps/demo/examples"),
+      input: program,
+      encoding: "utf8"
+    })
+    assert.match(printed, /^2\n(.* INFO .*\n)*$/)
+    assert.strictEqual(printed.includes("Lost the connection"), transport === "tcp")
+  }).pipe(Effect.scoped, Effect.provide(NodeServices.layer))
+)
+
 it.live("the counter over TCP and in files keeps its value after a restart", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
