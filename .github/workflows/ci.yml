@@ -14,9 +14,28 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  run:
+  list:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 5
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "steps=$(.ci/run --list | jq --raw-input --null-input --compact-output '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  # One job for each step of .ci/run.
+  run:
+    name: ${{ matrix.step }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.steps) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
     container:
       # .ci/install-clients needs Debian. The workspace installs its own version of Node.
       image: node:22-bookworm
@@ -31,11 +50,27 @@ jobs:
       - name: Let git read a checkout that belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Install Chromium
+        if: contains(fromJSON('["processes", "clients", "browser"]'), matrix.step)
         run: apt-get update -qq && apt-get install -qq --no-install-recommends chromium
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run "$STEP"
+        env:
+          STEP: ${{ matrix.step }}
+
+  # It needs a container engine, so it is no step of .ci/run.
+  containers:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: npx -y pnpm@12 test:containers
 
   # The README's commands and the template. docs/compatibility.md says what differs on these systems.
   platforms:
