@@ -35,7 +35,7 @@ groups:
         expr: raft_state_differences_total > 0
         labels: { severity: critical }
         annotations:
-          summary: Another member of {{ $labels.job }} has another state than {{ $labels.node }}
+          summary: Another member of {{ $labels.job }} has a different state than {{ $labels.node }}
 
       - alert: ReplayDiffers
         # Like StateDiffers, it ends when the node restarts.

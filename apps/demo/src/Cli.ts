@@ -64,7 +64,7 @@ const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, Command
   const changed = args.find((argument) => argument.includes("\u{FFFD}"))
   if (changed === undefined) return Effect.void
   const error = misuse(
-    `The argument "${changed}" is not UTF-8, or contains the character U+FFFD, which stands for bytes that are not. ` +
+    `The argument "${changed}" is not UTF-8, or contains U+FFFD, the character that replaces invalid bytes. ` +
       "Nothing was done. Give such a value with --file FILE, or with - on standard input, and such a key with --keys json"
   )
   return Effect.andThen(

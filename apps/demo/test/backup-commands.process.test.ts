@@ -142,7 +142,7 @@ describe("a restore", () => {
         [/the sessions and the schedule have \d{7}/, withSection({ sessionBytes: 1_000_000 })],
         [/the state is in other files/, { onDiskBytes: 1 }],
         [/version 7/, withSection({ version: 7 })],
-        [/other Schemas/, withSection({ signatureHash: 1 })],
+        [/different Schemas/, withSection({ signatureHash: 1 })],
         [/is incomplete/, {}, edited((bytes) => bytes.writeDoubleLE(2, state))],
         [/continues after its end/, {}, edited((bytes) => bytes.writeDoubleLE(0, state))],
         [/invalid revision NaN/, {}, edited((bytes) => bytes.writeDoubleLE(Number.NaN, state + 8))],

@@ -111,7 +111,7 @@ scenario("every command of the bundle works without the sources", () =>
     const restored = ["--directory", NodePath.join(root, "restored"), "--node-id", "n1"]
     yield* expectDone(["restore", backup, ...restored, "--member", `n1=${address}`], /node n1 of cluster/)
 
-    // The module has other copies of the core and of Effect than the bundle.
+    // The module has different copies of the core and of Effect than the bundle.
     const exported = [yield* ArchivedApp.fill(root), `${backup}.export`, "--module", ArchivedApp.modulePath]
     yield* expectDone(["archive", "export", ...exported, "--at", "latest"], /^replayed: [1-9]/m)
 

@@ -1,5 +1,5 @@
 /**
- * Nodes that restart at other addresses than those in their log, over real sockets, because the simulated network has
+ * Nodes that restart at different addresses than those in their log, over real sockets, because the simulated network has
  * no addresses.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"

@@ -60,7 +60,7 @@ const inWords = (flight: Flight): string => {
   }
 }
 
-/** Where the paper or the thesis has another name than the code. */
+/** Where the paper or the thesis has a different name than the code. */
 const paperNames: Partial<Record<Flight["message"]["_tag"], string>> = {
   AppendEntriesAccepted: "AppendEntries reply",
   AppendEntriesRejected: "AppendEntries reply",

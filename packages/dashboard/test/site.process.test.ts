@@ -81,7 +81,7 @@ describe("the page", () => {
     )
   )
 
-  it.live("has no other files than scripts, styles and fonts", () =>
+  it.live("has no files other than scripts, styles and fonts", () =>
     Effect.gen(function* () {
       for (const path of [
         "/notes.txt",

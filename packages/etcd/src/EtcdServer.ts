@@ -56,7 +56,7 @@ export interface Options {
   readonly url?: string | undefined
   /** The node's certificate. Clients must present one too, and its role limits them. Default: no encryption. */
   readonly tls?: Tls.TlsFiles | undefined
-  /** Whether it may listen at another address than loopback without `tls`. Default: false. */
+  /** Whether it may listen at an address other than loopback without `tls`. Default: false. */
   readonly insecure?: boolean | undefined
   /**
    * At this limit, the oldest connection that has sent nothing or has no valid certificate is closed; without one, further

@@ -350,7 +350,7 @@ export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable"
 }
 
 /**
- * The write may have taken effect, or may still do so. A read shows it.
+ * The write may have taken effect, or may still do so. Read the state to find out.
  *
  * @category errors
  * @since 0.1.0

@@ -232,7 +232,7 @@ const withTlsHint = (url: string, detail: string): string => {
   if (url.startsWith("http:") && /other side closed|ECONNRESET|socket hang up/.test(detail))
     return `${detail}. If the node uses TLS, write https: instead of http:`
   if (/self-signed certificate|unable to verify/.test(detail))
-    return `${detail}. Name this cluster's authority and your certificate (--tls-ca, --tls-cert, --tls-key)`
+    return `${detail}. Pass this cluster's certificate authority and your certificate (--tls-ca, --tls-cert, --tls-key)`
   return detail
 }
 

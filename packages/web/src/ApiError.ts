@@ -15,7 +15,7 @@ export const ApiError = Schema.TaggedStruct("ApiError", {
   /**
    * The HTTP status. 400, 413, 415: the input is invalid, too large, or not JSON. 401, 403: denied. 409: a constraint of the
    * database is violated. 410: the command has run, but its reply is too large.
-   * 422: the idempotency key was used for another call. 429: over a limit. 500: a failure that a retry does not fix.
+   * 422: the idempotency key was already used for a different call. 429: over a limit. 500: a failure that a retry does not fix.
    * 503: no leader, or overloaded; retry. 504: no result in time. 507: over the quota.
    */
   status: Schema.Int,

@@ -224,7 +224,7 @@ it.effect("a server that stops turns unready, serves on, ends its streams, and f
     yield* arrived.await
     yield* cluster.advance("4 seconds")
     yield* closed
-    expect(yield* readText(events)).toContain("its server stops")
+    expect(yield* readText(events)).toContain("its server is shutting down")
     expect(stopping.pollUnsafe()).toBeUndefined()
     yield* released.open
     expect(yield* Fiber.join(slow)).toEqual({ status: 200, body: 1 })

@@ -17,7 +17,7 @@ import * as UserFlag from "./UserFlag.ts"
 /** The first node of `effect-raft up`. */
 const defaultEndpoint = "http://127.0.0.1:7101"
 
-const endpointsHelp = `By default those in EFFECT_RAFT_ENDPOINT, or ${defaultEndpoint}, the first node of \`effect-raft up\``
+const endpointsHelp = `Defaults to the endpoints in EFFECT_RAFT_ENDPOINT, or ${defaultEndpoint}, the first node of \`effect-raft up\``
 
 const givenEndpoints = Flag.String("endpoint").pipe(
   Flag.withAlias("e"),
@@ -54,7 +54,7 @@ export const httpNodes = {
   clusterId: Flag.String("cluster-id").pipe(
     Flag.withMetavar("ID"),
     Flag.withDescription(
-      "Use only nodes of the cluster with this id, as in `status --json`. By default that in EFFECT_RAFT_CLUSTER_ID, or that of the endpoints, which must agree"
+      "Use only nodes of the cluster with this id, as in `status --json`. Defaults to EFFECT_RAFT_CLUSTER_ID, or else to the id that the endpoints report, which must be the same for all"
     ),
     Flag.withFallbackConfig(Config.String("EFFECT_RAFT_CLUSTER_ID")),
     Flag.filter(Schema.is(ClusterId), () => "32 hexadecimal digits"),
@@ -75,7 +75,7 @@ export const nativeNodes = {
   endpoints: givenEndpoints.pipe(
     Flag.withDescription(
       "The client address of any node, or of several, separated by commas: raft://HOST:PORT " +
-        "(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). By default those in EFFECT_RAFT_ENDPOINT"
+        "(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). Defaults to the endpoints in EFFECT_RAFT_ENDPOINT"
     ),
     Flag.mapTryCatch(
       (text) =>

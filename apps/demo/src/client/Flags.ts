@@ -223,7 +223,7 @@ export const argument = <A>(name: string, read: (text: string) => A) =>
 export const timing = {
   electionTimeoutMillis: millisAtLeast("election-timeout", 20).pipe(
     Flag.withDescription(
-      "How long a follower waits for its leader before it starts an election: at least this time, and less than twice of it; 500 by default"
+      "How long a follower waits for its leader before it starts an election: at least this time, and less than twice as long; 500 by default"
     ),
     Flag.withDefault(500)
   ),

@@ -117,7 +117,7 @@ const read = Effect.fnUntraced(function* (file: string) {
   if (!(yield* fs.exists(file))) return undefined
   return yield* Schema.decodeEffect(SavedPlanJson)(yield* fs.readFileString(file)).pipe(
     Effect.mapError(() =>
-      fail(`${file} is not the plan of a cluster; nothing was changed. Use another directory`)
+      fail(`${file} is not the plan of a cluster; nothing was changed. Use a different directory`)
     )
   )
 })

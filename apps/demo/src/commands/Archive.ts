@@ -26,7 +26,9 @@ import * as Progress from "../client/Progress.ts"
 import * as Table from "../client/Table.ts"
 
 const urlArgument = Argument.String("url").pipe(
-  Argument.withDescription("The archive, as the nodes have it: file:DIRECTORY or s3://BUCKET/PREFIX")
+  Argument.withDescription(
+    "The URL of the archive, as configured on the nodes: file:DIRECTORY or s3://BUCKET/PREFIX"
+  )
 )
 
 const readFlags = {
@@ -46,7 +48,7 @@ const readFlags = {
     Flag.withMetavar("FILE"),
     Flag.withDescription(
       "A module that exports the classes of machines in memory; it is imported, so it must not start the application. " +
-        "May be repeated. A SQL database, the store and workflows need none"
+        "May be repeated. Not needed for a SQL database, the store or workflows"
     ),
     Flag.atLeast(0)
   )
@@ -279,6 +281,6 @@ export const archive = Command.make("archive").pipe(
     "Read the archive of a cluster, which need not be running. " +
       "Exit codes: 0 done; 1 the archive cannot give that time, or the file cannot be written; 2 wrong usage."
   ),
-  Command.withShortDescription("Get the state of any second from an archive"),
+  Command.withShortDescription("Get the state at any point in time from an archive"),
   Command.withSubcommands([list, log, exportCommand])
 )

@@ -20,7 +20,7 @@ export const call = Command.make(
     nodes: EndpointFlags.httpNodes,
     name: Argument.String("name").pipe(Argument.withDescription("The command or query, such as Increment")),
     json: Argument.String("json").pipe(
-      Argument.withDescription("Its payload, as a JSON object; {} by default"),
+      Argument.withDescription("The payload, as a JSON object; {} by default"),
       Argument.withDefault("{}")
     ),
     machine: Flag.String("machine").pipe(
@@ -58,9 +58,9 @@ export const call = Command.make(
 ).pipe(
   Command.withDescription(
     "Call a command or query of any state machine, and print its answer as one line of JSON; null if it has none. " +
-      "The client must be an operator, who passes `allow.operate` of every machine. The payload may have 64 KiB. " +
+      "The client must be an operator, that is, it must pass `allow.operate` of every machine. The payload may have 64 KiB. " +
       "Exit codes: 0 done; 1 the method has failed with an error that it declares, or has thrown; 2 an unknown name, an invalid " +
-      "payload, or this client may not do it; 3 no leader, or during a deploy none that understands the call, and nothing " +
+      "payload, or this client may not do it; 3 there is no leader (or, during a deploy, none that understands the call), and nothing " +
       "has changed; 4 the command may or may not have been applied."
   ),
   Command.withShortDescription("Call a command or query of your state machine"),

@@ -145,7 +145,7 @@ export const get = Command.make(
     ...KeyFlags.keyOrPrefix,
     consistency: Flag.Literals("consistency", ["linearizable", "stale"]).pipe(
       Flag.withDescription(
-        "stale reads the state of the asked node, which may be old; linearizable by default"
+        "stale reads the state of the node that you ask, which may be old; linearizable by default"
       ),
       Flag.withDefault("linearizable")
     ),

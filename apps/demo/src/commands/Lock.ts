@@ -87,12 +87,12 @@ const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: 
 
 const commandHelp =
   "The command gets the signals that this process gets, and decides the exit code. EFFECT_RAFT_FENCING_TOKEN has a number that " +
-  "is higher than that of every holder before: systems that the command changes should refuse a lower one (docs/guides/locks.md). " +
+  "is higher than that of every earlier holder: systems that the command changes should refuse a lower one (docs/guides/locks.md). " +
   "If this process is killed with SIGKILL, the command continues, although others can get the lock. " +
   "In a terminal, signals of this process do not reach what the command has started: it has to stop that itself. "
 
 const codesHelp =
-  "Exit codes: that of the command, if it has exited by itself; 123 the lock was lost, and the command was stopped. " +
+  "Exit codes: the command's own, if it exited by itself; 123 the lock was lost, and the command was stopped. " +
   "The command never ran: 124 the lock was not free within --wait; 126 it cannot be executed; 127 it was not found; " +
   "130 a signal has ended the wait; 125 any other reason."
 

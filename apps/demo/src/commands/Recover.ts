@@ -54,7 +54,7 @@ export const recover = Command.make(
     "Use this only if a majority of the voters is lost for good. It makes one remaining node the only member of a new " +
       "cluster, to which you can add nodes. Acknowledged writes may be lost, and writes that were not acknowledged may take " +
       "effect. Compare the remaining nodes with `effect-raft inspect` first: take the one with the highest last term, and " +
-      "of several the one with the longest log. Revisions and fencing tokens continue above all that the lost cluster has issued. " +
+      "if several have that term, the one with the longest log. Revisions and fencing tokens continue above all that the lost cluster has issued. " +
       "Exit codes: 0 done; 1 the directory is in use or cannot be used; 2 wrong usage."
   ),
   Command.withShortDescription("Continue with one node after a majority was lost")

@@ -58,7 +58,7 @@ const flags = {
   ),
   paused: Flag.Boolean("paused").pipe(
     Flag.withDescription(
-      "Run no job, timer or cron until `effect-raft schedule resume`, as suits a copy for staging. Give it for every member"
+      "Run no job, timer or cron until `effect-raft schedule resume`, which is what a staging copy needs. Give it for every member"
     ),
     Flag.withDefault(false)
   ),

@@ -93,7 +93,7 @@ describe("one node", () => {
         })
         assert.match(
           error.message,
-          /^The entries 1 to 4 give test\/Bank another state than before this start/
+          /^The entries 1 to 4 give test\/Bank a different state than before this start/
         )
       }
       yield* bank.start(n1, Refactored)
@@ -166,7 +166,7 @@ describe.each([
       yield* bank.start(n3, WithFee)
       const reason = yield* bank.failureOf(n3)
       assert.deepInclude(reason, { _tag: "HistoryChanged", machine: "test/Bank" })
-      assert.match(reason.message, /another state than on n[12], n[12], a majority: a handler was edited/)
+      assert.match(reason.message, /a different state than on n[12], n[12], a majority: a handler was edited/)
 
       yield* bank.deposit(1)
       yield* bank.cluster.stop(n3)

@@ -108,7 +108,7 @@ it.effect("a store without signatures, as after the restore of a backup, is chec
       )
     )
     const { message } = yield* Effect.flip(cluster.deploy("n1", WithPrice))
-    assert.include(message, "the snapshot or backup was written with other ones")
+    assert.include(message, "the snapshot or backup was written with different Schemas")
   })
 )
 

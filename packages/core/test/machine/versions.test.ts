@@ -336,7 +336,7 @@ it("a simulation runs the newest version", () => {
   assert.sameMembers([...new Set(answers)], ["0", undefined])
 })
 
-it("a version with another name than the previous one is refused", () => {
+it("a version with a different name than the previous one is refused", () => {
   assert.throws(
     () => StateMachine.Service<never>()("test/Other", { previous: V0 }),
     /all versions need the same name/

@@ -138,7 +138,7 @@ export const emptied: Aim = (drawn) => {
   return { ...plan, faults: [...wipes, ...plan.faults] }
 }
 
-/** One node after the other starts with other members in its options than in its log. */
+/** One node after the other starts with different members in its options than in its log. */
 export const mistold: Aim = (plan) => {
   const rng = diceOf(plan, "mistold")
   const node = () => NodeId.make(`n${rng.within([1, plan.size])}`)

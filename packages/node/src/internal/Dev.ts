@@ -114,8 +114,8 @@ const describeEdit = (error: RaftNode.StartError): string | undefined => {
       return `version ${error.version} of ${error.machine} has changed: ${error.detail}`
     case "HistoryChanged":
       if (error.v8 !== undefined)
-        return `V8 has changed from ${error.v8.other} to ${error.v8.own}, and the log now gives ${error.machine} another state`
-      return `a handler of ${error.machine} was edited, or is not deterministic: the log now gives another state`
+        return `V8 has changed from ${error.v8.other} to ${error.v8.own}, and the log now gives ${error.machine} a different state`
+      return `a handler of ${error.machine} was edited, or is not deterministic: the log now gives a different state`
     case "MigrationChanged":
       return `${error.migration} of ${error.machine} was edited after it was applied`
     case "BinaryTooOld":

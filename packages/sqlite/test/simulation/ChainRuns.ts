@@ -37,7 +37,7 @@ export const run = (plan: Plan, trace = false) => {
   const { links, workload } = ChainWorkload.make()
   let handovers = 0
   const logger = Logger.make(({ message }) => {
-    if (String(message).startsWith("Hands over to")) handovers += 1
+    if (String(message).startsWith("Transferring the leadership to")) handovers += 1
   })
   const report = Simulation.runApplication(
     {

@@ -70,7 +70,7 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
         }
         child.once("exit", () => resume(Effect.void))
         child.kill(signal)
-        // A frozen process takes no other signal than SIGKILL until it resumes.
+        // A frozen process takes no signal other than SIGKILL until it resumes.
         child.kill("SIGCONT")
       })
 

@@ -139,7 +139,7 @@ export const stopAndCompare = Effect.fnUntraced(function* <E>(
   }
   for (const node of nodes.slice(1))
     if (!read(node, hasRowsOf(nodes[0]!)))
-      return yield* fail(`${node.id} has other rows than ${nodes[0]!.id}`)
+      return yield* fail(`${node.id} has different rows than ${nodes[0]!.id}`)
 })
 
 /** In SQL, because reading 1 GB of rows into JavaScript takes several times as long. No column can be NULL. */

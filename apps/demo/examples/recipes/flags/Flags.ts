@@ -4,7 +4,7 @@ import { StateMachine } from "@effect-raft/core"
 
 const Flag = Schema.Struct({ value: Schema.Json, revision: Schema.Int })
 
-/** The flag has another revision than the command expected. */
+/** The flag has a different revision than the command expected. */
 export class Conflict extends Schema.TaggedError<Conflict>()("Conflict", { revision: Schema.Int }) {}
 
 export class Flags extends StateMachine.Service<Flags>()("app/Flags", {

@@ -148,7 +148,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     Effect.andThen(source.awaitApplied),
     Effect.timeout(lastWritesMillis),
     Effect.catch(() =>
-      Effect.logInfo("Writes that are not committed yet are left to the next leader to archive")
+      Effect.logInfo("The next leader will archive the writes that are not committed yet")
     )
   )
   const finish = Effect.gen(function* () {
@@ -164,7 +164,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   yield* Effect.addFinalizer(() =>
     Effect.catch(requests.within(maxDelayMillis, finish), ({ message }) =>
       Effect.logWarning(
-        `This node stops before its last writes are archived, which is left to the next leader: ${message}`
+        `This node is stopping before its last writes are archived. The next leader will archive them: ${message}`
       )
     )
   )

@@ -173,7 +173,7 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     gap ??= { index: expectedIndex, sinceMillis: (found ?? newest ?? end).lastMillis }
     yield* mayNeedBackup.open
     yield* Effect.logWarning(
-      `An object that index ${expectedIndex} needs has disappeared from the archive, which has a gap until the next backup`
+      `An object that index ${expectedIndex} needs has disappeared from the archive. The archive has a gap until the next backup`
     )
     // The marker may be gone too, and the followers would report that they have a different store.
     yield* requests.put(Keys.toMarkerKey(history, node.nodeId), new Uint8Array(1))

@@ -89,7 +89,7 @@ export const exportBackup = Effect.fnUntraced(function* (
       Effect.catchTag("BadObject", Effect.succeed)
     )
     if (!(result instanceof BadObject)) {
-      for (const { detail, key } of bad) yield* Effect.logWarning(`The export did without ${key}: ${detail}`)
+      for (const { detail, key } of bad) yield* Effect.logWarning(`The export skipped ${key}: ${detail}`)
       return result
     }
     bad.push(result)
@@ -210,7 +210,7 @@ const replay = Effect.fnUntraced(
     )
     const { clusterName, groupId, snapshot } = opened.header
     if (snapshot.lastIndex !== backup.lastIndex)
-      return yield* new BadObject({ key: backup.key, detail: "it has another index than its name says" })
+      return yield* new BadObject({ key: backup.key, detail: "its index does not match its name" })
     const { machines, omitted } = yield* selectMachines(options, scanned, snapshot)
     const entries = readEntries(job, "replaying").pipe(
       Stream.map((read) => read.entries),

@@ -110,7 +110,7 @@ export const select = Effect.fnUntraced(function* (
   if (history === undefined || another !== undefined)
     return yield* invalid(
       `The archive has ${name === undefined ? "several histories" : `no history ${name}`}. ` +
-        `Set history (--history) to one of these, of which the last has the newest entry: ${histories.map((each) => each.name).join(", ")}`
+        `Set history (--history) to one of the following (the last one has the newest entry): ${histories.map((each) => each.name).join(", ")}`
     )
   const target: Catalog.Target = at === "latest" ? { index: Catalog.findEnd(history).lastIndex } : at
   const warning = "millis" in target ? ClockWarning.find(history, target.millis) : undefined
@@ -138,7 +138,7 @@ export const readSegment = Effect.fnUntraced(function* (
     catch: (cause) => new BadObject({ key, detail: messageOf(cause) })
   })
   if (Equal.equals(Segment.toName(segment), Keys.parse(key)?.name)) return segment
-  return yield* new BadObject({ key, detail: "it has other entries than its name says" })
+  return yield* new BadObject({ key, detail: "its entries do not match its name" })
 })
 
 export type MachineName = Segment.Segment["machines"][number]

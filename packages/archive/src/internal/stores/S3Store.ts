@@ -41,7 +41,7 @@ const toError = (url: string, key: string, cause: unknown): ObjectStoreError => 
     !["RequestTimeout", "NoSuchUpload"].includes(name)
   return isRefused
     ? misconfigured(
-        `The archive ${url} refused a request: ${problem}. Check the bucket, its region, the credentials and their rights.`
+        `The archive ${url} refused a request: ${problem}. Check the bucket, its region, the credentials and their permissions.`
       )
     : new ObjectStoreError({
         reason: "Unavailable",

@@ -39,7 +39,7 @@ const validateKey = (key: string): Effect.Effect<void, ObjectStoreError> =>
     ? Effect.void
     : Effect.fail(
         misconfigured(
-          `"${key}" is not a key: no name in it may be empty, begin with a dot or have a backslash.`
+          `"${key}" is not a key: its path segments must not be empty, begin with a dot or contain a backslash.`
         )
       )
 

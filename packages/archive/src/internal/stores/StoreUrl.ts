@@ -26,6 +26,6 @@ export const open = Effect.fnUntraced(function* (text: string) {
   const { endpoint, region, ...unknown } = Object.fromEntries(new URLSearchParams(query))
   if (Object.keys(unknown).length > 0) return yield* invalid("has an unknown parameter")
   if (endpoint !== undefined && !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint)))
-    return yield* invalid("has an endpoint that is no http:// or https:// URL")
+    return yield* invalid("has an endpoint that is not an http:// or https:// URL")
   return yield* S3Store.make({ bucket, prefix: `${path}/`.slice(1), endpoint, region })
 })

@@ -66,7 +66,7 @@ export const make = (maxHeldBytes: number) => {
     const options = Requests.rangeOptionsOf(request)
     const first = kv.range(Requests.boundsOf(request), {
       ...options,
-      // In another order than that of keys, no range describes the rest.
+      // In any order other than key order, no range describes the rest.
       complete: options.sortBy !== undefined,
       consistency: request.serializable ? "stale" : "linearizable",
       ...(request.revision > 0 && { revision: Requests.revisionOf(request.revision) })

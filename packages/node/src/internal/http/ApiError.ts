@@ -126,7 +126,7 @@ export const Unavailable = UnavailableBody.pipe(
 export const OutcomeUnknown = apiError(
   504,
   "OutcomeUnknown",
-  "The write may have taken effect, or may still do so. A read shows it.",
+  "The write may have taken effect, or may still do so. Read the state to find out.",
   {
     outcome: Schema.tag("unknown"),
     index: Schema.optionalKey(Schema.Natural),

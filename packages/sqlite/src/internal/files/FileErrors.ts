@@ -11,7 +11,7 @@ const explanations: Readonly<Record<string | number, string>> = {
   ENOSPC: fullDisk,
   EDQUOT: "the disk quota is used up; free space",
   EIO: diskError,
-  5: "another process is writing to the database; end it",
+  5: "another process is writing to the database; stop that process",
   10: diskError,
   13: fullDisk,
   14: "the file cannot be opened; check owner and permissions"

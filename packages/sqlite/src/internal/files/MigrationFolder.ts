@@ -81,11 +81,11 @@ const orderByName = (found: ReadonlyArray<Listed>): ReadonlyArray<Listed> => {
   const numbers = new Set(scripts.map(numberOf))
   const orphan = found.find((each) => isDown(each) && !numbers.has(numberOf(each)))
   if (orphan !== undefined)
-    throw new Error(`${orphan.file} has no up script. Restore that, or delete this file`)
+    throw new Error(`${orphan.file} has no up script. Restore the up script, or delete this file`)
   const unknown = scripts.find(({ file }) => !file.endsWith(".up.sql") && unknownName.test(file))
   if (unknown !== undefined)
     throw new Error(
-      `${unknown.file} looks like a down script or a repeatable script of an unknown tool. Move it out of the folder, or rename it if it is to run once`
+      `${unknown.file} looks like a down script or a repeatable script of an unknown tool. Move it out of the folder, or rename it if it should run once`
     )
   const unnumbered = scripts.find((each) => numberOf(each) === undefined)
   if (unnumbered !== undefined && numbers.size > 1)

@@ -110,7 +110,7 @@ const allocationFor = Effect.fnUntraced(function* (
 })
 
 /**
- * Reuses the file of a retired segment; `undefined` if its header is damaged or it has another size than segments have now.
+ * Reuses the file of a retired segment; `undefined` if its header is damaged or it has a different size than segments have now.
  */
 const renew = (
   directory: LogDirectory,

@@ -38,7 +38,7 @@ export const prepare = (log: OpenLog): Effect.Effect<void> =>
     ? Effect.asVoid(makeNext(log, SegmentHeader.headerBytes))
     : Effect.void
 
-/** A segment of another size than usual does not reuse a file. */
+/** A segment of an unusual size does not reuse a file. */
 const makeNext = (log: OpenLog, neededEnd: number) =>
   Effect.suspend(() => {
     const { directory, owner, segmentBytes } = log

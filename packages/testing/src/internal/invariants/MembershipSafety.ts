@@ -40,7 +40,7 @@ export const membershipSafety = (): Invariant => {
       throw new Violation(
         property,
         nodeId,
-        `it starts with other members than were committed at ${first.index}`
+        `it starts with different members than were committed at ${first.index}`
       )
   }
 

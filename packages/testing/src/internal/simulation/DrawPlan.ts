@@ -389,7 +389,7 @@ const withOutsiders = (plan: Plan): Plan => {
 // --- restarts with other data --------------------------------------------------------------------------
 
 /**
- * In a fifth of the runs each, adds restarts of a node whose options name other members than its log, and restarts with
+ * In a fifth of the runs each, adds restarts of a node whose options name different members than its log, and restarts with
  * an empty disk.
  */
 const withRestarts = (plan: Plan): Plan => {

@@ -32,7 +32,7 @@ export const Fault = Schema.TaggedUnion({
   /** An orderly shutdown and a start. */
   Restart: { node: Victim },
   /**
-   * A restart with options that name other members than the log: the node itself, these, and one that does not exist.
+   * A restart with options that name different members than the log: the node itself, these, and one that does not exist.
    */
   OtherMembers: { node: Victim, members: Nodes },
   /** These disks are replaced by empty ones. Then an operator removes the members and adds them again, if possible. */

@@ -58,7 +58,7 @@ export class SessionModel {
     return kind === "Session" ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
   }
 
-  /** The command that was just admitted has not run, because it was evaluated on another state. */
+  /** The command that was just admitted has not run, because it was evaluated on a different state. */
   forget({ sequence, session }: SessionRecord.Command): void {
     this.sessions.find(({ id }) => id.index === session.index)?.applied.delete(sequence)
   }

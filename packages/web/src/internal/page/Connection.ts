@@ -44,7 +44,7 @@ export const toError = (cause: Cause.Cause<unknown>): unknown => {
   const error = Cause.squash(cause)
   if (Cause.hasInterruptsOnly(cause) || Predicate.isTagged(error, "RpcClientError")) return noReply
   if (Cause.hasFails(cause)) return error
-  const message = `The page may be of another release than the server; reload it. ${String(error)}`
+  const message = `The page may be from a different release than the server; reload it. ${String(error)}`
   return makeError(500, "unknown", message)
 }
 
@@ -66,7 +66,7 @@ const openTimeout = { minMillis: 3_000, maxMillis: 12_000 }
 interface Listeners {
   /** A socket has opened or ended. */
   readonly onChange: () => void
-  /** A socket has another caller than the one before it. Runs before anything is sent on that socket. */
+  /** A socket has a different caller than the one before it. Runs before anything is sent on that socket. */
   readonly onCallerChange: () => void
 }
 

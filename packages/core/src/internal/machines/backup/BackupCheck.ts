@@ -53,7 +53,7 @@ export const checkSignature = (
 ): void => {
   const signature = machine?.signatures()[version]
   if (signature && signatureHash !== undefined && signatureHash !== Signature.hash(signature))
-    throw new Error(`it was written with other Schemas for version ${version} of ${name}`)
+    throw new Error(`it was written with different Schemas for version ${version} of ${name}`)
 }
 
 const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {

@@ -118,7 +118,7 @@ export const open = <E, R>(
         return contents
       }
       if (readTotal(contents) !== contentsBytes)
-        return yield* damaged(atByte, "its end has another total length than its contents")
+        return yield* damaged(atByte, "the total length recorded at its end does not match its contents")
       if (yield* source.hasMore)
         return yield* damaged(source.atByte(), "there are further bytes after its end")
       return undefined

@@ -27,7 +27,7 @@ import { checkSignature } from "./BackupCheck.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import { findDifference } from "../checks/DigestComparison.ts"
 
-/** A state machine has thrown at `index`, or has another state there than the cluster had. */
+/** A state machine has thrown at `index`, or has a different state there than the cluster had. */
 class ReplayFailed extends Schema.TaggedError<ReplayFailed>()("ReplayFailed", {
   index: Schema.Natural,
   detail: Schema.String

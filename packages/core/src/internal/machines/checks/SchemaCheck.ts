@@ -1,6 +1,6 @@
 /**
  * Checks at startup that the stored data belongs to the node's state machines. A machine whose Schemas were changed without a
- * new version would fail on old entries, or compute other digests than its peers. A machine that is missing would be left out
+ * new version would fail on old entries, or compute different digests than its peers. A machine that is missing would be left out
  * of the next snapshot. The store's identity has the signatures with which the node last ran.
  */
 import * as Effect from "effect/Effect"
@@ -147,7 +147,7 @@ const describeMissing = (
   )
   return (
     `it has data of the state machine ${names.join(", ")}, but this node runs ${machines.map(({ name }) => name).join(", ")}. ` +
-    "The data is intact. Use another directory, or add the machine to the node's list. To delete a machine for good, start " +
+    "The data is intact. Use a different directory, or add the machine to the node's list. To delete a machine for good, start " +
     "with it, and run effect-raft machine remove NAME"
   )
 }
@@ -188,7 +188,7 @@ const checkSchemas = (
     : new IncompatibleSchema({
         machine: name,
         version: section.version,
-        detail: "the snapshot or backup was written with other ones"
+        detail: "the snapshot or backup was written with different Schemas"
       })
 }
 

@@ -263,7 +263,7 @@ export const open = Effect.fnUntraced(function* (
   const owner = disk.position?.meta.machines?.[0]?.name ?? machine.name
   if (owner !== machine.name) {
     const detail =
-      `it has the files of the state machine ${owner}, but this node runs ${machine.name}. Use another directory. ` +
+      `it has the files of the state machine ${owner}, but this node runs ${machine.name}. Use a different directory. ` +
       `If ${owner} was removed from the cluster, delete the files in ${directory} whose names begin with "state"`
     return yield* new InvalidOptions({ option: "directory", detail })
   }

@@ -245,7 +245,7 @@ const admitOverQuota = (definition: AnyDefinition, command: string, meta: Handle
   return meta
 }
 
-/** Each release of a state on disk may have other Schemas. It only must not be taken for a state in memory. */
+/** Each release of a state on disk may have different Schemas. It only must not be taken for a state in memory. */
 const diskSignature: Signature.Signature = { state: "a state on disk" }
 
 /** Queries and streams are not replicated, so they may change within a version. */

@@ -112,7 +112,7 @@ const checkPreviousJobs = (name: string, { jobs = {}, previous }: AnyDefinition)
     const path = Variants.findBreakingChange(earlier, later)
     if (path !== undefined)
       throw new Error(
-        `${problem}: ${path} differs. Add only optional fields, or keep the job and add one with another name`
+        `${problem}: ${path} differs. Add only optional fields, or keep the job and add one with a different name`
       )
   }
 }
@@ -125,7 +125,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
   if (previousName !== name)
     throw new Error(`${name}: the previous version is named ${previousName}; all versions need the same name`)
   if (previous === undefined && migrate !== undefined)
-    throw new Error(`${name}: migrate needs a previous version`)
+    throw new Error(`${name}: migrate needs a previous version. Set previous to the class of that version, or remove migrate`)
   if (version !== undefined && previous !== undefined)
     throw new Error(`${name}: give version or previous, not both; the version is that of previous plus one`)
   if (version !== undefined && !(Number.isInteger(version) && version >= 0 && version <= maxFirstVersion))
@@ -166,10 +166,10 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
       )
     if (tag === "state")
       throw new Error(
-        `${name}: every machine has a method "${tag}"; use another name for the command or query`
+        `${name}: every machine has a method "${tag}"; use a different name for the command or query`
       )
     if (methods.filter(([other]) => other === tag).length > 1)
-      throw new Error(`${name}: "${tag}" names more than one command, job, query or stream; use two names`)
+      throw new Error(`${name}: "${tag}" names more than one command, job, query or stream; give each its own name`)
     if ("_tag" in Codecs.payloadOf(schemas).fields)
       throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
   }

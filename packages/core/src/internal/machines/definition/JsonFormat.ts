@@ -1,6 +1,6 @@
 /**
  * The payloads, replies and answers of a machine on disk are their Schema's JSON. Such a machine has no versions, so the reader
- * may have other Schemas than the writer. JSON names its fields and types, where the binary format would be misread.
+ * may have different Schemas than the writer. JSON names its fields and types, where the binary format would be misread.
  */
 import { identity, memoize } from "effect/Function"
 import * as Predicate from "effect/Predicate"

@@ -117,7 +117,7 @@ export const checkActive = (machine: Machine, active: number, call: Tagged): Ver
   return needed > active ? new VersionNotActive({ needed, current: active }) : undefined
 }
 
-/** A call with the tag by which `version` knows it; `undefined` if that version lacks the method, or has other Schemas. */
+/** A call with the tag by which `version` knows it; `undefined` if that version lacks the method, or has different Schemas. */
 export const callAt = (machine: Machine, version: number, call: Tagged): Tagged | undefined => {
   const { _tag } = call
   const variant = findVariant(machine, call)

@@ -81,10 +81,10 @@ const decideHistory = Effect.fnUntraced(function* ({ recovered }: LogStore, opti
   if (!SchemaCheck.hasData(recovered) && options.membership.voters.length > 0) return "None" as const
   if (options.acceptHistory !== true) return "Check" as const
   if (recovered.identity?.hasAcceptedHistory === true) {
-    yield* Effect.logWarning("acceptHistory is ignored, because it holds for one start only. Remove it")
+    yield* Effect.logWarning("acceptHistory is ignored, because it applies to one start only. Remove it")
     return "Check" as const
   }
-  yield* Effect.logWarning("acceptHistory: this start accepts whatever state its handlers make of the log")
+  yield* Effect.logWarning("acceptHistory: this start accepts whatever state its handlers compute from the log")
   return "Accept" as const
 })
 

@@ -24,7 +24,7 @@ export const done = { _tag: "Done" } as const
 /** No effect: the entry's item or machine is gone, its timer is not due, or the files of a state on disk already have the entry. */
 export const ignored = { _tag: "Ignored" } as const
 
-/** No effect: the command was evaluated on another state. No caller sees this, because the leader evaluates it again. */
+/** No effect: the command was evaluated on a different state. No caller sees this, because the leader evaluates it again. */
 export const stale = { _tag: "Stale" } as const
 
 /** Narrows the reply for an entry that this node has applied. The reply to a forwarded proposal arrives as bytes instead. */

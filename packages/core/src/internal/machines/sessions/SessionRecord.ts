@@ -70,7 +70,7 @@ export const SessionAnswer = Schema.TaggedUnion({
   Done: {},
   /** Not applied: the session was closed, has expired, or never existed. */
   Expired: {},
-  /** Not applied: the entry is of another term than the command's token. */
+  /** Not applied: the entry is from a different term than the command's token. */
   StaleToken: { term: Term },
   /** Not applied by this entry: the client has already acknowledged the commands below this number. */
   Acknowledged: { acknowledgedBelow: Schema.Natural },

@@ -1,6 +1,6 @@
 /**
  * Keeps half of a surrogate pair in a snapshot. A handler makes one with `"😀".slice(0, 1)`, and `SchemaBinary` writes
- * UTF-8, which replaces it with U+FFFD. A restored node would have another state than the others, and two keys could
+ * UTF-8, which replaces it with U+FFFD. A restored node would have a different state than the others, and two keys could
  * become one.
  *
  * A transformation of every string is slow, so only a value whose bytes contain U+FFFD is encoded again, with escapes.

@@ -33,7 +33,7 @@ export const describeLostLog = ({ acknowledged, peer }: PeerLostEntries): string
 export const describeCandidateClock = ({ aheadMillis, candidate, granted }: CandidateClockAhead): string =>
   `The clock of ${candidate} is ${formatSkew(aheadMillis / 1000)} ahead of this node's clock and log. ` +
   (granted
-    ? "This node votes for it all the same, because no other leader was elected. If that clock is wrong, timers fire early"
+    ? "This node votes for it anyway, because no other leader was elected. If that clock is wrong, timers fire early"
     : "This node refuses to vote for it. Check both clocks")
 
 /** Logs why a leader has stepped down: as a warning if it has noticed a fault. */

@@ -85,7 +85,7 @@ export class InvalidReply extends Schema.TaggedError<InvalidReply>()("InvalidRep
 }) {
   override get message() {
     const what = this.isApplied ? "took effect, but its reply" : "had no effect, and its error"
-    return `The command ${this.command} ${what} does not match this caller's Schema: ${this.detail}. Give the caller the leader's release, and keep a new field of a reply optional for one release`
+    return `The command ${this.command} ${what} does not match this caller's Schema: ${this.detail}. Run the same release on the caller as on the leader. When you add a field to a reply, keep it optional for one release`
   }
 
   get outcome(): Outcome {

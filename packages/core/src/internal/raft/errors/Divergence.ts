@@ -23,7 +23,7 @@ export const describeCause = (v8: V8Difference | undefined): string =>
 const majoritySteps = [
   "Leave those nodes running as they are: their state is the cluster's, even if an edited handler has made it, and a rollback of one can end the quorum",
   "Start this node with their binary and version of Node.js",
-  "If it had those already, or stops again, its saved state is wrong or damaged: remove it from the cluster and add it again with an empty directory"
+  "If it already ran with those, or if it stops again, its saved state is wrong or damaged: remove it from the cluster and add it again with an empty directory"
 ]
 
 /**
@@ -58,7 +58,7 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
         `${finding}, and no majority has confirmed either: ${databaseCause}`,
         "Leave the running nodes as they are, and keep all directories",
         "Start all nodes that are down at the same time, this one too, with the version of Node.js of the running ones",
-        "Follow the message of the node that then differs from the majority and stops"
+        "The node that differs from the majority then stops. Follow the instructions in its message"
       )
     return withSteps(
       `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority: ${describeCause(this.v8)}`,
@@ -76,7 +76,7 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
 }
 
 /**
- * The node did not start, because its handlers make another state of the log than before, or than those of its peers.
+ * The node did not start, because its handlers compute a different state from the log than they did before, or than its peers do.
  *
  * @category errors
  * @since 0.1.0
@@ -94,7 +94,7 @@ export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("Histor
   v8: Schema.optional(V8Difference)
 }) {
   override get message() {
-    const finding = `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} another state than`
+    const finding = `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} a different state than`
     const cause = describeCause(this.v8)
     const others = this.others.join(", ")
     if (this.isOutvoted) return withSteps(`${finding} on ${others}, a majority: ${cause}`, ...majoritySteps)

@@ -53,7 +53,7 @@ export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>
 }
 
 /**
- * The caller has used the `idempotencyKey` for another command or another payload. This call had no effect.
+ * The caller has used the `idempotencyKey` for a different command or payload. This call had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -63,7 +63,7 @@ export class IdempotencyKeyReused extends Schema.TaggedError<IdempotencyKeyReuse
   {}
 ) {
   override get message() {
-    return "The idempotency key was already used for another command or payload. Use a new key for each call, and the same one only for its retries"
+    return "The idempotency key was already used for a different command or payload. Use a new key for each call, and the same one only for its retries"
   }
 
   get outcome(): Outcome {
@@ -88,7 +88,7 @@ export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
   term: Term
 }) {
   override get message() {
-    return `The command was not applied: its fencing token is ${this.token}, but the leader of term ${this.term} is in office`
+    return `The command was not applied: its fencing token is ${this.token}, but the current leader's term is ${this.term}`
   }
 
   get outcome(): Outcome {

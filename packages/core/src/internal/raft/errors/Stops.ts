@@ -39,7 +39,7 @@ export class StorageFailure extends Schema.TaggedError<StorageFailure>()("Storag
     const cause = `The node stopped because its storage failed: ${this.detail}`
     return hasSteps(cause)
       ? cause
-      : withSteps(cause, "Remove that cause, and keep the directory as it is", "Start the node again")
+      : withSteps(cause, "Fix that cause, and keep the directory as it is", "Start the node again")
   }
 
   get outcome(): Outcome {

@@ -67,7 +67,7 @@ export const Section = Schema.Struct({
   itemCounts: Schema.optionalKey(
     Schema.Struct({ Pending: Schema.Natural, Failed: Schema.Natural, Cron: Schema.Natural })
   ),
-  /** The hash of that version's Schemas, so that a backup is not read with other ones. Absent for an imported state. */
+  /** The hash of that version's Schemas, so that a backup is not read with different ones. Absent for an imported state. */
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** Only for a state on disk. */
   stateName: Schema.optionalKey(StateName),

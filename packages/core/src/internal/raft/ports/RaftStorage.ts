@@ -214,10 +214,10 @@ export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignSto
   override get message() {
     const [wanted, stored] = [groupCountOf(this.expected.groupId), groupCountOf(this.found.groupId)]
     if (wanted !== undefined && stored !== undefined && wanted !== stored)
-      return `${this.location} holds the data of group ${this.found.groupId}, but the node was started with ${wanted} groups; nothing was changed. The number of groups cannot change: set the count to ${stored}, or name another directory`
+      return `${this.location} holds the data of group ${this.found.groupId}, but the node was started with ${wanted} groups; nothing was changed. The number of groups cannot change: set the count to ${stored}, or use a different directory`
     const show = (owner: StoreOwner) =>
       `node ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`
-    return `${this.location} holds the data of ${show(this.found)}, not of ${show(this.expected)}; nothing was changed. Name another directory, or start that node`
+    return `${this.location} holds the data of ${show(this.found)}, not of ${show(this.expected)}; nothing was changed. Use a different directory, or start that node`
   }
 }
 

@@ -150,7 +150,7 @@ export const replayDifferences = Metric.counter("raft_replay_differences_total",
 })
 
 export const stateDifferences = Metric.counter("raft_state_differences_total", {
-  description: "Members with another state than this node at the same index",
+  description: "Members with a different state than this node at the same index",
   incremental: true
 })
 

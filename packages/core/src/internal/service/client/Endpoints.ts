@@ -53,7 +53,7 @@ export class Endpoints {
     return endpoint
   }
 
-  /** Another configured endpoint than this one, a different one each time; `undefined` if there is none. */
+  /** A configured endpoint other than this one, a different one each time; `undefined` if there is none. */
   otherThan(endpoint: string): string | undefined {
     const others = this.configured.filter((configured) => configured !== endpoint)
     return others[this.alternatives++ % others.length]

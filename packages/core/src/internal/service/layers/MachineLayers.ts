@@ -34,7 +34,7 @@ export interface Internals<Methods> {
   readonly machine: Machine
   readonly makeMethods: (channel: Channel) => Methods
   /**
-   * For a tool that has another copy of the core and of Effect than the class. A replica recognizes the errors of its machine
+   * For a tool that has a different copy of the core and of Effect than the class. A replica recognizes the errors of its machine
    * by their classes, so it must come from the same copy.
    */
   readonly makeReplica: typeof Replica.make

@@ -281,7 +281,7 @@ export interface SessionRequest extends WithTraceParent {
 }
 
 /**
- * Wait until the leader is another node than `otherThan`, which does not respond. The answer is the address of that
+ * Wait until the leader is a node other than `otherThan`, which does not respond. The answer is the address of that
  * leader for clients, in UTF-8, or empty if the answering node is the leader.
  */
 export interface AwaitLeaderRequest {
