@@ -65,6 +65,17 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
  * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`, where all but the bucket is optional, needs the package
  *   `@aws-sdk/client-s3`, which finds the credentials. An object can have up to 78 GiB.
  *
+ * @example
+ * ```ts
+ * import { ObjectStore } from "@effect-raft/archive"
+ * import { Effect } from "effect"
+ *
+ * const objects = Effect.gen(function* () {
+ *   const store = yield* ObjectStore.open("s3://backups/shop?region=eu-central-1")
+ *   return yield* store.list("")
+ * }).pipe(Effect.scoped)
+ * ```
+ *
  * @category constructors
  * @since 0.1.0
  */

@@ -64,6 +64,14 @@ export const anonymous: Caller = { kind: "client", id: null }
  * A user whom your application has authenticated; `null` for a visitor. Calls fail with `AccessDenied` if the id is empty, too
  * long or not well-formed Unicode.
  *
+ * @example
+ * ```ts
+ * import { Caller } from "@effect-raft/core"
+ *
+ * const loggedIn = Caller.web("user-42")
+ * const visitor = Caller.web(null)
+ * ```
+ *
  * @category constructors
  * @since 0.1.0
  */

@@ -28,6 +28,14 @@ const utf8 = new TextEncoder()
  * The index of a key's group, from 0 to `count - 1`: the unsigned CRC-32 (IEEE, as in zlib) of its bytes, modulo `count`. A
  * string is encoded as UTF-8. This never changes, and in Python it is `zlib.crc32(key.encode()) % count`.
  *
+ * @example
+ * ```ts
+ * import { Groups } from "@effect-raft/core"
+ *
+ * // The id of the group, out of four, that holds this customer.
+ * const groupId = Groups.idOf(Groups.indexOf("customer-42", 4), 4)
+ * ```
+ *
  * @category functions
  * @since 0.1.0
  */

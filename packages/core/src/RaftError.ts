@@ -64,6 +64,29 @@ export { RaftErrorReason } from "./internal/raft/errors/Reason.ts"
 /**
  * The error of all calls. `reason` says what has happened, and `outcome` whether the command may have taken effect.
  *
+ * @example
+ * ```ts
+ * import { Effect, Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const increment = Effect.gen(function* () {
+ *   const counter = yield* Counter
+ *   yield* counter.Increment()
+ * }).pipe(
+ *   Effect.catchTag("RaftError", (error) =>
+ *     error.outcome === "unknown"
+ *       ? Effect.logWarning(`The counter may have been incremented: ${error.message}`)
+ *       : Effect.fail(error)
+ *   )
+ * )
+ * ```
+ *
  * @category errors
  * @since 0.1.0
  */

@@ -203,6 +203,23 @@ type WithNode<Self> = Self extends unknown ? Self | RaftNode.Of<Self> : never
  * A machine that is added to the list of a running cluster is created when every member has it. A node does not start on data
  * of a machine that its list lacks: remove that first, with `RaftNode.removeMachine`.
  *
+ * @example
+ * ```ts
+ * import { Layer, Schema } from "effect"
+ * import { RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * // Provide TcpTransport.layer and FileStorage.layer instead to use the network and the disk.
+ * const node = StateMachine.layer([Counter], { nodeId: "n1", members: { n1: "n1" } }).pipe(
+ *   Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
+ * )
+ * ```
+ *
  * @category layers
  * @since 0.1.0
  */
@@ -217,6 +234,24 @@ export const layer = <const M extends Machines>(
  * any clock. A call dies if a handler in memory reads a clock, takes a random number, mutates the state or returns one that the Schema
  * rejects.
  *
+ * @example
+ * ```ts
+ * import { Effect, Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const program = Effect.gen(function* () {
+ *   const counter = yield* Counter
+ *   yield* counter.Increment()
+ *   return yield* counter.state() // 1
+ * }).pipe(Effect.provide(StateMachine.layerMemory([Counter])))
+ * ```
+ *
  * @category layers
  * @since 0.1.0
  */
@@ -225,6 +260,23 @@ export const layerMemory = <const M extends Machines>(machines: M): Layer.Layer<
 
 /**
  * Connects to some machines of a cluster, over the transport that it is provided with. `NodeRaft.layerClient` provides TCP.
+ *
+ * @example
+ * ```ts
+ * import { Layer, Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { TcpClientTransport } from "@effect-raft/transport-tcp"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const client = StateMachine.layerClient([Counter], { endpoints: ["127.0.0.1:7201", "127.0.0.1:7202"] }).pipe(
+ *   Layer.provide(TcpClientTransport.layer())
+ * )
+ * ```
  *
  * @category layers
  * @since 0.1.0

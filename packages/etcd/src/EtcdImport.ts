@@ -58,6 +58,19 @@ const maxPageKeys = 10_000
  * Reads all keys, with their revisions, versions and leases, and returns the bytes of a backup. Writes after the revision
  * are not in it, nor are history, users and roles.
  *
+ * @example
+ * ```ts
+ * import { EtcdClient, EtcdImport } from "@effect-raft/etcd"
+ * import { Effect, FileSystem, Stream } from "effect"
+ *
+ * const program = Effect.gen(function* () {
+ *   const fs = yield* FileSystem.FileSystem
+ *   const etcd = yield* EtcdClient.make({ endpoint: "127.0.0.1:2379" })
+ *   const { backup } = yield* EtcdImport.read(etcd)
+ *   yield* Stream.run(backup, fs.sink("etcd.backup"))
+ * }).pipe(Effect.scoped)
+ * ```
+ *
  * @category functions
  * @since 0.1.0
  */

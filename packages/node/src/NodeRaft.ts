@@ -279,6 +279,29 @@ interface Connectable<Self, Own> {
  * Connects to a cluster from a process that is not a node. Takes the class of a state machine or a list of them with {@link ClientOptions},
  * or that of a `Groups.Service` with its options. `endpoints` are the nodes' addresses for `clients`.
  *
+ * @example
+ * ```ts
+ * import { Effect, Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { NodeRaft } from "@effect-raft/node"
+ * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const program = Effect.gen(function* () {
+ *   const counter = yield* Counter
+ *   yield* counter.Increment()
+ * })
+ *
+ * // The addresses that the nodes have as their option `clients`.
+ * const client = NodeRaft.layerClient(Counter, { endpoints: ["127.0.0.1:7201", "127.0.0.1:7202"] })
+ * NodeRuntime.runMain(Effect.provide(program, client))
+ * ```
+ *
  * @category layers
  * @since 0.1.0
  */
@@ -324,6 +347,25 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
  * while its clients are still connected; under
  * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
  * for example of its disk or of any state machine, also during that shutdown, so that the process exits and can be restarted.
+ *
+ * @example
+ * ```ts
+ * import { Effect, Layer, Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { NodeRaft } from "@effect-raft/node"
+ * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const CountStarts = Layer.effectDiscard(Counter.use((counter) => Effect.orDie(counter.Increment())))
+ *
+ * // With provideMerge, the node stays visible to launch.
+ * NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(CountStarts, NodeRaft.layerDev(Counter))))
+ * ```
  *
  * @category running
  * @since 0.1.0

@@ -17,6 +17,14 @@ import * as Sqlite from "./internal/sql/Sqlite.ts"
  *
  * Fails with `DamagedStore`, or with `IoFailed` if the file cannot be read or this runtime has no suitable SQLite.
  *
+ * @example
+ * ```ts
+ * import { SqlAdmin } from "@effect-raft/sqlite"
+ * import { FileAdmin } from "@effect-raft/storage-file"
+ *
+ * const report = FileAdmin.inspect("data/n1", { verifyState: SqlAdmin.verify("data/n1") })
+ * ```
+ *
  * @category functions
  * @since 0.1.0
  */

@@ -283,6 +283,16 @@ export const toDrizzleClient = (sql: ReadSql): object => Drizzle.makeClient(sql)
  * only clients run, the list is empty. Throws if the folder is missing or empty, disagrees with its journal, or has a
  * migration in code or what looks like the down script of another tool.
  *
+ * @example
+ * ```ts
+ * import { SqlMachine } from "@effect-raft/sqlite"
+ *
+ * class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
+ *   migrations: SqlMachine.readMigrations(new URL("./migrations", import.meta.url)),
+ *   commands: {}
+ * }) {}
+ * ```
+ *
  * @category constructors
  * @since 0.1.0
  */

@@ -78,6 +78,14 @@ export const restore = <E, R>(
  *
  * For development: a member of a real cluster must not start again without its votes and its log.
  *
+ * @example
+ * ```ts
+ * import { FileAdmin } from "@effect-raft/storage-file"
+ * import { Effect } from "effect"
+ *
+ * const program = Effect.flatMap(FileAdmin.moveAside("./data/n1"), (path) => Effect.log(`The old data is in ${path}`))
+ * ```
+ *
  * @category functions
  * @since 0.1.0
  */

@@ -177,6 +177,22 @@ type Versions<M extends Machines> = Version<M> | ReadonlyArray<Version<M>>
 /**
  * A condition that is checked on every node after every command of this machine. The test fails if it returns `false` or throws.
  *
+ * @example
+ * ```ts
+ * import { StateMachine } from "@effect-raft/core"
+ * import { RaftTest } from "@effect-raft/testing"
+ * import { Schema } from "effect"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const neverNegative = RaftTest.invariant(Counter, (total) => total >= 0)
+ * const cluster = RaftTest.make(Counter, { invariants: [neverNegative] })
+ * ```
+ *
  * @category constructors
  * @since 0.1.0
  */

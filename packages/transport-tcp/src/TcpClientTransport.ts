@@ -83,6 +83,15 @@ export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport> =
 /**
  * The transport with certificates on both ends, as between nodes (docs/guides/tls.md).
  *
+ * @example
+ * ```ts
+ * import { TcpClientTransport } from "@effect-raft/transport-tcp"
+ *
+ * const transport = TcpClientTransport.layerTls({
+ *   tls: { certificateFile: "tls/client.crt", keyFile: "tls/client.key", authorityFile: "tls/ca.crt" }
+ * })
+ * ```
+ *
  * @category layers
  * @since 0.1.0
  */

@@ -72,6 +72,20 @@ type Queries<Id extends string, All> = {
  * The response is the success as JSON, or 204 if there is none. A declared error has its `httpApiStatus` annotation as its
  * status; by default 409 for a command, and 404 for a query. Any other failure is an `ApiError`.
  *
+ * @example
+ * ```ts
+ * import { MachineHttp } from "@effect-raft/web"
+ * import { Schema } from "effect"
+ * import { HttpApi } from "effect/http-api"
+ *
+ * const contract = {
+ *   commands: { Add: { payload: { title: Schema.String } } },
+ *   queries: { Titles: { success: Schema.Array(Schema.String) } }
+ * }
+ *
+ * const Api = HttpApi.make("todos").add(MachineHttp.group("todos", contract))
+ * ```
+ *
  * @category constructors
  * @since 0.1.0
  */

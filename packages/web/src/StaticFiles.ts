@@ -75,6 +75,16 @@ const prepareFile = Effect.fnUntraced(function* (
  * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. The path of a folder
  * gets its `index.html`. Source maps (`*.map`) are not served. There are no range requests, so put videos elsewhere.
  *
+ * @example
+ * ```ts
+ * import { StaticFiles, WebServer } from "@effect-raft/web"
+ * import { Layer } from "effect"
+ * import { HttpRouter } from "effect/http"
+ *
+ * const Page = StaticFiles.layer({ root: "dist" })
+ * const Server = HttpRouter.serve(Page).pipe(Layer.provide(WebServer.layer({ port: 3000 })))
+ * ```
+ *
  * @category layers
  * @since 0.1.0
  */

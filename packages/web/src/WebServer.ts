@@ -215,6 +215,16 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * as long, must average 500 bytes a second, and may take five minutes.
  * Pipelined requests run one at a time, and more than 16 that wait close their connection.
  *
+ * @example
+ * ```ts
+ * import { WebServer } from "@effect-raft/web"
+ * import { Layer } from "effect"
+ * import { HttpRouter, HttpServerResponse } from "effect/http"
+ *
+ * const Routes = HttpRouter.add("GET", "/hello", HttpServerResponse.text("Hello"))
+ * const Server = HttpRouter.serve(Routes).pipe(Layer.provide(WebServer.layer({ port: 3000 })))
+ * ```
+ *
  * @category layers
  * @since 0.1.0
  */

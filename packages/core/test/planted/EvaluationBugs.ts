@@ -9,7 +9,8 @@ export const evaluationBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "an evaluation is replayed without a check of the evaluated state",
     seed: 12,
-    claim: "an entry has no effect on a different state than it was evaluated on (docs/decisions/evaluation.md)",
+    claim:
+      "an entry has no effect on a different state than it was evaluated on (docs/decisions/evaluation.md)",
     file: "machines/database/EvaluatedCommand.ts",
     find: "const isSameState = reader.natural() === current[0] && reader.natural() === current[1]",
     replace: "const isSameState = current.every(() => Number.isFinite(reader.natural()))",

@@ -102,7 +102,10 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
   return handlers
 }
 
-const expired = Errors.make(503, "The live query has expired, or its server is shutting down. Subscribe again.")
+const expired = Errors.make(
+  503,
+  "The live query has expired, or its server is shutting down. Subscribe again."
+)
 
 const toIncomplete = () => Errors.make(400, "The body is missing or incomplete; expected a JSON object")
 

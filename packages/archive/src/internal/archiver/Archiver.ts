@@ -147,9 +147,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   const awaitLastWrites = node.catchUp.pipe(
     Effect.andThen(source.awaitApplied),
     Effect.timeout(lastWritesMillis),
-    Effect.catch(() =>
-      Effect.logInfo("The next leader will archive the writes that are not committed yet")
-    )
+    Effect.catch(() => Effect.logInfo("The next leader will archive the writes that are not committed yet"))
   )
   const finish = Effect.gen(function* () {
     // The node's ports stay open for a while, and even a follower may still be elected. Nobody would archive its writes.

@@ -65,6 +65,22 @@ export interface Exported {
  * an earlier backup takes its place, with a warning. If that very state cannot be reached, it fails with an `ArchiveError` that
  * names the nearest times. A `StorageError` concerns `directory`.
  *
+ * @example
+ * ```ts
+ * import { Archive, ObjectStore } from "@effect-raft/archive"
+ * import { KvMachine } from "@effect-raft/kv/KvMachine"
+ * import { Effect, FileSystem, Stream } from "effect"
+ * import * as Digest from "effect/crypto/Digest"
+ *
+ * const program = Effect.gen(function* () {
+ *   const fs = yield* FileSystem.FileSystem
+ *   const store = yield* ObjectStore.open("file:/mnt/archive/store")
+ *   const at = { millis: Date.parse("2026-03-01T14:30:00Z") }
+ *   const exported = yield* Archive.export(store, { at, machines: [KvMachine] })
+ *   yield* Stream.run(exported.bytes, fs.sink("store.backup"))
+ * }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
+ * ```
+ *
  * @category reading
  * @since 0.1.0
  */

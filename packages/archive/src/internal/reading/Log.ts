@@ -26,6 +26,18 @@ export interface LogLine extends EntrySummary.EntrySummary {
  * The entries that are at most `within` (default: 1 minute) before or after `at`, without the nodes' housekeeping. A command
  * that was retried may be listed twice, although it took effect once. A gap among them is logged as a warning.
  *
+ * @example
+ * ```ts
+ * import { Archive, ObjectStore } from "@effect-raft/archive"
+ * import { Console, Effect, Stream } from "effect"
+ *
+ * const program = Effect.gen(function* () {
+ *   const store = yield* ObjectStore.open("file:/mnt/archive/shop")
+ *   const at = { millis: Date.parse("2026-03-01T14:30:00Z") }
+ *   yield* Stream.runForEach(Archive.log(store, { at, within: "5 minutes" }), (line) => Console.log(line))
+ * }).pipe(Effect.scoped)
+ * ```
+ *
  * @category reading
  * @since 0.1.0
  */

@@ -66,6 +66,19 @@ const readHistories = Effect.fnUntraced(function* (store: ObjectStore.Service) {
  * The histories of an archive; the one with the newest entry comes last. Reads only the names, and the few segments
  * that overlap, so it does not check for damage.
  *
+ * @example
+ * ```ts
+ * import { Archive, ObjectStore } from "@effect-raft/archive"
+ * import { Console, Effect } from "effect"
+ *
+ * const program = Effect.gen(function* () {
+ *   const store = yield* ObjectStore.open("file:/mnt/archive/shop")
+ *   for (const history of yield* Archive.list(store)) {
+ *     yield* Console.log(history.name, history.ranges)
+ *   }
+ * }).pipe(Effect.scoped)
+ * ```
+ *
  * @category reading
  * @since 0.1.0
  */

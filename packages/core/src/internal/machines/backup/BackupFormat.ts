@@ -94,6 +94,19 @@ export interface Backup<E> {
 /**
  * Reads and verifies the header of a backup. The contents can be read afterwards.
  *
+ * @example
+ * ```ts
+ * import { Backup } from "@effect-raft/core"
+ * import { Effect, FileSystem } from "effect"
+ * import * as Digest from "effect/crypto/Digest"
+ *
+ * const header = Effect.gen(function* () {
+ *   const fs = yield* FileSystem.FileSystem
+ *   const backup = yield* Backup.open(fs.stream("shop.backup"))
+ *   return backup.header
+ * }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
+ * ```
+ *
  * @category functions
  * @since 0.1.0
  */

@@ -133,7 +133,9 @@ export const make = Effect.fnUntraced(function* (options: {
       if (!leads(commands[0]!.term) || !releases.withOtherApi().includes(voter)) continue
       handovers += 1
       lastMillis = nowMillis()
-      yield* Effect.logInfo(`Transferring the leadership to ${voter}, because a command of ${machine.name} needs the release on that node`)
+      yield* Effect.logInfo(
+        `Transferring the leadership to ${voter}, because a command of ${machine.name} needs the release on that node`
+      )
       yield* Effect.catch(transferLeadership(voter), ({ message }) => Effect.logWarning(message))
     }
   })

@@ -125,7 +125,9 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
   if (previousName !== name)
     throw new Error(`${name}: the previous version is named ${previousName}; all versions need the same name`)
   if (previous === undefined && migrate !== undefined)
-    throw new Error(`${name}: migrate needs a previous version. Set previous to the class of that version, or remove migrate`)
+    throw new Error(
+      `${name}: migrate needs a previous version. Set previous to the class of that version, or remove migrate`
+    )
   if (version !== undefined && previous !== undefined)
     throw new Error(`${name}: give version or previous, not both; the version is that of previous plus one`)
   if (version !== undefined && !(Number.isInteger(version) && version >= 0 && version <= maxFirstVersion))
@@ -169,7 +171,9 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
         `${name}: every machine has a method "${tag}"; use a different name for the command or query`
       )
     if (methods.filter(([other]) => other === tag).length > 1)
-      throw new Error(`${name}: "${tag}" names more than one command, job, query or stream; give each its own name`)
+      throw new Error(
+        `${name}: "${tag}" names more than one command, job, query or stream; give each its own name`
+      )
     if ("_tag" in Codecs.payloadOf(schemas).fields)
       throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
   }

@@ -26,7 +26,10 @@ const joinCrons = (
 export const resolve = (name: string, written: WrittenDefinition): AnyDefinition => {
   const { without = [], ...own } = joinCrons(name, written)
   if (own.previous === undefined) {
-    if (written.without !== undefined) throw new Error(`${name}: without needs a previous version. Set previous to the class of that version, or remove without`)
+    if (written.without !== undefined)
+      throw new Error(
+        `${name}: without needs a previous version. Set previous to the class of that version, or remove without`
+      )
     return { ...own, commands: own.commands ?? {} } as AnyDefinition
   }
   if (own.previous.internals === undefined)
@@ -42,7 +45,10 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
 
   if (own.state !== undefined) {
     const lost = handlers.filter((each) => !listHandlers(own).includes(each) && !without.includes(each))
-    if (own.migrate === undefined) throw new Error(`${name}: a version with a new state needs migrate, a function from the old state to the new one`)
+    if (own.migrate === undefined)
+      throw new Error(
+        `${name}: a version with a new state needs migrate, a function from the old state to the new one`
+      )
     if (lost.length > 0)
       throw new Error(
         `${name}: a version with a new state inherits no handlers, so it would lose ${lost.join(", ")}. ` +

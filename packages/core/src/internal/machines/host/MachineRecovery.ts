@@ -84,7 +84,9 @@ const decideHistory = Effect.fnUntraced(function* ({ recovered }: LogStore, opti
     yield* Effect.logWarning("acceptHistory is ignored, because it applies to one start only. Remove it")
     return "Check" as const
   }
-  yield* Effect.logWarning("acceptHistory: this start accepts whatever state its handlers compute from the log")
+  yield* Effect.logWarning(
+    "acceptHistory: this start accepts whatever state its handlers compute from the log"
+  )
   return "Accept" as const
 })
 

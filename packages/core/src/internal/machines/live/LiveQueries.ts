@@ -173,7 +173,8 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
   const follow: LiveQueries["follow"] = (query, caller, onReady) => {
     const asked = machine.query.decode(query)
     // The request for a subscription does not carry the role of its caller.
-    if (isBuiltIn(asked._tag)) throw new Error(`${asked._tag} cannot be a live query; call it as an ordinary query`)
+    if (isBuiltIn(asked._tag))
+      throw new Error(`${asked._tag} cannot be a live query; call it as an ordinary query`)
     const key = Hex.encode(query)
     const callerKey = JSON.stringify([key, caller?.kind, caller?.id, caller?.via])
     const admit = (at: StateAt<unknown>) => Authorization.admitOrThrow(machine, at, caller, asked)

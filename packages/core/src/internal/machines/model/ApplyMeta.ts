@@ -145,6 +145,30 @@ export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: 
  * - It does not end in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
  *
  * So remove a lease that has ended from the state. At the start of a later term the result for it is `false` again.
+ *
+ * @example
+ * ```ts
+ * import { Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ *
+ * class Lock extends StateMachine.Service<Lock>()("app/Lock", {
+ *   state: Schema.NullOr(Schema.Struct({ owner: Schema.String, renewedMillis: Schema.Finite, ttlMillis: Schema.Int })),
+ *   initial: null,
+ *   commands: {
+ *     Acquire: {
+ *       payload: { owner: Schema.String },
+ *       success: Schema.Boolean,
+ *       apply: (lease, { owner }, meta) =>
+ *         lease === null || StateMachine.hasLeaseEnded(lease, meta)
+ *           ? { state: { owner, renewedMillis: meta.uptimeMillis, ttlMillis: 10_000 }, success: true }
+ *           : { state: lease, success: false }
+ *     }
+ *   }
+ * }) {}
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const hasLeaseEnded = (lease: Lease, meta: LeaseTime): boolean =>
   leaseRemainingMillis(lease, meta) === 0
