@@ -1,8 +1,8 @@
 import { configDefaults, defineConfig } from "vitest/config"
 import { CountsReporter } from "./tools/vitest/CountsReporter.ts"
 
-// A file's name says when it runs: `pnpm test`, `pnpm test:processes`, `pnpm test:browser`, `pnpm test:clients` or `pnpm hunt`. The packages are linked by
-// source, so nothing is built before. `TEST_COUNTS_FILE` names a file that gets the numbers of passed and failed tests.
+// A file's name says when it runs: `pnpm test`, `pnpm test:slow`, `pnpm test:processes` and so on, or `pnpm hunt`. The packages are linked
+// by source, so nothing is built before. `TEST_COUNTS_FILE` names a file that gets the numbers of passed and failed tests.
 const countsFile = process.env["TEST_COUNTS_FILE"]
 
 // The guides show the last two under the names that a user would give them. One simulates for long, one opens sockets.
@@ -11,8 +11,12 @@ const processTests = [
   "apps/demo/examples/seats/faults.test.ts",
   "apps/demo/examples/transport/transport.test.ts"
 ]
+const slowTests = "**/*.slow.test.ts"
 const browserTests = "**/*.browser.test.ts"
 const clientTests = "**/*.clients.test.ts"
+
+// `pnpm test` prints only failures, with the logs of their nodes. The other commands also print their tests' figures.
+const reporter = process.env["npm_lifecycle_event"] === "test" ? "minimal" : "default"
 
 export default defineConfig({
   test: {
@@ -24,7 +28,7 @@ export default defineConfig({
     // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
     testTimeout: 300_000,
     hookTimeout: 300_000,
-    reporters: countsFile === undefined ? ["default"] : ["default", new CountsReporter(countsFile)],
+    reporters: countsFile === undefined ? [reporter] : [reporter, new CountsReporter(countsFile)],
     projects: [
       {
         extends: true,
@@ -37,11 +41,13 @@ export default defineConfig({
             ...configDefaults.exclude,
             "apps/demo/bundle/**",
             ...processTests,
+            slowTests,
             browserTests,
             clientTests
           ]
         }
       },
+      { extends: true, test: { name: "slow", include: [slowTests] } },
       {
         extends: true,
         test: { name: "processes", include: processTests, globalSetup: ["tools/vitest/Bundle.ts"] }
@@ -73,8 +79,8 @@ export default defineConfig({
           name: "simulated-windows",
           setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"],
           include: [
-            "packages/storage-file/test/{directory,snapshot-readers}.test.ts",
-            "packages/sqlite/test/files/{files,backup,import,contract.process}.test.ts",
+            "packages/storage-file/test/{directory,snapshot-readers.slow}.test.ts",
+            "packages/sqlite/test/files/{files.slow,backup,import,contract.process}.test.ts",
             // Whole nodes, which install snapshots, restart and recover.
             "packages/sqlite/test/{catch-up,operator}.process.test.ts",
             "packages/archive/test/stores.test.ts"

@@ -90,6 +90,7 @@ jobs:
           node-version: 26
       - run: echo "a=1" | npx -y pnpm@12 demo
       - run: npx -y pnpm@12 test
+      - run: npx -y pnpm@12 test:slow
       - run: npx -y pnpm@12 packages
       - run: npx -y pnpm@12 effect-raft init ../shop
       - run: npm install && npm test && npm run build

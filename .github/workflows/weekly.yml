@@ -29,6 +29,8 @@ jobs:
       - run: npx -y pnpm@12 check:types
       - if: ${{ !cancelled() }}
         run: npx -y pnpm@12 test
+      - if: ${{ !cancelled() }}
+        run: npx -y pnpm@12 test:slow
       - name: Test the libraries with real sockets
         if: ${{ !cancelled() }}
         run: npx -y pnpm@12 test:processes packages/
@@ -50,4 +52,4 @@ jobs:
       - name: Run the SQL tests on the newest Node
         run: |
           node --print '"Node " + process.versions.node + ", SQLite " + process.versions.sqlite' >>"$GITHUB_STEP_SUMMARY"
-          node node_modules/vitest/vitest.mjs run --project test --project processes packages/sqlite apps/demo/test/releases.test.ts
+          node node_modules/vitest/vitest.mjs run --project test --project slow --project processes packages/sqlite apps/demo/test/releases.test.ts

@@ -1,4 +1,4 @@
-/** `TEST_SCALE=10 pnpm hunt archive`. The seeds begin after those of `simulation.test.ts`. */
+/** `TEST_SCALE=10 pnpm hunt archive`. The seeds begin after those of `simulation.slow.test.ts`. */
 import { describe, it } from "vitest"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as ArchiveRuns from "./support/ArchiveRuns.ts"

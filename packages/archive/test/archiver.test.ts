@@ -82,7 +82,6 @@ describe("the archiver", () => {
       yield* cluster.advance("10 seconds")
       requests.length = 0
       yield* cluster.advance("1 hour")
-      process.stdout.write(`Requests of three nodes in an idle hour: ${requests.length}\n`)
       expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
       expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
       // Two listings a minute, and two for the retention.

@@ -1,4 +1,4 @@
-/** Many runs with runners of Effect's cluster: `TEST_SCALE=100 pnpm hunt cluster`. They begin after those of `simulation.test.ts`. */
+/** Many runs with runners of Effect's cluster: `TEST_SCALE=100 pnpm hunt cluster`. They begin after those of `simulation.slow.test.ts`. */
 import { describe, it } from "vitest"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as ClusterRuns from "./support/ClusterRuns.ts"

@@ -1,6 +1,6 @@
 /**
  * Tests of the invariants: each rejects a history that violates it, and accepts a similar one that does not.
- * `broken-rules.test.ts` tests them with broken rules.
+ * `broken-rules.slow.test.ts` tests them with broken rules.
  */
 import { assert, describe, it } from "@effect/vitest"
 import type { Action } from "../../src/internal/raft/consensus/Action.ts"

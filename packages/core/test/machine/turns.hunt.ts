@@ -1,4 +1,4 @@
-/** Many runs with a task of the leader: `TEST_SCALE=20 pnpm hunt turns`. They begin after those of `turns.test.ts`. */
+/** Many runs with a task of the leader: `TEST_SCALE=20 pnpm hunt turns`. They begin after those of `turns.slow.test.ts`. */
 import { describe, it } from "vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as TurnRuns from "./TurnRuns.ts"

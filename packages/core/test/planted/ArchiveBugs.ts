@@ -24,7 +24,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     find: "Catalog.compare(index, timestampMillis, target) <= 0",
     replace: "timestampMillis >= 0",
     unseen,
-    test: "archive/test/export",
+    test: "archive/test/export.slow",
     title: "at 20 random times"
   },
   {
@@ -35,7 +35,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     find: "index > previous.lastIndex &&",
     replace: "index > backup.lastIndex &&",
     unseen,
-    test: "archive/test/export",
+    test: "archive/test/export.slow",
     title: "an overlapping segment"
   }
 ]

@@ -30,7 +30,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     find: "if (permission !== undefined) take(permission)",
     replace: "if (permission !== undefined && held.last === undefined) take(permission)",
     unseen,
-    test: "sqlite/test/sql/live-queries",
+    test: "sqlite/test/sql/live-queries.slow",
     title: "a banned caller leaves"
   },
   {

@@ -6,7 +6,7 @@ const unseen = "the simulated releases agree on their migrations, and none of th
 const ofReads = {
   claim: "a read during a migration observes every command before it (the module MigrationReads)",
   unseen: "the simulated databases have no files, and so migrate in one step",
-  test: "sqlite/test/slow/migration-reads"
+  test: "sqlite/test/slow/migration-reads.slow"
 }
 
 export const migrationBugs: ReadonlyArray<Bug> = [

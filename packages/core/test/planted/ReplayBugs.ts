@@ -35,7 +35,7 @@ export const replayBugs: ReadonlyArray<Bug> = [
     find: "this.saved = { ...this.saved, differences: StateDigest.ofBytes(bytes, this.saved.differences) }",
     replace: "",
     unseen,
-    test: "sqlite/test/replay/damage",
+    test: "sqlite/test/replay/damage.slow",
     title: "with a damaged index is outvoted"
   },
   {

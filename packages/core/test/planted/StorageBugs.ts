@@ -122,7 +122,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     replace:
       "Effect.andThen(Effect.andThen(SegmentRotation.rotate(log, recordBytes), SegmentRotation.sealPrevious(log)), append)",
     unseen:
-      "a seal and a batch take equally long there, and end together; crash-points.test.ts cuts the power between them"
+      "a seal and a batch take equally long there, and end together; crash-points.slow.test.ts cuts the power between them"
   },
   {
     name: "a first record that was damaged is taken for a segment that was not begun",
@@ -184,7 +184,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "an older snapshot takes the place of a newer one",
-    test: "storage-file/test/file-storage",
+    test: "storage-file/test/file-storage.slow",
     claim: "an old snapshot never removes what is newer (paper, 7)",
     file: "snapshots/Snapshots.ts",
     find: "if (newest !== undefined && header.meta.lastIndex < newest.snapshot.header.meta.lastIndex) {",
@@ -193,7 +193,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a snapshot is looked up while it gets its name",
-    test: "storage-file/test/snapshot-readers",
+    test: "storage-file/test/snapshot-readers.slow",
     claim: "a reader has the previous snapshot or the new one, whole (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "    }).pipe((open) => store.names.withPermit(open))",
