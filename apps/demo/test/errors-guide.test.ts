@@ -22,7 +22,7 @@ const withFaults = Effect.fnUntraced(function* <E>(
   const Hold = Effect.fnUntraced(function* (...args: Parameters<typeof shop.Hold>) {
     const reason = reasons.shift()
     if (reason?.outcome !== "none") yield* shop.Hold(...args)
-    if (reason !== undefined) yield* RaftError.fromReason(reason)
+    if (reason !== undefined) return yield* RaftError.fromReason(reason)
   })
   const fiber = yield* Effect.forkChild(Effect.provideService(hold, Shop, { ...shop, Hold }))
   yield* TestClock.adjust("1 minute")
