@@ -26,17 +26,23 @@ import type { Call, WorkloadFor } from "./Workload.ts"
 export interface RunOptions<M extends Machines = never> {
   /** The application that runs inside each node, as in `make`. It must wait for nothing but fibers and the `Clock`. */
   readonly app?: Layer.Layer<never, unknown, Services<M>> | undefined
-  /** The number of members. */
+  /** The number of members. Default: 1 to 7, depending on the seed; 5 with `faults: "none"`. */
   readonly size?: number | undefined
-  /** The number of simulated clients. */
+  /** The number of simulated clients. Default: 1 to 6, depending on the seed; 4 with `faults: "none"`. */
   readonly clients?: number | undefined
-  /** The rate of calls, in virtual time. */
+  /** The rate of calls, in virtual time. Default: 5 to 100, depending on the seed; 100 with `faults: "none"`. */
   readonly operationsPerSecond?: number | undefined
-  /** How long clients and faults run, in virtual time. */
+  /**
+   * How long clients and faults run, in virtual time. Default: 5 to 20 seconds, depending on the seed; 20 seconds with
+   * `faults: "none"`.
+   */
   readonly duration?: Duration.Input | undefined
-  /** The election timeout becomes at least five times as long. */
+  /**
+   * How often the leader sends heartbeats. The election timeout is five times as long, and at least 500 ms.
+   * Default: 100 ms.
+   */
   readonly heartbeatInterval?: Duration.Input | undefined
-  /** "swarm", the default, selects a random set of faults for each seed. */
+  /** "swarm" selects a random set of faults for each seed, and "none" runs without faults. Default: "swarm". */
   readonly faults?: "swarm" | "none" | undefined
   /** Makes the disks of a run, such as `SimulatedFiles.make`. Default: `Faults.makeMemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
