@@ -49,9 +49,9 @@ export interface ListOptions {
   readonly name?: string | undefined
   /** Only the executions in this state. */
   readonly state?: State | undefined
-  /** Only those that started at least so long ago. */
+  /** Only those that started at least this long ago. */
   readonly olderThan?: Duration.Input | undefined
-  /** Only those that started at most so long ago. */
+  /** Only those that started at most this long ago. */
   readonly newerThan?: Duration.Input | undefined
   /** The size of the page, from 1 to 500; other values are clamped. Default: 50. */
   readonly limit?: number | undefined

@@ -70,7 +70,7 @@ export class LimitInvalid extends Schema.TaggedError<LimitInvalid>()("LimitInval
   limit: Schema.Number
 }) {
   override get message() {
-    return `Invalid limit ${this.limit}: expected an integer from 0 on. Leave it out for as many entries as an answer can have`
+    return `Invalid limit ${this.limit}: expected an integer of 0 or more. Leave it out to get as many entries as fit into one answer`
   }
 }
 
@@ -121,7 +121,7 @@ export class FutureRevision extends Schema.TaggedError<FutureRevision>()("Future
   current: Schema.Natural
 }) {
   override get message() {
-    return `Revision ${this.revision} is after the current revision ${this.current}: it is of another cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision of the answer`
+    return `Revision ${this.revision} is after the current revision ${this.current}: it comes from a different cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision of the answer`
   }
 }
 
@@ -189,7 +189,7 @@ export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNot
  */
 export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { lease: LeaseId }) {
   override get message() {
-    return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, the largest number; a key counts once for each 512 characters. Request another one for more keys`
+    return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, which is the limit; a key counts once for each 512 characters. Request another lease for more keys`
   }
 }
 
@@ -201,7 +201,7 @@ export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { le
  */
 export class TooManyLeases extends Schema.TaggedError<TooManyLeases>()("TooManyLeases", {}) {
   override get message() {
-    return `There are ${maxLeases} leases, the largest number. Revoke some, or use one lease for several keys`
+    return `There are ${maxLeases} leases, which is the limit. Revoke some, or use one lease for several keys`
   }
 }
 
@@ -260,7 +260,7 @@ export class TooManyOperations extends Schema.TaggedError<TooManyOperations>()("
  */
 export class DuplicateKey extends Schema.TaggedError<DuplicateKey>()("DuplicateKey", { key: Schema.String }) {
   override get message() {
-    return `The transaction writes ${JSON.stringify(this.key)} twice, but its writes have only one revision. Remove one of them`
+    return `The transaction writes ${JSON.stringify(this.key)} twice, but it may write each key only once. Remove one of the writes`
   }
 }
 
@@ -272,7 +272,7 @@ export class DuplicateKey extends Schema.TaggedError<DuplicateKey>()("DuplicateK
  */
 export class KeyNotFound extends Schema.TaggedError<KeyNotFound>()("KeyNotFound", { key: Key }) {
   override get message() {
-    return `${JSON.stringify(this.key)} has no value or lease to keep, because it does not exist. Give both`
+    return `${JSON.stringify(this.key)} has no value or lease to keep, because it does not exist. Give the value and the lease explicitly`
   }
 }
 
@@ -287,7 +287,7 @@ export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeToo
   count: Schema.Natural
 }) {
   override get message() {
-    return `The request covers ${this.count} keys; it can remove or compare ${maxRemovedKeys}, and sort or filter ${maxScannedKeys}, where a key counts once for each 512 characters. Use smaller ranges. To remove more, use deleteAll, which does it in several steps`
+    return `The request covers ${this.count} keys, but a request can remove or compare at most ${maxRemovedKeys}, and sort or filter at most ${maxScannedKeys}, where a key counts once for each 512 characters. Use smaller ranges. To remove more, use deleteAll, which does it in several steps`
   }
 }
 
@@ -301,7 +301,7 @@ export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("Result
   bytes: Schema.Natural
 }) {
   override get message() {
-    return `The entries take ${this.bytes} bytes or more; a request can return ${maxScannedKeys} entries, and return or sort ${maxResultBytes} bytes. Request fewer of them`
+    return `The entries take ${this.bytes} bytes or more; a request can return at most ${maxScannedKeys} entries, and return or sort at most ${maxResultBytes} bytes. Request fewer entries`
   }
 }
 

@@ -98,7 +98,7 @@ describe("GET /kv", () => {
         for (const name of ["limit", "maxValueBytes"]) {
           const { status, text } = yield* ask("GET", `/kv?${name}=-1`)
           assert.strictEqual(status, 400)
-          assert.include(text, "a whole number from 0 on")
+          assert.include(text, "a whole number, 0 or more")
           assert.notInclude(text, "revision")
         }
       })

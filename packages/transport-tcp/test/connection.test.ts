@@ -179,7 +179,10 @@ describe("Connection", () => {
         back.unread,
         Array.from({ length: 3000 }, () => ping)
       )
-      assert.strictEqual((yield* Effect.flip(Fiber.join(fiber))).message, "it does not read")
+      assert.strictEqual(
+        (yield* Effect.flip(Fiber.join(fiber))).message,
+        "the peer does not read what this node sends"
+      )
     })
   )
 

@@ -136,7 +136,7 @@ const retry = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Make a failed item due now, with the same ID and all its attempts. " +
+    "Make a failed item due now. It keeps its ID, and its attempts start over. " +
       `Exit codes: 0 done; 1 there is no such failed item; 2 wrong usage, or this client is not an operator; ${exitCodesOfChanges}`
   ),
   Command.withShortDescription("Run a failed command or job again")

@@ -37,7 +37,7 @@ const flags = {
   http: Flags.hostPort("http").pipe(Flag.withDescription("The address to listen at for HTTP clients")),
   httpUrl: Flags.httpUrl("http-url").pipe(
     Flag.withDescription(
-      "The URL of --http for other nodes and clients; by default http://HOST:PORT, or https://HOST:PORT with certificates"
+      "The URL at which other nodes and clients reach --http; by default http://HOST:PORT, or https://HOST:PORT with certificates"
     ),
     Flag.optional
   ),
@@ -63,7 +63,7 @@ const flags = {
     Flag.optional
   ),
   clientsAt: Flags.place("clients-at").pipe(
-    Flag.withDescription("The address of --clients for clients, if it is another one"),
+    Flag.withDescription("The address at which clients reach this node, if it differs from --clients"),
     Flag.map((address) => Host.formatHostPort(address)),
     Flag.optional
   ),
@@ -74,7 +74,9 @@ const flags = {
     Flag.optional
   ),
   etcdUrl: Flags.httpUrl("etcd-url").pipe(
-    Flag.withDescription("The URL of --etcd for clients and other nodes, if it is another one"),
+    Flag.withDescription(
+      "The URL at which clients and other nodes reach the etcd API, if it differs from --etcd"
+    ),
     Flag.optional
   ),
   historyMebibytes: Flags.intBetween("history", 1, 1024).pipe(
@@ -88,15 +90,15 @@ const flags = {
     Flag.withMetavar("MIB"),
     Flag.withDescription(
       "The size of all keys and values above which the store refuses new and larger ones; at most 2,048. The cluster has one quota, " +
-        "which the leader sets, so give all nodes the same. Without the flag it stays as it is: 2,048 in a new cluster"
+        "which the leader sets, so give all nodes the same value. Without the flag it stays as it is: 2,048 in a new cluster"
     ),
     Flag.optional
   ),
   archive: Flag.String("archive").pipe(
     Flag.withMetavar("URL"),
     Flag.withDescription(
-      "Archive every write, to restore any second (docs/guides/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
-        "nodes share. Give all nodes the same; none by default"
+      "Archive every write, so that any point in time can be restored (docs/guides/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
+        "nodes share. Give all nodes the same URL; none by default"
     ),
     Flag.optional
   ),
@@ -119,7 +121,7 @@ const flags = {
   ),
   preferredLeader: Flags.name("preferred-leader").pipe(
     Flag.withDescription(
-      "The voter that should lead, and that takes leadership back when it has caught up; give all nodes the same. None by default"
+      "The voter that should lead, and that takes leadership back when it has caught up; give all nodes the same value. None by default"
     ),
     Flag.optional
   ),
@@ -148,7 +150,7 @@ const flags = {
   // For `effect-raft up` and `effect-raft chaos`, which write there.
   linkFaults: Flag.Boolean("link-faults-from-stdin").pipe(
     Flag.withDescription(
-      "Read from standard input which messages to lose: in each line, a JSON array of the nodes that get none"
+      "Read from standard input which messages to drop: each line is a JSON array of the nodes that get no messages from this one"
     ),
     Flag.withDefault(false),
     Flag.withHidden

@@ -149,7 +149,7 @@ export const sql = Command.make(
     write: makeSwitch("write", "Allow the statement to change rows, and print how many it has changed"),
     lines: makeSwitch(
       "lines",
-      "With --write: run each line as a statement, in batches. If a line fails, exactly those before it are applied"
+      "With --write: run each line as a statement, in batches. If a line fails, all lines before it are applied, and no others"
     ),
     schema: makeSwitch("schema", "Print the current schema instead of running a statement"),
     top: makeSwitch(

@@ -39,8 +39,8 @@ export const status = Command.make(
     tls: EndpointFlags.httpNodes.tls,
     user: EndpointFlags.httpNodes.user,
     json: Flags.json(
-      "Print JSON: an array with endpoint and status of each node. If a node does not answer, status is null and problem " +
-        "has the reason. Nodes that were found through another node also have member"
+      "Print JSON: an array with the `endpoint` and `status` of each node. If a node does not answer, `status` is null and `problem` " +
+        "has the reason. Nodes that were found through another node also have the field `member`"
     )
   },
   Effect.fnUntraced(function* ({ clusterId, endpoints, json, timeoutMillis, tls, user }) {

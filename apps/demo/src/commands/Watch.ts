@@ -49,8 +49,8 @@ export const watch = Command.make(
   Command.withDescription(
     "Print the changes of a key, or of all keys with a prefix, until it is stopped: revision, put or delete, key and value, " +
       `separated by tabs. ${EntryText.help} If a node stops, the command continues at the next one of --endpoint and leaves nothing out. ` +
-      "Exit codes: 0 stopped by Ctrl-C or SIGTERM; 1 no node has all changes after --after (or after those that a slow reader has taken), " +
-      "or the cluster has not reached it; 2 wrong usage, or the cluster was replaced; " +
+      "Exit codes: 0 stopped by Ctrl-C or SIGTERM; 1 no node still has all changes since --after (or since the last change that a slow reader took), " +
+      "or the cluster has not reached that revision; 2 wrong usage, or the cluster was replaced; " +
       "3 no node with a leader was found within --timeout."
   ),
   Command.withShortDescription("Follow changes"),

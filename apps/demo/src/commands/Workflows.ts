@@ -64,11 +64,11 @@ const list = Command.make(
     state: optional(Flag.Literals("state", State.literals), "Only workflows in this state"),
     olderThan: optional(
       Flags.duration("older-than"),
-      "Only those that started at least so long ago, such as 2h"
+      "Only those that started at least this long ago, such as 2h"
     ),
     newerThan: optional(
       Flags.duration("newer-than"),
-      "Only those that started at most so long ago, such as 10m"
+      "Only those that started at most this long ago, such as 10m"
     ),
     limit: optional(Flags.intBetween("limit", 1, 500), "The size of the page, up to 500; 50 by default"),
     cursor: optional(Flags.intAtLeast("cursor", 0), "Continue after the page that has printed this cursor")
@@ -148,7 +148,10 @@ const remove = Command.make(
   "delete",
   {
     ...action,
-    force: toggle("force", "Also if it, a child or its parent has not ended. No compensations run")
+    force: toggle(
+      "force",
+      "Delete the workflow even if it, a child or its parent has not ended. No compensations run"
+    )
   },
   (flags) => use(flags.nodes, (all) => all.delete(flags.id, flags)).pipe(report("delete", "deleted", flags))
 ).pipe(

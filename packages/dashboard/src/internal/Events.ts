@@ -80,7 +80,7 @@ export const textsFor = (
 const tooMany = HttpServerResponse.jsonUnsafe(
   {
     error: "Unavailable",
-    message: `This server shows ${maxPages} pages at a time. Close one, or use that of another node`,
+    message: `This server serves at most ${maxPages} open dashboard pages. Close one, or open the dashboard of another node`,
     outcome: "none"
   } satisfies Refusal,
   { status: 503, headers: { "retry-after": "10" } }

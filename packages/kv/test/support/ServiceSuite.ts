@@ -411,7 +411,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.forEach(
         invalidNumbers,
         (limit) =>
-          assertRefused("LimitInvalid", `Invalid limit ${limit}: expected an integer from 0 on`, [
+          assertRefused("LimitInvalid", `Invalid limit ${limit}: expected an integer of 0 or more`, [
             kv.range({}, { limit }),
             kv.txn({ then: [Txn.range({}, { limit })] }),
             kv.txn({ else: [Txn.txn({ then: [Txn.range({}, { limit })] })] })

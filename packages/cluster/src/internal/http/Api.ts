@@ -26,8 +26,8 @@ const list = HttpApiEndpoint.get("list", "/workflows", {
   query: {
     name: Schema.optionalKey(Schema.String),
     state: Schema.optionalKey(State),
-    olderThanMillis: optional(Schema.Natural, "Only those that started at least so long ago"),
-    newerThanMillis: optional(Schema.Natural, "Only those that started at most so long ago"),
+    olderThanMillis: optional(Schema.Natural, "Only those that started at least this long ago"),
+    newerThanMillis: optional(Schema.Natural, "Only those that started at most this long ago"),
     limit: optional(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 500 })), "Default: 50"),
     cursor: optional(Schema.Natural, "`next` of the previous page")
   },

@@ -32,7 +32,7 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
   override get message() {
     return (
       `The ${this.kind} takes ${this.bytes} bytes, and ${this.maxBytes} are allowed (maxCommandBytes of the nodes). ` +
-      "Keep large data in another place, and send where it is"
+      "Store large data elsewhere, and send a reference to it"
     )
   }
 }

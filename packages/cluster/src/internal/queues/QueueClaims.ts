@@ -46,7 +46,7 @@ export const make = (machine: ClusterMachine["Service"]): Effect.Effect<QueueCla
           // these fibers as elements were claimed.
           limited(machine.SettleElement({ ...claimed, outcome }), ttlMillis).pipe(
             Effect.tapError((error) =>
-              Effect.logWarning("Cannot settle an element of a persisted queue. This is repeated", error)
+              Effect.logWarning("Cannot settle an element of a persisted queue. Retrying", error)
             ),
             Effect.retry(Schedule.spaced("1 second")),
             Effect.ensuring(Effect.sync(() => claims.delete(claimed))),

@@ -199,7 +199,7 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, routes, vers
         failure(
           EtcdError.make(
             "NotFound",
-            "Not Found: this is the port of the etcd API; the effect-raft command needs that of --http"
+            "Not Found: this is the port of the etcd API; the effect-raft command needs the port of --http"
           )
         )
       )

@@ -139,7 +139,7 @@ export class Watchers {
       return "mvcc: duplicate watch ID provided on the WatchStream"
     return state.usage().watches < maxWatches
       ? undefined
-      : `effect-raft: this node has ${maxWatches} watches; use another one`
+      : `effect-raft: this node has ${maxWatches} watches, which is the limit; use another node`
   }
 
   private cancel(watcher: Watcher, fields: Response): Response {

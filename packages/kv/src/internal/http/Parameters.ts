@@ -18,7 +18,7 @@ const naturalFromText = (expected: string) =>
 export const StateRevisionFromText = naturalFromText("a revision (a whole number)")
 
 /** A number of entries or bytes. */
-export const CountFromText = naturalFromText("a whole number from 0 on")
+export const CountFromText = naturalFromText("a whole number, 0 or more")
 
 const text = (description: string) => Schema.optionalKey(Schema.String.annotate({ description }))
 

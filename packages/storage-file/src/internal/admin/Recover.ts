@@ -132,7 +132,7 @@ const planOf = Effect.fnUntraced(function* (
   if (previous !== undefined && self === undefined) {
     return yield* refused(
       directory,
-      `node ${owner.nodeId} is no longer a member according to its log; recover a node that is`
+      `node ${owner.nodeId} is no longer a member according to its log; recover a node that is still a member`
     )
   }
   const reachedAt = address ?? self?.address
@@ -146,7 +146,7 @@ const planOf = Effect.fnUntraced(function* (
     return yield* refused(
       directory,
       `its snapshot, up to entry ${snapshot.lastIndex}, is newer than its log, which ends at ${lastIndex}. ` +
-        "Start the node once, which adapts the log, stop it, and recover it then"
+        "Start the node once so that it updates its log. Then stop it, and recover it again"
     )
   }
   const index = LogIndex.plus(lastIndex, 1)

@@ -129,7 +129,7 @@ const write = (log: Log, batch: WriteBatch): Effect.Effect<void, StorageError> =
 
 const checkBatch = (log: Log, batch: WriteBatch): string | undefined =>
   log.isWriting
-    ? "another is still being written"
+    ? "another batch is still being written"
     : (RaftStorage.validateBatch(log.extent, batch) ?? RaftStorage.validateBase(batch, log.newestSnapshot()))
 
 const rollAndAppend = (log: Log, batch: WriteBatch) =>

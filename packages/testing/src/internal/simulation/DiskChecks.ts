@@ -94,7 +94,7 @@ export const durabilityTracer =
       },
       onSend: (to, message) => {
         const missing = missingFrom(disks, { self: nodeId, state: state!, to, message })
-        if (missing !== undefined) onMissing(`${nodeId} sends that ${missing}, before it is on its disk`)
+        if (missing !== undefined) onMissing(`${nodeId} reports that ${missing}, before that is on its disk`)
       }
     }
   }

@@ -89,7 +89,7 @@ export const makeSlots = (
     if (idlest === undefined) return false
     slots.delete(idlest)
     idlest.evict()
-    warn(`Closed an idle connection for a new one: ${limitReached}`)
+    warn(`Closed an idle connection to make room for a new one: ${limitReached}`)
     return true
   }
 

@@ -76,7 +76,7 @@ export const checkHello = (hello: Hello, listening: ListeningNode): string | und
     return `node ${hello.from} expects node ${hello.to} at this address, but this is node ${listening.nodeId}`
   }
   if (hello.from === listening.nodeId) {
-    return `two nodes have the id ${listening.nodeId}; give one of them another`
+    return `two nodes have the id ${listening.nodeId}; give one of them a different id`
   }
   return undefined
 }

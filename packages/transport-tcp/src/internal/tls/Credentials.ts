@@ -240,7 +240,7 @@ const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid> = Eff
     )
     const key = yield* attempt(
       () => NodeCrypto.createPrivateKey(pem.key),
-      `${keyFile} contains no private key in PEM without a passphrase`
+      `${keyFile} contains no private key in PEM format, or the key is protected by a passphrase`
     )
     if (!certificate.checkPrivateKey(key)) {
       return yield* invalid(`${keyFile} is not the key of the certificate in ${certificateFile}`)
@@ -385,7 +385,7 @@ const validate = (
   if (role !== undefined && role !== "node")
     return (
       `the certificate in ${certificateFile} has the role ${role}, which is for clients; ` +
-      "that of a node has the role node (docs/guides/tls.md)"
+      "a node needs a certificate with the role node (docs/guides/tls.md)"
     )
   // The types are wrong: without the extension it is undefined.
   const usages = certificate.keyUsage as ReadonlyArray<string> | undefined

@@ -180,7 +180,7 @@ export class QueryTooExpensive extends Schema.TaggedError<QueryTooExpensive>()("
 const quotaAdvice = {
   disk: "The state on disk is over its quota. Delete data, or raise diskQuotaBytes",
   memory:
-    "The leader's heap is over its quota, so only commands with freesSpace run. Delete data with one and wait half a minute, or raise the quota (--max-old-space-size, memoryQuotaBytes). Adding freesSpace needs a new version",
+    "The leader's heap is over its quota, so only commands with freesSpace run. Delete data with such a command and wait half a minute, or raise the quota (--max-old-space-size, memoryQuotaBytes). Adding freesSpace needs a new version",
   schedule: "The schedule is full. Check that jobs are run and succeed, or cancel items",
   store:
     "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"

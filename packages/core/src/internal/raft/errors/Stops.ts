@@ -164,7 +164,7 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
 }) {
   override get message() {
     if (this.importedMigrations !== undefined)
-      return `The imported database does not have the schema that ${this.machine} has after migration ${this.importedMigrations}: ${this.detail}. The data is intact. Write those migrations as the database has them, or import it with another number`
+      return `The imported database does not have the schema that ${this.machine} has after migration ${this.importedMigrations}: ${this.detail}. The data is intact. Change those migrations to match the database, or import it with a different number of migrations`
     if (this.firstVersion !== undefined)
       return `The data needs version ${this.version} of ${this.machine}, but this binary begins with version ${this.firstVersion}. The data is intact. Start a binary that still has the earlier versions, until effect-raft status says that they are not needed`
     return `The Schemas of version ${this.version} of ${this.machine} differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version that names this one as previous`

@@ -268,7 +268,7 @@ export class ApiMismatch extends Schema.TaggedError<ApiMismatch>()("ApiMismatch"
   detail: Schema.String
 }) {
   override get message() {
-    return `The members run different releases of ${this.machine}, and that of ${this.nodeId} cannot decode the call exactly: ${this.detail}. Try again when the deploy is finished`
+    return `The members run different releases of ${this.machine}, and the release on ${this.nodeId} cannot decode the call exactly: ${this.detail}. Try again when the deploy is finished`
   }
 
   get outcome(): Outcome {

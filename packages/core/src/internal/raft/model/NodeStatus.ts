@@ -90,7 +90,7 @@ export const describeClock = ({ clockSkewSeconds, logAheadSeconds }: Health): st
   if (logAheadSeconds > toleratedSkewSeconds)
     return (
       `the log's time is ${formatSkew(logAheadSeconds)} ahead of the clock. Check the clock. If it is right, a node with a ` +
-      "wrong one has led, and timers and leases take twice as long until the clock has caught up"
+      "wrong clock was the leader earlier, and timers and leases take twice as long until the clock has caught up"
     )
   return undefined
 }

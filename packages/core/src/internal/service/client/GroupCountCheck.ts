@@ -60,6 +60,6 @@ export const around = (
 const unconfirmed = ({ detail, endpoint }: ConnectFailed, groupId: GroupId) =>
   new ConnectFailed({
     endpoint,
-    detail: `${detail}. A node of group ${groupId} must first confirm the number of groups. If the count was changed, these nodes refuse to start: restore it`,
+    detail: `${detail}. A node of group ${groupId} must first confirm the number of groups. If the count was changed, these nodes refuse to start: set it back to the previous count`,
     isRefusal: false
   })

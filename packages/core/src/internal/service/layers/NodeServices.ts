@@ -167,7 +167,7 @@ export const toRaftNode = (
       if (node.admission.isWaiting(found))
         return yield* invalid(
           "removeMachine",
-          `${name} is not created yet, so it has no data: take it out of the lists that have it`
+          `${name} is not created yet, so it has no data: remove it from each node's list of state machines`
         )
       if (present().filter((replica) => !node.admission.isWaiting(replica)).length === 1)
         return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
