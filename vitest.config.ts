@@ -14,6 +14,7 @@ const processTests = [
 const slowTests = "**/*.slow.test.ts"
 const browserTests = "**/*.browser.test.ts"
 const clientTests = "**/*.clients.test.ts"
+const containerTests = "**/*.containers.test.ts"
 
 // `pnpm test` prints only failures, with the logs of their nodes. The other commands also print their tests' figures.
 const reporter = process.env["npm_lifecycle_event"] === "test" ? "minimal" : "default"
@@ -43,7 +44,8 @@ export default defineConfig({
             ...processTests,
             slowTests,
             browserTests,
-            clientTests
+            clientTests,
+            containerTests
           ]
         }
       },
@@ -71,6 +73,10 @@ export default defineConfig({
           globalSetup: ["tools/vitest/Bundle.ts"],
           maxWorkers: 1
         }
+      },
+      {
+        extends: true,
+        test: { name: "containers", include: [containerTests], globalSetup: ["tools/vitest/Bundle.ts"] }
       },
       // Tests on real files once more, on Linux.
       {
