@@ -1,5 +1,4 @@
-# The `effect-raft` command on Debian. docs/guides/containers.md has the commands that make build/ and this image, also without a
-# registry of images.
+# The `effect-raft` command on Debian. docs/guides/containers.md has the commands that make build/ and this image.
 ARG BASE=debian:trixie-slim
 FROM $BASE
 RUN apt-get update \

@@ -2,7 +2,7 @@
 #
 # - an image with the entry point `node`, whose working directory /app has the files of apps/demo/examples/groups and
 #   their node_modules;
-# - the secret votes-tls, made as in docs/guides/containers.md, for the names
+# - the secret votes-tls, made as in docs/guides/kubernetes.md, for the names
 #   DNS:n1,DNS:n2,DNS:n3,DNS:*.votes.default.svc.cluster.local (replace `default` by your namespace).
 resources: [nodes.yaml]
 images:
