@@ -10,6 +10,7 @@ import { RaftError } from "@effect-raft/core/RaftError"
 import { Drains } from "@effect-raft/core/unstable"
 import { defaultMaxConnections } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -17,6 +18,7 @@ import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as HttpEffect from "effect/http/HttpEffect"
+import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import * as HttpServer from "effect/http/HttpServer"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ServeError } from "effect/http/HttpServerError"
@@ -184,7 +186,10 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
         yield* awaitTurn(request.source)
         yield* countRequest
         if (isDraining) yield* closeAfterResponse
-        return yield* request.url === "/readyz" ? readyz : routes
+        if (request.url === "/readyz") return yield* readyz
+        // Effect has no default, so a route of the application's own would read a body of any size into memory.
+        const bodyLimit = ByteSize.bytes(yield* maxBodyBytes)
+        return yield* Effect.provideService(routes, HttpIncomingMessage.MaxBodySize, bodyLimit)
       })
       server.on("request", onRequest).on("checkContinue", onRequest).on("upgrade", onUpgrade)
       yield* Effect.provideService(listening.serve(handle, middleware!), Server, {
@@ -210,7 +215,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  *
  * A route that fails with a `RaftError` is answered with an `ApiError`, such as 503 while there is no leader.
  *
- * A socket is closed at a frame of more than twice `HttpIncomingMessage.MaxBodySize`, by default 2 MiB, or with 16 MiB unsent.
+ * A route reads a body of at most `HttpIncomingMessage.MaxBodySize`, by default 1 MiB. A socket is closed at a frame of more than
+ * twice that, or with 16 MiB unsent.
  * It is read at no more than about 1,000 frames a second. The headers of a request must arrive within 20 seconds. Its body may pause for
  * as long, must average 500 bytes a second, and may take five minutes.
  * Pipelined requests run one at a time, and more than 16 that wait close their connection.
