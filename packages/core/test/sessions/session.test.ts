@@ -162,6 +162,8 @@ describe("Session", () => {
       const error = yield* drive(Effect.flip(session.append("x")))
       assert.strictEqual(error.reason._tag, "NoLeader")
       assert.strictEqual(error.outcome, "none")
+      // The time of all attempts, not that of the last one.
+      assert.match(error.message, /within [12]\d{3} ms/)
     })
   )
 

@@ -2,7 +2,7 @@
 import type * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Monotonic from "../../../Monotonic.ts"
-import { fromReason, type RaftError, Unreachable } from "../../../RaftError.ts"
+import { fromReason, NoLeader, type RaftError, Unreachable } from "../../../RaftError.ts"
 
 /** It starts when it is first read, so that a command and its first attempt share one reading of the clock. */
 export class Deadline {
@@ -41,6 +41,7 @@ export class Deadline {
   withTotalWait(error: RaftError): RaftError {
     const { reason } = error
     const waitedMillis = Math.max(1, Math.round(this.timeoutMillis - this.remainingMillis))
+    if (reason._tag === "NoLeader" && waitedMillis > reason.waitedMillis) return fromReason(new NoLeader({ waitedMillis }))
     return reason._tag === "Unreachable" && reason.isRetryable
       ? fromReason(new Unreachable({ waitedMillis, detail: reason.detail }))
       : error
