@@ -44,6 +44,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a configuration that is cut away stays in force",
+    seed: 26,
     claim: "a server falls back to the configuration before, where an entry is removed (thesis, 4.1)",
     file: "raft/consensus/StableStorage.ts",
     find: "truncateFrom === undefined ? configurations : Configurations.truncateFrom(configurations, truncateFrom)",

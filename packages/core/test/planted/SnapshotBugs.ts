@@ -8,7 +8,7 @@ import type { Bug } from "./Bug.ts"
 export const snapshotBugs: ReadonlyArray<Bug> = [
   {
     name: "a snapshot drops the newer entries behind it",
-    seed: 294,
+    seed: 935,
     claim: "entries after one with the same index and term are kept (paper, figure 13, step 6)",
     file: "raft/consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
@@ -26,7 +26,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an old snapshot replaces a newer log",
-    seed: 94,
+    seed: 283,
     claim: "a snapshot never replaces what is committed (paper, 7)",
     file: "raft/consensus/Snapshotting.ts",
     find: "if (lastIndex <= state.commitIndex) return { ...state, snapshot }",
