@@ -2,7 +2,7 @@ import { Console, Effect, Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 
 class Bank extends SqlMachine.Service<Bank>()("app/Bank", {
-  migrations: ["CREATE TABLE deposits (account TEXT NOT NULL, amount INTEGER NOT NULL)"],
+  migrations: ["CREATE TABLE deposits (account TEXT, amount INT)"],
   commands: {
     Deposit: {
       payload: { account: Schema.String, amount: Schema.Int },
@@ -15,8 +15,11 @@ class Bank extends SqlMachine.Service<Bank>()("app/Bank", {
     Balance: {
       payload: { account: Schema.String },
       success: Schema.Int,
-      read: (sql, { account }) =>
-        sql.get<{ sum: number }>`SELECT total(amount) AS sum FROM deposits WHERE account = ${account}`!.sum
+      read: (sql, { account }) => {
+        const row = sql.get<{ sum: number | null }>`
+          SELECT sum(amount) AS sum FROM deposits WHERE account = ${account}`
+        return row?.sum ?? 0
+      }
     }
   }
 }) {}

@@ -3,10 +3,16 @@ import { RaftStorage, RaftTransport } from "@effect-raft/core"
 import { TcpTransport } from "@effect-raft/transport-tcp"
 import { Counter } from "./Counter.ts"
 
-const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
+const members = {
+  n1: "127.0.0.1:7001",
+  n2: "127.0.0.1:7002",
+  n3: "127.0.0.1:7003"
+}
 
-const transport = (listen: string) =>
-  process.argv[2] === "tcp" ? TcpTransport.layer({ listen }) : RaftTransport.layerMemory
+const transport = (listen: string) => {
+  if (process.argv[2] === "tcp") return TcpTransport.layer({ listen })
+  return RaftTransport.layerMemory
+}
 
 const node = (nodeId: keyof typeof members) =>
   Counter.layer({ nodeId, members }).pipe(
@@ -15,7 +21,7 @@ const node = (nodeId: keyof typeof members) =>
   )
 
 const program = Effect.gen(function* () {
-  const counter = yield* Counter // one of the nodes; it need not be the leader
+  const counter = yield* Counter // one node, leader or not
   yield* counter.Increment({ by: 2 })
   yield* Console.log(yield* counter.Total())
 })

@@ -16,7 +16,8 @@ const raftAdvice: Record<RaftTag, string> = {
   ShuttingDown: "Use another node.",
   Overloaded: "Retry with backoff.",
   QuotaExceeded: "Delete data, or raise the quota.",
-  OutcomeUnknown: "Read before you retry.",
+  OutcomeUnknown:
+    "Retry with the same idempotency key. Without one, first read whether the command was applied.",
   SessionExpired: "Read before you retry.",
   AlreadyAcknowledged: "Fix the client.",
   CommandTooLarge: "Split it.",

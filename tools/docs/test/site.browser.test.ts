@@ -54,7 +54,7 @@ describe.each([1440, 390])("the site at %i px", (width) => {
     ["p99", "docs/PERFORMANCE.html"],
     ["fsync", "docs/guides/durability.html"],
     ["fencing token", "docs/guides/locks.html"],
-    ["migration", "docs/guides/rolling-upgrade.html"]
+    ["migration", "docs/guides/sql-releases.html"]
   ])("finds %s first in %s", async (words, expected) => {
     await page.getByRole("button", { name: "Search" }).click()
     await page.locator("#localsearch-input").fill(words)
