@@ -1,8 +1,7 @@
 /** Bugs of idempotency keys and of `allow`. */
 import type { Bug } from "./Bug.ts"
 
-const firstReply =
-  "a retry with the same key gets the first reply, and has no effect (docs/guides/client.md)"
+const firstReply = "a retry with the same key gets the first reply, and has no effect (docs/guides/client.md)"
 
 export const callerBugs: ReadonlyArray<Bug> = [
   {

@@ -50,19 +50,19 @@ const logWriteError = (error: Socket.SocketError) => Effect.logDebug("A write to
 const maxWaitingWrites = 16
 
 const makeSender = (writer: Socket.Writer) => {
-  const hasRoom = Latch.makeUnsafe(true)
+  const hasCapacity = Latch.makeUnsafe(true)
   let waiting = 0
   const endWrite = Effect.sync(() => {
-    if (waiting-- === maxWaitingWrites) hasRoom.openUnsafe()
+    if (waiting-- === maxWaitingWrites) hasCapacity.openUnsafe()
   })
   // `writeAll` hands over all fragments at once, so no other message gets between them.
   const send = (message: FromServerEncoded) =>
     Effect.suspend(() => {
       const write = writer.writeAll(Fragments.split(encode(message)))
-      if (++waiting === maxWaitingWrites) hasRoom.closeUnsafe()
+      if (++waiting === maxWaitingWrites) hasCapacity.closeUnsafe()
       return Effect.ensuring(write, endWrite)
     })
-  return { send, hasRoom }
+  return { send, hasCapacity }
 }
 
 /** `route` gets each request with the size of its frame, and returns the request that the `RpcServer` is to run. */
@@ -120,7 +120,7 @@ export const make = Effect.fnUntraced(function* (route: (request: Request, bytes
     const receiveAll = Effect.flatMap(pull, (frames) =>
       Effect.forEach(
         frames,
-        (frame) => sender.hasRoom.whenOpen(Effect.suspend(() => receive(clientId, frame))),
+        (frame) => sender.hasCapacity.whenOpen(Effect.suspend(() => receive(clientId, frame))),
         { discard: true }
       )
     )
