@@ -115,8 +115,10 @@ it.effect("half of a surrogate pair is a 400 at any depth, and other odd text is
 
 it.effect("a retry whose first reply was too large to be kept is a 410", () =>
   Effect.gen(function* () {
-    const echo = (yield* start()).send("/texts/Echo", "x".repeat(500_000), { "idempotency-key": "a" })
-    expect((yield* echo).slice(0, 3)).toBe("200")
-    expect(yield* echo).toMatch(/^410.*"outcome":"unknown"/)
+    const { send } = yield* start()
+    const echo = (key: string) => send("/texts/Echo", "x".repeat(500_000), { "idempotency-key": key })
+    // Five of these replies fit into the caller's allowance.
+    for (const key of "abcdefe") expect((yield* echo(key)).slice(0, 3)).toBe("200")
+    expect(yield* echo("f")).toMatch(/^410.*"outcome":"unknown"/)
   })
 )

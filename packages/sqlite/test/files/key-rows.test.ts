@@ -63,8 +63,19 @@ it.each([
     countedBytes += keys.sizeOf(kept)
   }
   expect(database.usedBytes() - emptyBytes).toBeLessThan(countedBytes)
-  countedBytes -= keys.removeExpired(3_000, 4_000).freedBytes
+  for (let nextMillis = 0; nextMillis <= 3_000;) {
+    const { freedBytes, nextExpiryMillis } = keys.removeExpired(3_000, 256)
+    countedBytes -= freedBytes
+    nextMillis = nextExpiryMillis
+  }
   expect(database.usedBytes() - emptyBytes).toBeLessThan(countedBytes)
+})
+
+it("large replies expire a few at a time, so that no entry blocks the node", () => {
+  const { keys } = inMemory([])
+  for (let at = 0; at < 5; at++) keys.insert(makeKey({ expiresMillis: at, reply: new Uint8Array(1_500_000) }))
+  const removeSome = () => keys.removeExpired(10, 256).nextExpiryMillis
+  expect([removeSome(), removeSome(), removeSome()]).toEqual([2, 4, Infinity])
 })
 
 it.each(["digest = 1", "expires = 0", "size = 1", "reply = x'0002'", "reply = 'text'"])(

@@ -36,6 +36,9 @@ interface KeyRow extends KeptKey {
 const sizeOf = ({ key, owner, reply }: KeptKey): number =>
   2 * (64 + 2 * (Buffer.byteLength(owner) + key.length) + reply.byteLength)
 
+/** An expired row is read and overwritten, so one call removes only a few large replies. */
+const maxExpiredBytes = 4 * 1024 * 1024
+
 const prepare = (db: DatabaseSync) => {
   const { crc32 } = process.getBuiltinModule("node:zlib")
   const computeChecksum = ({ digest, expiresMillis, key, owner, reply }: KeptKey, size: number): number =>
@@ -62,11 +65,13 @@ const prepare = (db: DatabaseSync) => {
     /** The oldest rows whose time is over, and when the one after them expires. */
     findExpired: (uptimeMillis: number, limit: number) => {
       const expired: Array<KeyRow> = []
+      let bytes = 0
       for (const columns of all.iterate()) {
         const row = verify(columns)
-        if (row.expiresMillis > uptimeMillis || expired.length === limit)
+        if (row.expiresMillis > uptimeMillis || expired.length === limit || bytes >= maxExpiredBytes)
           return { expired, nextExpiryMillis: row.expiresMillis }
         expired.push(row)
+        bytes += row.size
       }
       return { expired, nextExpiryMillis: Infinity }
     },
