@@ -75,21 +75,22 @@ export interface Thread {
 export const open = Effect.fnUntraced(function* (path: string) {
   const { Worker } = process.getBuiltinModule("node:worker_threads")
   const interrupted = new Int32Array(new SharedArrayBuffer(4))
-  const worker = yield* Effect.acquireRelease(
-    Effect.try({
-      try: () => new Worker(program, { eval: true, workerData: { path, interrupted }, execArgv: [] }),
-      catch: toStorageError("starting a thread", path)
-    }),
-    (started) => Effect.promise(() => started.terminate())
-  )
   const turn = yield* Semaphore.make(1)
   const ended = yield* Deferred.make<Reply>()
   let reply = ended
-  worker.on("message", (message: Reply) => Deferred.doneUnsafe(reply, Effect.succeed(message)))
   const end = (error: unknown) => {
     for (const waiting of [reply, ended]) Deferred.doneUnsafe(waiting, Effect.succeed({ error }))
   }
-  worker.on("error", end).on("exit", () => end(new Error("the thread has exited")))
+  // The listeners are added in the same step, because an error without a listener would end the process.
+  const start = () =>
+    new Worker(program, { eval: true, workerData: { path, interrupted }, execArgv: [] })
+      .on("message", (message: Reply) => Deferred.doneUnsafe(reply, Effect.succeed(message)))
+      .on("error", end)
+      .on("exit", () => end(new Error("the thread has exited")))
+  const worker = yield* Effect.acquireRelease(
+    Effect.try({ try: start, catch: toStorageError("starting a thread", path) }),
+    (started) => Effect.promise(() => started.terminate())
+  )
 
   const send = (...request: Array<unknown>): Effect.Effect<Reply> =>
     Effect.uninterruptibleMask((restore) => {

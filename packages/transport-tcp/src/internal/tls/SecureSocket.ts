@@ -8,6 +8,7 @@
 import * as Net from "node:net"
 import * as Tls from "node:tls"
 import { messageOf } from "@effect-raft/core/RaftError"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
@@ -152,20 +153,28 @@ export const dial: (
   return secure(socket, security.credentials)
 })
 
-/** Opens a socket and waits for its event. */
-const connected = <S extends Net.Socket>(event: "connect" | "secureConnect", open: () => S) =>
-  Effect.acquireRelease(Effect.sync(open), (socket) => Effect.sync(() => socket.destroy())).pipe(
-    Effect.tap((socket) =>
-      Effect.callback<void, DialFailed>((resume) => {
-        socket.once(event, () => resume(Effect.void))
-        // Stays registered while the socket exists: an error without a listener would end the process.
-        socket.on("error", (error) => {
-          const isPortClosed = "code" in error && error.code === "ECONNREFUSED"
-          resume(Effect.fail(new DialFailed({ detail: describe(error), isPortClosed })))
-        })
-      })
-    )
-  )
+/**
+ * Opens a socket and waits for its event. The listeners are added in the step that opens it, because the runtime may preempt
+ * this fiber after any step, and Node does not repeat an event.
+ */
+const connected = Effect.fnUntraced(function* <S extends Net.Socket>(
+  event: "connect" | "secureConnect",
+  open: () => S
+) {
+  const outcome = yield* Deferred.make<S, DialFailed>()
+  const openAndListen = Effect.sync(() => {
+    const socket = open()
+    socket.once(event, () => Deferred.doneUnsafe(outcome, Effect.succeed(socket)))
+    // Stays registered while the socket exists: an error without a listener would end the process.
+    socket.on("error", (error) => {
+      const isPortClosed = "code" in error && error.code === "ECONNREFUSED"
+      Deferred.doneUnsafe(outcome, Effect.fail(new DialFailed({ detail: describe(error), isPortClosed })))
+    })
+    return socket
+  })
+  yield* Effect.acquireRelease(openAndListen, (socket) => Effect.sync(() => socket.destroy()))
+  return yield* Deferred.await(outcome)
+})
 
 const closedDuringHandshake =
   "the other end closed the connection during the handshake; it may not trust this end's certificate"
