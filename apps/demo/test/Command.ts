@@ -193,9 +193,18 @@ const launch = (
   }
 }
 
-/** Waits until a condition holds. There is no time limit except that of the test. */
-export const until = <E, R>(condition: Effect.Effect<boolean, E, R>): Effect.Effect<void, E, R> =>
-  Effect.asVoid(Effect.repeat(Effect.delay(condition, 20), { until: (holds) => holds }))
+/** Adds a line to the output that a failed test prints, so that a timeout shows how far the test has come. */
+export const note = (text: string): Effect.Effect<void> =>
+  Effect.sync(() => void transcript.push(`test | ${text}\n`))
+
+/** Waits until a condition holds. There is no time limit except that of the test, which then prints where it has waited. */
+export const until = <E, R>(condition: Effect.Effect<boolean, E, R>): Effect.Effect<void, E, R> => {
+  const callSite = new Error("interrupted while waiting for a condition")
+  return Effect.repeat(Effect.delay(condition, 20), { until: (holds) => holds }).pipe(
+    Effect.asVoid,
+    Effect.onInterrupt(() => note(String(callSite.stack)))
+  )
+}
 
 /** A directory that is removed with the scope. */
 export const temporaryDirectory = Effect.orDie(

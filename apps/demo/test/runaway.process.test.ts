@@ -24,9 +24,13 @@ Command.scenario(
         const options = { nodeId: id, members, directory, config: { electionTimeout: 2000 }, ...addresses }
         return Command.start([JSON.stringify(options)], "", { program })
       })
-      // A blocked process does not handle SIGTERM.
-      yield* Effect.addFinalizer(() => Effect.sync(() => nodes.forEach((node) => node.kill("SIGKILL"))))
-      for (const { url } of places) yield* Command.until(Effect.isSuccess(Http.awaitReady(url)))
+      // A new cluster waits for all of its members, so none becomes ready if one cannot start.
+      yield* Effect.raceAllFirst([
+        Effect.forEach(places, ({ url }) => Command.until(Effect.isSuccess(Http.awaitReady(url)))),
+        ...nodes.map(({ ended, stderr, stdout }) =>
+          Effect.flatMap(ended, (code) => Effect.die(`A node has ended (${code}): ${stdout()}${stderr()}`))
+        )
+      ])
       const readTerms = Effect.forEach(places, ({ url }) =>
         Effect.map(Http.request("GET", `${url}/status`), ({ text }) => /"term":(\d+)/.exec(text)![1])
       )
@@ -37,13 +41,19 @@ Command.scenario(
         const terms = yield* readTerms
         let isWriting = true
         const writer = yield* Effect.forkChild(Effect.repeat(Add(), { while: () => isWriting }))
-        for (const call of [Runaway(), Runaway(), Stream.runDrain(Runaway.changes())])
-          expect(yield* Effect.flip(call)).toMatchObject({ reason: { _tag: "QueryTooExpensive" } })
+        const queries = { first: Runaway(), second: Runaway(), live: Stream.runDrain(Runaway.changes()) }
+        for (const [name, query] of Object.entries(queries)) {
+          yield* Command.note(`the ${name} runaway query`)
+          expect(yield* Effect.flip(query)).toMatchObject({ reason: { _tag: "QueryTooExpensive" } })
+        }
+        yield* Command.note("stopping the writer")
         isWriting = false
         yield* Fiber.join(writer)
         expect(yield* readTerms).toEqual(terms)
 
+        yield* Command.note("the query that the budget misses")
         expect(yield* Effect.flip(Uncounted())).toMatchObject({ reason: { _tag: "QueryStalled" } })
+        yield* Command.note("a write beside the blocked node")
         yield* Add()
       }).pipe(Effect.provide(NodeRaft.layerClient(Numbers, { endpoints, timeout: "1 minute" })))
     })
