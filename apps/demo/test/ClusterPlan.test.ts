@@ -89,7 +89,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the plan of a director
     Effect.gen(function* () {
       const fs = yield* FileSystem.FileSystem
       const directory = yield* temporaryDirectory
-      const base = yield* Ports.freeBase((from) => ClusterPlan.portsFrom(from, 3))
+      const base = yield* Ports.reserve((from) => ClusterPlan.portsFrom(from, 3))
       const plan = yield* ClusterPlan.resolve({ directory, basePort: base }, from20000)
       yield* ClusterPlan.requireFreePorts(plan)
       yield* listenOn(base + 102)

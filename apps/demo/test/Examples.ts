@@ -11,7 +11,7 @@ const demo = NodePath.resolve(import.meta.dirname, "..")
 /** Copies these files of `examples` into one directory. */
 export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>) {
   const directory = yield* Command.temporaryDirectory
-  const base = yield* Ports.freeBase((from) =>
+  const base = yield* Ports.reserve((from) =>
     [0, 100, 200, 300].flatMap((kind) => [0, 1, 2, 3, 4, 5, 6].map((n) => from + kind + n))
   )
   NodeFs.symlinkSync(NodePath.join(demo, "node_modules"), NodePath.join(directory, "node_modules"))

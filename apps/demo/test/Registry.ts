@@ -42,7 +42,7 @@ export const shell = makeShell(["--"])
 
 const startVerdaccio = Effect.fnUntraced(function* (directory: string, pnpm: string) {
   const uplink = (yield* shell(directory, "npm config get registry")).trim()
-  const address = `127.0.0.1:${yield* Effect.orDie(Ports.freeBase((port) => [port]))}`
+  const address = `127.0.0.1:${yield* Effect.orDie(Ports.reserve((port) => [port]))}`
   const open = { access: "$all", publish: "$all" }
   const config = {
     listen: address,

@@ -36,7 +36,7 @@ export const connect = ({ clientsPort }: Place) =>
 /** The places of the nodes of a new cluster: free ports and new directories. */
 export const places = Effect.fnUntraced(function* (count: number) {
   const root = yield* Command.temporaryDirectory
-  const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, count)))
+  const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, count)))
   const ids = Array.from({ length: count }, (_, at) => `n${at + 1}`)
   const members = ids.flatMap((id, at) => ["--member", `${id}=127.0.0.1:${base + at + 1}`])
   // Only a fault shall cause an election, also on a busy machine. The first election does not wait for this timeout,

@@ -115,7 +115,7 @@ scenario("every command of the bundle works without the sources", () =>
     const exported = [yield* ArchivedApp.fill(root), `${backup}.export`, "--module", ArchivedApp.modulePath]
     yield* expectDone(["archive", "export", ...exported, "--at", "latest"], /^replayed: [1-9]/m)
 
-    const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 1)))
+    const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 1)))
     const upFlags = ["--directory", NodePath.join(root, "up"), "--base-port", String(base), "--nodes", "1"]
     const up = yield* start(["up", ...upFlags], "", { program })
     yield* up.waitForOutput(/^n1 .*leader n1 /m)

@@ -23,7 +23,7 @@ it.live("a client that is a reader because it has no node's name can ask but not
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
     const authority = new Authority()
-    const port = yield* Ports.freeBase((base) => [base, base + 1])
+    const port = yield* Ports.reserve((base) => [base, base + 1])
     const clients = `127.0.0.1:${port + 1}`
     yield* Layer.build(
       NodeRaft.layer(Total, {

@@ -41,7 +41,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the button that adds a
   it.effect("can be pressed again after a failure, also if the new node runs and has its ports", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const base = yield* Ports.freeBase((from) => ClusterPlan.portsFrom(from, 2))
+      const base = yield* Ports.reserve((from) => ClusterPlan.portsFrom(from, 2))
       const plan = yield* ClusterPlan.resolve({ directory, nodes: 1 }, () => Effect.succeed(base))
       const members: Array<Member> = []
       const { cause } = FaultActions.make({
@@ -59,7 +59,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the button that adds a
   it.effect("asks the cluster with the credentials of the page", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const base = yield* Ports.freeBase((from) => ClusterPlan.portsFrom(from, 2))
+      const base = yield* Ports.reserve((from) => ClusterPlan.portsFrom(from, 2))
       const plan = yield* ClusterPlan.resolve({ directory, nodes: 1 }, () => Effect.succeed(base))
       const received = yield* Deferred.make<string | undefined>()
       const node = http.createServer(({ headers }, response) => {

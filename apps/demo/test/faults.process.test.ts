@@ -15,7 +15,7 @@ const json = { "content-type": "application/json" }
 /** A cluster of `up`, the events of its dashboard, and its buttons. */
 const begin = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
-  const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 4)))
+  const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 4)))
   // With a long timeout, only the faults cause elections, also on a busy machine.
   const timing = ["--election-timeout", "3000", "--heartbeat", "300"]
   const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...timing])

@@ -171,7 +171,7 @@ const expectDone = (...args: Array<string>) =>
 scenario("the shop refuses deep, huge and malformed values at every port, and its backup restores", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
-    const base = yield* Ports.freeBase((from) =>
+    const base = yield* Ports.reserve((from) =>
       Object.values(offsets).flatMap((offset) => [...all, 4].map((n) => from + offset + n))
     )
     const portOf = (port: Port, n: number) => String(base + offsets[port] + n)

@@ -35,7 +35,7 @@ const held = () => {
 
 /** Three nodes, their client, and a node whose peers never start. */
 const startAll = Effect.gen(function* () {
-  const base = yield* Ports.freeBase((first) => Array.from({ length: 9 }, (_, i) => first + i))
+  const base = yield* Ports.reserve((first) => Array.from({ length: 9 }, (_, i) => first + i))
   const addresses = Array.from({ length: 9 }, (_, i) => `127.0.0.1:${base + i}`)
   const clients = addresses.slice(3, 6)
   const membersAt = (first: number) => Object.fromEntries(ids.map((id, i) => [id, addresses[first + i]!]))

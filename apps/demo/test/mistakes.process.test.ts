@@ -110,7 +110,7 @@ describe("a port in use", () => {
   scenario("stops up before it starts anything", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 3)))
+      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
       yield* occupy(base + 103)
       const ended = yield* run(["up", "--directory", directory, "--base-port", String(base)])
       expectPlain(ended, 1, new RegExp(`Port ${base + 103} \\(HTTP, node n3\\) is in use`))
@@ -205,7 +205,7 @@ describe.skipIf(process.platform !== "linux")("a directory that cannot be create
   for (const command of ["up", "demo"])
     scenario(`is refused by ${command}, before a node is started`, () =>
       Effect.gen(function* () {
-        const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 3)))
+        const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
         const ended = yield* run([command, "--directory", nowhere, "--base-port", String(base)])
         expectPlain(ended, 1, /\/proc\/effect-raft cannot be used for a cluster: .*allows no new directory/)
       })

@@ -21,7 +21,7 @@ const ids = ["n1", "n2", "n3"].map((id) => NodeId.make(id))
 
 /** Nodes whose disks survive a restart; `ports` has the port that each node uses from its next start on. */
 const machines = Effect.gen(function* () {
-  const base = yield* Ports.freeBase((first) => Array.from({ length: 7 }, (_, i) => first + i))
+  const base = yield* Ports.reserve((first) => Array.from({ length: 7 }, (_, i) => first + i))
   const disk = MemoryDisk.make()
   const scopes = new Map<NodeId, Scope.Closeable>()
   const addressOf = (port: number) => `127.0.0.1:${base + port}`

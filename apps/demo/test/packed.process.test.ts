@@ -109,7 +109,7 @@ scenario(
 
       // The programs use ports from 7001 on, which may be taken here.
       const base = yield* Effect.orDie(
-        Ports.freeBase((from) => [...ClusterPlan.portsFrom(from, 3), from + runnerPort])
+        Ports.reserve((from) => [...ClusterPlan.portsFrom(from, 3), from + runnerPort])
       )
       const address = (port: number) => `127.0.0.1:${base + port}`
       for (const [file, text] of places.flatMap((place) => programsIn(NodePath.join(place, "README.md"))))
@@ -352,7 +352,7 @@ scenario(
         Effect.promise(() => chromium.launch(Chromium.find())),
         (launched) => Effect.promise(() => launched.close())
       )
-      const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 3)))
+      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
       const errors: Array<string> = []
       const open: Open = async (offset, context) => {
         const url = `http://127.0.0.1:${base + offset}`

@@ -63,7 +63,7 @@ it("the bank prints its balance", () => {
 it.live.each(["memory", "tcp"])("the counter that is composed as layers prints 2 over %s", (transport) =>
   Effect.gen(function* () {
     // The program uses ports from 7001 on, which may be taken here.
-    const base = yield* Ports.freeBase((from) => [from + 1, from + 2, from + 3])
+    const base = yield* Ports.reserve((from) => [from + 1, from + 2, from + 3])
     const program = textOf("apps/demo/examples/readme-layers.ts")
       .replaceAll(/\b700(\d)\b/g, (_, number) => `${base + Number(number)}`)
       .replace("process.argv[2]", JSON.stringify(transport))
@@ -90,7 +90,7 @@ it.live("the counter over TCP and in files keeps its value after a restart", () 
 
 it.live("the key-value program runs on a node, and over the network", () =>
   Effect.gen(function* () {
-    const port = yield* Ports.freeBase((base) => [base, base + 1])
+    const port = yield* Ports.reserve((base) => [base, base + 1])
     const onNode = yield* Layer.build(
       readmeKv.node({
         nodeId: "n1",

@@ -29,7 +29,7 @@ const tokenOf = (process: Running) =>
 /** Three nodes of a recipe. */
 const cluster = Effect.fnUntraced(function* (recipe: string) {
   const directory = yield* temporaryDirectory
-  const base = yield* Effect.orDie(Ports.freeBase((from) => [1, 2, 3, 11, 12, 13].map((at) => from + at)))
+  const base = yield* Effect.orDie(Ports.reserve((from) => [1, 2, 3, 11, 12, 13].map((at) => from + at)))
   /** Every process that was started, with those that were killed. */
   const processes: Array<Running & { readonly nodeId: string }> = []
   const startNode = Effect.fnUntraced(function* (nodeId: string) {

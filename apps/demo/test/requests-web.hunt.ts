@@ -24,7 +24,7 @@ const isFault = (answer: string) =>
 Command.scenario(
   `frames, partial uploads and odd Unicode at the web port cause no 500, and only a few lines of log (seed ${seed})`,
   Effect.fnUntraced(function* () {
-    const base = yield* Ports.freeBase((from) => [from, from + 1, from + 2, from + 3])
+    const base = yield* Ports.reserve((from) => [from, from + 1, from + 2, from + 3])
     const directory = yield* Command.temporaryDirectory
     const options = {
       nodeId: "n1",

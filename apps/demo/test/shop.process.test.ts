@@ -37,7 +37,9 @@ const backupCount = Math.min(10, scaled(10, 2))
 const portOffsets = [0, 10, 20, 30].flatMap((kind) => [1, 2, 3, 4].map((n) => kind + n))
 /** The ports of the restored nodes and their runners follow those of the shop. */
 const restoredOffsets = Array.from({ length: 2 * backupCount }, (_, at) => 40 + at)
-const freeBase = Ports.freeBase((base) => [...portOffsets, ...restoredOffsets].map((offset) => base + offset))
+const reservePorts = Ports.reserve((base) =>
+  [...portOffsets, ...restoredOffsets].map((offset) => base + offset)
+)
 
 /** A call of a provider. */
 interface Call {
@@ -125,7 +127,7 @@ scenario(
   "the shop: through kills, backups and a replaced member, each hold ends and each order is charged with one key",
   () =>
     Effect.gen(function* () {
-      const [directory, base] = [yield* temporaryDirectory, yield* freeBase]
+      const [directory, base] = [yield* temporaryDirectory, yield* reservePorts]
       const address = (offset: number) => `127.0.0.1:${base + offset}`
       const url = (n: number) => `http://${address(30 + n)}`
       /** Every process that was started, with those that were killed. */
@@ -257,7 +259,7 @@ scenario(
 
 scenario("up --program: the shop gets a fourth node, and its processes end when `up` is killed", () =>
   Effect.gen(function* () {
-    const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 4)))
+    const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 4)))
     const program = `${import.meta.dirname}/../examples/shop/src/node.ts`
     const place = ["--directory", yield* temporaryDirectory, "--base-port", `${base}`]
     const up = yield* start(["up", "--program", program, ...place], "", {

@@ -7,7 +7,7 @@ import { scenario, startExample, temporaryDirectory, until } from "./Command.ts"
 scenario("a singleton that was suspended does nothing more when another one has taken over", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
-    const base = yield* Ports.freeBase((from) => [1, 2, 3, 11, 12, 13].map((offset) => from + offset))
+    const base = yield* Ports.reserve((from) => [1, 2, 3, 11, 12, 13].map((offset) => from + offset))
     const processes = yield* Effect.forEach(["1", "2", "3"], (number) =>
       startExample(directory, "../test/SingletonNode.ts", [number, String(base)])
     )

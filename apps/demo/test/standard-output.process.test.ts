@@ -122,7 +122,7 @@ describe("a process that runs until it is stopped", () => {
     Effect.gen(function* () {
       const [place] = yield* Serving.places(1)
       const node = yield* Command.start(["serve", ...place!.flags], "", onFullDisk)
-      const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 1)))
+      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 1)))
       const directory = yield* Command.temporaryDirectory
       const flags = ["--nodes", "1", "--directory", directory, "--base-port", String(base)]
       const up = yield* Command.start(["up", ...flags], "", onFullDisk)

@@ -10,7 +10,7 @@ import { Screen } from "./Screen.ts"
 
 const newCluster = Effect.fnUntraced(function* () {
   const directory = yield* temporaryDirectory
-  const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 3)))
+  const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
   return { directory, base, urlOf: (node: number) => `http://127.0.0.1:${base + 100 + node}` }
 })
 

@@ -25,7 +25,7 @@ describe.runIf(process.platform === "linux")("on a simulated Windows", () => {
 
   scenario("up runs the shop, refuses to pause it, and stops it in order", () =>
     Effect.gen(function* () {
-      const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, 1)))
+      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 1)))
       const directory = yield* temporaryDirectory
       // A node from the sources builds its dashboard in another process, whose bundler must load its binary for Linux.
       const program = `${yield* temporaryDirectory}/shop.mjs`

@@ -9,18 +9,17 @@ import * as ManagedRuntime from "effect/ManagedRuntime"
 import * as Schedule from "effect/Schedule"
 import { assert } from "vitest"
 import { Counter } from "../../../apps/demo/examples/Counter.ts"
-import * as Ports from "../../../apps/demo/src/cluster/Ports.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it } from "./browser/Browser.ts"
+import { reserveBasePort } from "./support/ReservedPorts.ts"
+
+const base = await reserveBasePort(3)
 
 it("the page of a counter names it, shows its nodes and writes, and has no keys or workflows", async ({
   onTestFinished,
   open
 }) => {
   const directory = await mkdtemp(path.join(tmpdir(), "effect-raft-dashboard-"))
-  const base = await Effect.runPromise(
-    Ports.freeBase((from) => [1, 2, 3, 101, 102, 103].map((n) => from + n))
-  )
   const address = (port: number) => `127.0.0.1:${base + port}`
   const members = { n1: address(1), n2: address(2), n3: address(3) }
   // On a busy machine a leader is sometimes late.

@@ -12,13 +12,14 @@ import * as path from "node:path"
 import * as readline from "node:readline"
 import { chromium } from "playwright-core"
 import { expect, inject, test } from "vitest"
+import { reserveBasePort } from "./support/ReservedPorts.ts"
 
 const program = path.resolve(import.meta.dirname, "../../../apps/demo/src/main.ts")
+const base = await reserveBasePort(3)
 
 /** Starts a cluster with `effect-raft up`, and waits until all nodes know a leader. */
 const startCluster = async () => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "effect-raft-test-"))
-  const base = 10_100 + (process.pid % 20_000)
   // With a long timeout, a busy machine causes no elections.
   const flags = ["--directory", directory, "--base-port", String(base), "--election-timeout", "3000"]
   const up = spawn(process.execPath, [program, "up", ...flags], { stdio: ["ignore", "pipe", "inherit"] })

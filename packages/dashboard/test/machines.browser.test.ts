@@ -11,10 +11,12 @@ import { expect } from "vitest"
 import { Shop } from "../../../apps/demo/examples/shop/src/Shop.ts"
 import { layerFailingJobs, Orders, Visits } from "../../../apps/demo/test/machines/Machines.ts"
 import { layerDelivery, Post, secret } from "../../../apps/demo/test/machines/Post.ts"
-import * as Places from "../../node/test/support/Places.ts"
 import { makeLedger } from "../../sqlite/test/slow/Ledger.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it, phone } from "./browser/Browser.ts"
+import { reserveBasePort } from "./support/ReservedPorts.ts"
+
+const base = await reserveBasePort(2)
 
 it("the page shows the release, the migrations, size, tables, commands and schedule of each machine, and why a job fails", async ({
   onTestFinished,
@@ -87,7 +89,7 @@ it("a follower's page shows its own queries, and its most expensive statement op
   const members = { n1: "memory:1", n2: "memory:2" }
   const network = ManagedRuntime.make(RaftTransport.layerMemory)
   const transport = Layer.succeedContext(await network.context())
-  const addresses = await Effect.runPromise(Places.addresses)
+  const addresses = { n1: `127.0.0.1:${base + 101}`, n2: `127.0.0.1:${base + 102}` }
   const config = { electionTimeout: "3 seconds", requestTimeout: "1 minute" } as const
   const nodes = (["n1", "n2"] as const).map((nodeId) =>
     ManagedRuntime.make(

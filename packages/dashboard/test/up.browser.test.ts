@@ -2,35 +2,23 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import { mkdtemp, rm } from "node:fs/promises"
-import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import * as path from "node:path"
 import * as readline from "node:readline"
 import type { Page } from "playwright-core"
 import { afterAll, assert, beforeAll, describe } from "vitest"
 import { it, tabTo } from "./browser/Browser.ts"
+import { reserveBasePort } from "./support/ReservedPorts.ts"
 
 const program = path.resolve(import.meta.dirname, "../../../apps/demo/src/main.ts")
-
-const isFree = (port: number): Promise<boolean> =>
-  new Promise((resolve) => {
-    const server = createServer()
-    server.once("error", () => resolve(false))
-    server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)))
-  })
-
-/** The ports of a cluster are below those that systems give to clients. */
-const freeBasePort = async (): Promise<number> => {
-  for (let port = 21_000; port < 30_000; port += 300) if (await isFree(port + 100)) return port
-  throw new Error("All ports from 21100 to 30000 are in use")
-}
+const base = await reserveBasePort(5)
 
 let url = ""
 let stop = async (): Promise<void> => undefined
 
 beforeAll(async () => {
   const directory = await mkdtemp(path.join(tmpdir(), "effect-raft-dashboard-"))
-  const place = ["--directory", directory, "--base-port", `${await freeBasePort()}`]
+  const place = ["--directory", directory, "--base-port", String(base)]
   // On a busy machine a leader is sometimes late, and a page that shows another election is not what is tested.
   const flags = ["--nodes", "5", "--election-timeout", "3000", "--heartbeat", "300", ...place]
   const up = spawn(process.execPath, [program, "up", ...flags], { stdio: ["ignore", "pipe", "inherit"] })

@@ -13,10 +13,10 @@ import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
 import type { Page } from "playwright-core"
 import { afterAll, assert, beforeAll } from "vitest"
-import * as Ports from "../../../apps/demo/src/cluster/Ports.ts"
 import * as StoredWorkflows from "../../cluster/test/support/StoredWorkflows.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it, looks, phone, tabTo } from "./browser/Browser.ts"
+import { reserveBasePort } from "./support/ReservedPorts.ts"
 
 class PaymentFailed extends Schema.TaggedError<PaymentFailed>()("PaymentFailed", {
   message: Schema.String
@@ -63,7 +63,7 @@ const workflows = Layer.merge(
 )
 
 const directory = await mkdtemp(path.join(tmpdir(), "effect-raft-dashboard-"))
-const base = await Effect.runPromise(Ports.freeBase((from) => [from + 1, from + 2, from + 3]))
+const base = await reserveBasePort(3)
 const address = (port: number) => `127.0.0.1:${base + port}`
 const url = `http://${address(2)}/`
 const options = { nodeId: "n1", members: { n1: address(1) }, directory, http: address(2) }

@@ -12,6 +12,7 @@ import * as FileSystem from "effect/FileSystem"
 import * as Path from "effect/Path"
 import type * as PlatformError from "effect/PlatformError"
 import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
 import type * as Host from "effect/net/Host"
 import { type CommandFailed, fail, fileErrorText, misuse } from "../client/ExitCode.ts"
 import * as Ports from "./Ports.ts"
@@ -45,7 +46,7 @@ export const maxNodes = 9
 export const maxBasePort = 65_535 - 300 - maxNodes
 
 /** Chooses the base port of a new cluster. */
-export type ChooseBasePort = (nodes: number) => Effect.Effect<number, CommandFailed>
+export type ChooseBasePort = (nodes: number) => Effect.Effect<number, CommandFailed, Scope.Scope>
 
 const SavedPlan = Schema.Struct({
   clusterName: Schema.String,

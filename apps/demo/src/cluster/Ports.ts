@@ -1,9 +1,12 @@
 /**
  * Free TCP ports on the loopback interface.
  */
+import * as Dgram from "node:dgram"
 import * as Net from "node:net"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Random from "effect/Random"
+import * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import { fail } from "../client/ExitCode.ts"
@@ -33,13 +36,39 @@ export const taken = (ports: ReadonlyArray<number>): Effect.Effect<ReadonlyArray
   Effect.filter(ports, (port) => Effect.map(isFree(port), (free) => !free), { concurrency: 8 })
 
 /**
- * A random base port for which all `portsOf(base)` are free. It is below the range of outgoing connections, so that a
- * restarted node finds its port free, and above the ports that browsers do not connect to.
+ * An advisory lock on a TCP port, until the Scope closes; `false` if someone else holds it. The lock is the UDP port of the
+ * same number: it does not keep a server from listening, and the system releases it when this process is killed.
  */
-export const freeBase = Effect.fnUntraced(function* (portsOf: (base: number) => ReadonlyArray<number>) {
+const tryLock = Effect.fnUntraced(function* (port: number) {
+  const socket = yield* Effect.acquireRelease(
+    Effect.sync(() => Dgram.createSocket("udp4")),
+    (opened) => Effect.callback<void>((resume) => void opened.close(() => resume(Effect.void)))
+  )
+  return yield* Effect.callback<boolean>((resume) => {
+    // Where UDP is forbidden nobody can hold the lock, and the TCP port may still be usable.
+    socket.on("error", ({ code }: NodeJS.ErrnoException) => resume(Effect.succeed(code !== "EADDRINUSE")))
+    socket.bind({ address: Host.formatHost(loopback), port, exclusive: true }, () =>
+      resume(Effect.succeed(true))
+    )
+  })
+})
+
+/**
+ * Returns a random base port for which all `portsOf(base)` are free. It is below the range of outgoing connections, so that
+ * a restarted node finds its port free, and above the ports that browsers do not connect to.
+ *
+ * Until the Scope closes, no other caller in any process gets one of these ports. Checking that they are free would not be
+ * enough, because the port of a node is free while that node starts, and after it was killed.
+ */
+export const reserve = Effect.fnUntraced(function* (portsOf: (base: number) => ReadonlyArray<number>) {
   for (let attempt = 0; attempt < 50; attempt++) {
     const base = yield* Random.nextIntBetween(10_100, 32_000)
-    if ((yield* taken(portsOf(base))).length === 0) return base
+    const ports = Array.from(new Set(portsOf(base)))
+    const locks = yield* Scope.fork(yield* Effect.scope)
+    const locked = yield* Scope.provide(Effect.filter(ports, tryLock), locks)
+    // The locks come first, because the check itself listens at each port for a moment.
+    if (locked.length === ports.length && (yield* taken(ports)).length === 0) return base
+    yield* Scope.close(locks, Exit.void)
   }
   return yield* fail("No free ports found between 10100 and 32000; choose them with --base-port")
 })

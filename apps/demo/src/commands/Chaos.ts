@@ -65,7 +65,7 @@ export const chaos = Command.make(
     const seed = Option.isSome(chosen) ? chosen.value : yield* Random.nextIntBetween(1, 1_000_000)
     const directory = yield* ClusterPlan.temporaryDirectory
     const plan = yield* ClusterPlan.claim({ directory, nodes }, (nodes) =>
-      Ports.freeBase((base) => ClusterPlan.portsFrom(base, nodes))
+      Ports.reserve((base) => ClusterPlan.portsFrom(base, nodes))
     )
     if (!json) yield* Console.log(`${nodes} nodes, seed ${seed}, faults: ${faults.join(", ")}`)
     const run = yield* Chaos.run({ api, plan, seed, faults, durationMillis: duration, isQuiet: json }).pipe(

@@ -40,7 +40,7 @@ const tellStory = Effect.fnUntraced(function* (input: Up.LocalCluster) {
   const keys = yield* StoryKeys.read
   const plan = yield* Up.planOf(input, {
     directory: Option.isNone(input.directory) ? yield* ClusterPlan.temporaryDirectory : input.directory.value,
-    basePort: (nodes) => Ports.freeBase((base) => ClusterPlan.portsFrom(base, nodes))
+    basePort: (nodes) => Ports.reserve((base) => ClusterPlan.portsFrom(base, nodes))
   })
   yield* Story.tell(plan, keys, Up.serveFlags(input))
 }, Effect.scoped)

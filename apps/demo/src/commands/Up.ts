@@ -103,6 +103,7 @@ export const upHandler = Effect.fnUntraced(
     const plan = yield* planOf(input, { directory: ".effect-raft", basePort: () => Effect.succeed(7_000) })
     return yield* RunningCluster.run({ plan, restart: input.restart, command })
   },
+  Effect.scoped,
   untilStopped,
   StandardOutput.optional
 )

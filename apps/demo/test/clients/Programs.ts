@@ -63,7 +63,7 @@ export const connect = Effect.fnUntraced(function* (endpoint: string) {
 /** One member of real etcd. Returns its URL. */
 export const startEtcd = Effect.gen(function* () {
   const directory = yield* Command.temporaryDirectory
-  const base = yield* Effect.orDie(Ports.freeBase((port) => [port, port + 1]))
+  const base = yield* Effect.orDie(Ports.reserve((port) => [port, port + 1]))
   const [url, peer] = [`http://127.0.0.1:${base}`, `http://127.0.0.1:${base + 1}`]
   yield* Command.startProgram(find("etcd"), [
     ...["--data-dir", directory, "--log-level", "error", "--unsafe-no-fsync"],

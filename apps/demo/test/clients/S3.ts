@@ -15,7 +15,7 @@ export const start = Effect.gen(function* () {
   vi.stubEnv("AWS_SECRET_ACCESS_KEY", "test-secret")
   const directory = yield* Command.temporaryDirectory
   const ports = ["s3", "master", "volume", "filer"].flatMap((part) => [`${part}.port`, `${part}.port.grpc`])
-  const base = yield* Ports.freeBase((from) => ports.map((_, at) => from + at))
+  const base = yield* Ports.reserve((from) => ports.map((_, at) => from + at))
   const server = yield* Programs.start("weed", [
     ...["-logtostderr", "server", "-s3", `-dir=${directory}`, "-ip=127.0.0.1", "-ip.bind=127.0.0.1"],
     ...["-master.telemetry=false", "-master.peers=none", "-s3.port.iceberg=0"],

@@ -94,7 +94,9 @@ const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Termin
     "admin off",
     "default_bind 127.0.0.1",
     "auto_https disable_redirects",
-    "skip_install_trust"
+    "skip_install_trust",
+    // HTTP/3 would need the UDP port, which `Ports.reserve` holds.
+    "servers {\n protocols h1 h2\n}"
   ]
   const config = `${directory}/Caddyfile`
   NodeFs.writeFileSync(config, ["{", ...options, "}", localized(blockOf("text"))].join("\n"))

@@ -21,7 +21,7 @@ const startKubernetes = Effect.fnUntraced(function* ({ endpoints }: Store.Store)
     writeFileSync(join(directory, name), content)
     return join(directory, name)
   }
-  const port = yield* Ports.freeBase((base) => [base])
+  const port = yield* Ports.reserve((base) => [base])
   const token = randomUUID()
   const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" })
   const key = write("key", privateKey.export({ type: "sec1", format: "pem" }))

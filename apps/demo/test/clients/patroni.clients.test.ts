@@ -15,7 +15,7 @@ const dcs = { ttl: 20, loop_wait: 1, retry_timeout: 9 }
 
 const startPatroni = Effect.fnUntraced(function* (name: string, hosts: ReadonlyArray<string>) {
   const directory = yield* Command.temporaryDirectory
-  const port = yield* Ports.freeBase((base) => [base, base + 1])
+  const port = yield* Ports.reserve((base) => [base, base + 1])
   const [api, database] = [`127.0.0.1:${port}`, `127.0.0.1:${port + 1}`]
   const config = join(directory, "patroni.yml")
   const settings = {

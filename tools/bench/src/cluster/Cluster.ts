@@ -2,7 +2,7 @@
  * Servers of one kind, as a scenario sees them: their names, the leader, and the addresses for clients.
  */
 import * as Effect from "effect/Effect"
-import * as NodeNet from "node:net"
+import * as Ports from "@effect-raft/demo/cluster/Ports"
 import type { LoadSpec } from "../load/LoadSpec.ts"
 import { BenchFailed } from "../Scenario.ts"
 import type { Member } from "./Member.ts"
@@ -51,29 +51,11 @@ export const findLeader = <M extends Member>(
   })
 }
 
-const lowestPort = 10_100
-const highestPort = 32_000
-
-/**
- * A run of `count` ports that are free now, below the range that the system takes the ports of outgoing
- * connections from: a server that was killed gets its port again.
- */
-export const freePorts = (count: number): Effect.Effect<ReadonlyArray<number>> =>
-  Effect.gen(function* () {
-    for (;;) {
-      const first =
-        lowestPort + ((process.pid * 31 + Math.floor(performance.now())) % (highestPort - lowestPort))
-      const ports = Array.from({ length: count }, (_, at) => first + at)
-      const free = yield* Effect.filter(ports, isFree)
-      if (free.length === count) return ports
-    }
+/** Reserves `count` consecutive ports until the Scope closes. */
+export const reservePorts = (count: number) => {
+  const portsFrom = (base: number) => Array.from({ length: count }, (_, at) => base + at)
+  return Effect.mapBoth(Ports.reserve(portsFrom), {
+    onSuccess: portsFrom,
+    onFailure: () => new BenchFailed({ message: `Found no ${count} consecutive free ports` })
   })
-
-const isFree = (port: number): Effect.Effect<boolean> =>
-  Effect.callback((resume) => {
-    const server = NodeNet.createServer()
-    server.once("error", () => resume(Effect.succeed(false)))
-    server.listen({ host: "127.0.0.1", port, exclusive: true }, () =>
-      server.close(() => resume(Effect.succeed(true)))
-    )
-  })
+}

@@ -22,7 +22,7 @@ export const make = Effect.fnUntraced(function* (options: {
 }) {
   const fs = yield* FileSystem.FileSystem
   yield* Effect.orDie(fs.makeDirectory(options.directory, { recursive: true }))
-  const ports = yield* Cluster.freePorts(2 * options.size)
+  const ports = yield* Cluster.reservePorts(2 * options.size)
   const places = Array.from({ length: options.size }, (_, at) => ({
     id: `e${at + 1}`,
     client: `127.0.0.1:${ports[2 * at]}`,

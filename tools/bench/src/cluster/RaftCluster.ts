@@ -33,7 +33,7 @@ export const make = Effect.fnUntraced(function* (options: {
   const { command, args } =
     options.program ?? (options.nodeFlags === undefined ? yield* Program.bundled : Program.sources)
   yield* Effect.orDie(fs.makeDirectory(options.directory, { recursive: true }))
-  const ports = yield* Cluster.freePorts(4 * options.size)
+  const ports = yield* Cluster.reservePorts(4 * options.size)
   const places = Array.from({ length: options.size }, (_, at) => ({
     id: `n${at + 1}`,
     http: `127.0.0.1:${ports[4 * at]}`,

@@ -85,7 +85,7 @@ export const start = Effect.fnUntraced(function* (directory: string) {
     })
   }
   if (user !== undefined) NodeFs.chmodSync(directory, 0o711)
-  const ports = yield* Cluster.freePorts(3)
+  const ports = yield* Cluster.reservePorts(3)
   const url = `postgres://bench@127.0.0.1:${ports[0]}/postgres`
   const execute = (statements: string) =>
     run("psql", ["--no-psqlrc", "--tuples-only", "--command", statements, url])

@@ -106,7 +106,7 @@ export const awaitReady = ({ apps }: Stack) =>
 /** Three nodes with the default settings and the initial rows. */
 export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: Tables.Sizes) {
   const program = yield* bundle(directory, "RaftProcess")
-  const ports = yield* Cluster.freePorts(6)
+  const ports = yield* Cluster.reservePorts(6)
   const ids = ["n1", "n2", "n3"]
   const members = Object.fromEntries(ids.map((id, at) => [id, `127.0.0.1:${ports[3 + at]}`]))
   const apps = yield* Effect.forEach(ids, (id, at) => {
@@ -136,7 +136,7 @@ export const startPostgres = Effect.fnUntraced(function* (directory: string, siz
   )
   yield* database.execute("VACUUM ANALYZE")
   const program = yield* bundle(directory, "PostgresProcess")
-  const apps = yield* Effect.forEach(yield* Cluster.freePorts(3), (port, at) =>
+  const apps = yield* Effect.forEach(yield* Cluster.reservePorts(3), (port, at) =>
     makeApp(directory, port, {
       id: `app${at + 1}`,
       args: [program, `${port}`, database.url],

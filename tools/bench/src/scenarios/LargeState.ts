@@ -44,7 +44,7 @@ const seatsPerCommand = 200
 const timeout = "5 minutes"
 
 const makeMembers = Effect.fnUntraced(function* ({ directory, isQuick }: Bench) {
-  const addresses = (yield* Cluster.freePorts(6)).map((port) => `127.0.0.1:${port}`)
+  const addresses = (yield* Cluster.reservePorts(6)).map((port) => `127.0.0.1:${port}`)
   const members = { n1: addresses[0]!, n2: addresses[1]! }
   const config = {
     snapshotEveryEntries: isQuick ? 500 : 4000,

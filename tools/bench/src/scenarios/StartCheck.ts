@@ -90,7 +90,7 @@ const awaitReady = (member: Member.Member) =>
 const measure = Effect.fnUntraced(function* (bench: Bench, { fill, program, what }: (typeof states)[number]) {
   const rows = bench.isQuick ? 20_000 : 1_000_000
   const root = NodeFs.mkdtempSync(NodePath.join(bench.directory, "cluster-"))
-  const addresses = (yield* Cluster.freePorts(6)).map((port) => `127.0.0.1:${port}`)
+  const addresses = (yield* Cluster.reservePorts(6)).map((port) => `127.0.0.1:${port}`)
   const members = { n1: addresses[0], n2: addresses[1], n3: addresses[2] }
   const makeMember = (at: number, acceptHistory = false) => {
     const [nodeId, clients] = [`n${at + 1}`, addresses[3 + at]!]

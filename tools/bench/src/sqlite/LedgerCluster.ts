@@ -26,7 +26,7 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly env?: Readonly<Record<string, string>>
 }) {
   NodeFs.mkdirSync(options.directory, { recursive: true })
-  const addresses = (yield* Cluster.freePorts(6)).map((port) => `127.0.0.1:${port}`)
+  const addresses = (yield* Cluster.reservePorts(6)).map((port) => `127.0.0.1:${port}`)
   const ids = ["n1", "n2", "n3"]
   const members = Object.fromEntries(
     ids.slice(0, options.bootstrapMembers).map((id, at) => [id, addresses[at]])
