@@ -760,6 +760,9 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../../packages/core
+      '@effect-raft/demo':
+        specifier: workspace:*
+        version: link:../../apps/demo
       '@effect-raft/etcd':
         specifier: workspace:*
         version: link:../../packages/etcd

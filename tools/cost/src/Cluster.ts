@@ -1,12 +1,11 @@
 /** Three nodes in this process, over TCP and files. */
 import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Ports from "@effect-raft/demo/cluster/Ports"
 import type * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
-import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { createServer } from "node:net"
 import { join } from "node:path"
 
 /** `clients` is a free address, which the clients of a case get as an endpoint. */
@@ -25,7 +24,8 @@ const config = { electionTimeout: "30 seconds", heartbeatInterval: "200 millis" 
 export const start = Effect.fnUntraced(function* (startNode: StartNode) {
   const fs = yield* FileSystem.FileSystem
   const directory = yield* fs.makeTempDirectoryScoped({ prefix: "effect-raft-cost-" })
-  const addresses = yield* findFreeAddresses(2 * nodeIds.length)
+  const portsFrom = (base: number) => Array.from({ length: 2 * nodeIds.length }, (_, at) => base + at)
+  const addresses = portsFrom(yield* Ports.reserve(portsFrom)).map((port) => `127.0.0.1:${port}`)
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, addresses[at]!]))
   const endpoints = addresses.slice(nodeIds.length)
   const nodes = yield* Effect.forEach(
@@ -46,18 +46,3 @@ const awaitLeadership = (node: RaftNode.RaftNode["Service"]) =>
     Stream.runHead,
     Effect.as(node)
   )
-
-/** The ports are below the range of outgoing connections, which could take one between this search and its use. */
-const findFreeAddresses = Effect.fnUntraced(function* (count: number) {
-  const addresses: Array<string> = []
-  for (let port = yield* Random.nextIntBetween(10_100, 30_000); addresses.length < count; port++) {
-    if (yield* isFree(port)) addresses.push(`127.0.0.1:${port}`)
-  }
-  return addresses
-})
-
-const isFree = (port: number): Effect.Effect<boolean> =>
-  Effect.callback((resume) => {
-    const server = createServer().once("error", () => resume(Effect.succeed(false)))
-    server.listen(port, "127.0.0.1", () => server.close(() => resume(Effect.succeed(true))))
-  })
