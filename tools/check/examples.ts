@@ -21,7 +21,9 @@ for (const file of fs.globSync("packages/*/src/**/*.ts", { cwd: root })) {
 }
 
 // With references, the compiler reads the declarations that `tsc -b` has written instead of checking the sources again.
-const references = fs.globSync("packages/*", { cwd: root }).map((name) => ({ path: path.join(root, name) }))
+const references = fs
+  .globSync("packages/*/tsconfig.json", { cwd: root })
+  .map((name) => ({ path: path.join(root, name) }))
 fs.writeFileSync(
   path.join(directory, "tsconfig.json"),
   JSON.stringify({

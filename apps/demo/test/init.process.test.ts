@@ -6,7 +6,9 @@ import workspace from "../../../package.json" with { type: "json" }
 import manifest from "../package.json" with { type: "json" }
 import { run, scenario, temporaryDirectory } from "./Command.ts"
 
-const libraries = readdirSync(`${import.meta.dirname}/../../../packages`).map((name) => `effect-raft-${name}`)
+const libraries = readdirSync(`${import.meta.dirname}/../../../packages`)
+  .filter((name) => name !== "node_modules")
+  .map((name) => `effect-raft-${name}`)
 
 for (const [installed, tested] of [
   ["24.17.2", "24.17.2"],
