@@ -1,9 +1,9 @@
 import { configDefaults, defineConfig } from "vitest/config"
-import { CountsReporter } from "./tools/vitest/CountsReporter.ts"
+import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 
 // A file's name says when it runs: `pnpm test`, `pnpm test:slow`, `pnpm test:processes` and so on, or `pnpm hunt`. The packages are linked
-// by source, so nothing is built before. `TEST_COUNTS_FILE` names a file that gets the numbers of passed and failed tests.
-const countsFile = process.env["TEST_COUNTS_FILE"]
+// by source, so nothing is built before. `TEST_SUMMARY_FILE` names a file that gets the counts and the failures.
+const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
 // The guides show the last two under the names that a user would give them. One simulates for long, one opens sockets.
 const processTests = [
@@ -29,7 +29,7 @@ export default defineConfig({
     // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
     testTimeout: 300_000,
     hookTimeout: 300_000,
-    reporters: countsFile === undefined ? [reporter] : [reporter, new CountsReporter(countsFile)],
+    reporters: summaryFile === undefined ? [reporter] : [reporter, new SummaryReporter(summaryFile)],
     projects: [
       {
         extends: true,
