@@ -54,13 +54,20 @@ export const editedMigration: Release = {
   shop: edit(third.shop, ["note TEXT", "note TEXT DEFAULT ''"])
 }
 
-/** Crashes at the worst moment of its start: when the cluster has applied its migration. */
+/** Crashes at the worst moment of its start: when the cluster has applied its migration, which is when the node becomes ready. */
 export const crashing: Release = {
   shop: edit(third.shop, appendMigration("CREATE INDEX by_seat ON orders (seat)")),
-  node: edit(third.node, [
-    "provideMerge(app,",
-    `provideMerge(Layer.effectDiscard(
-        Shop.use(({ Count }) => Effect.map(Count({ seat: "" }), () => process.kill(process.pid, "SIGKILL")))
+  node: edit(
+    third.node,
+    ["import { Shop }", 'import { RaftNode } from "@effect-raft/core/RaftNode"\nimport { Shop }'],
+    [
+      "provideMerge(app,",
+      `provideMerge(Layer.effectDiscard(
+        RaftNode.use(({ ready }) => Effect.delay(ready, "20 millis")).pipe(
+          Effect.retry({ while: (error) => error.isRetryable }),
+          Effect.map(() => process.kill(process.pid, "SIGKILL"))
+        )
       ),`
-  ])
+    ]
+  )
 }
