@@ -264,23 +264,32 @@ scenario(
     })
 )
 
-scenario(
-  "etcdctl's checks run to their end, and remove their keys",
-  () =>
+const resultsOf = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*/g)?.join("\n")
+
+// The check measures only one endpoint. It ends by deleting 10,000 long keys in one request, which blocks all nodes at once:
+// three that share a busy core would exceed the election timeout.
+scenario("etcdctl checks the memory of a node, and removes its keys", () =>
+  Effect.gen(function* () {
+    const place = (yield* Serving.places(1))[0]!
+    yield* Store.serve(place)
+    yield* Programs.connect(Programs.urlOf(place))
+    const { holds, run } = etcdctlAt(Programs.urlOf(place))
+    const memory = resultsOf(yield* run("check datascale --auto-compact --auto-defrag"))
+    expect(memory).toContain("PASS")
+    yield* Console.log(memory)
+    yield* holds("/etcdctl-check", 0)
+  })
+)
+
+// The check takes a minute, and judges the speed of the machine.
+if (!Programs.isShort)
+  scenario("etcdctl checks the speed of a cluster, and removes its keys", () =>
     Effect.gen(function* () {
       const { holds, run } = etcdctlAt((yield* Store.start).endpoints)
-      const results = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*/g)?.join("\n")
-      const memory = results(yield* run("check datascale --auto-compact --auto-defrag"))
-      expect(memory).toContain("PASS")
-      yield* Console.log(memory)
-      // It takes a minute, and judges the speed of the machine.
-      if (!Programs.isShort) {
-        const speed = results(yield* Effect.catch(run("check perf"), Effect.succeed))
-        expect(speed).toContain("Throughput")
-        expect(speed).not.toContain("too many errors")
-        yield* Console.log(speed)
-      }
+      const speed = resultsOf(yield* Effect.catch(run("check perf"), Effect.succeed))
+      expect(speed).toContain("Throughput")
+      expect(speed).not.toContain("too many errors")
+      yield* Console.log(speed)
       yield* holds("/etcdctl-check", 0)
-    }),
-  600_000
-)
+    })
+  )
