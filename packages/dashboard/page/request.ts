@@ -36,6 +36,15 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
   }
 }
 
+/**
+ * When to poll again after a read that has just ended, as a time of `performance.now()`. A slow read gets a long pause, so that
+ * the page adds little to a server's load. The pause has a limit, because an election or a busy browser makes a read slow too.
+ */
+export const nextPollMillis = (startedMillis: number): number => {
+  const endedMillis = performance.now()
+  return endedMillis + Math.min(10_000, Math.max(800, 10 * (endedMillis - startedMillis)))
+}
+
 /** Reads from the store. */
 export const get = <A>(path: string, query: Readonly<Record<string, string>>): Promise<Answer<A>> =>
   request(`${path}?${new URLSearchParams(query).toString()}`, { signal: AbortSignal.timeout(storeMillis) })

@@ -21,7 +21,7 @@ let isReading = false
 let nextMillis = 0
 let shown: { readonly prefix: string; readonly commit: number } | undefined
 
-/** Reads the list again if it may have changed. A long answer has a long pause after it, so that the page never is a load. */
+/** Reads the list again if it may have changed. */
 const refresh = async (prefix: string, commit: number): Promise<void> => {
   const startedMillis = performance.now()
   if (isReading || (shown?.prefix === prefix && (shown.commit === commit || startedMillis < nextMillis)))
@@ -34,8 +34,7 @@ const refresh = async (prefix: string, commit: number): Promise<void> => {
     values: "text"
   })
   isReading = false
-  const endedMillis = performance.now()
-  nextMillis = endedMillis + Math.max(1_000, 10 * (endedMillis - startedMillis))
+  nextMillis = Request.nextPollMillis(startedMillis)
   shown = { prefix, commit: "result" in answer ? commit : -1 }
   if ("result" in answer) {
     list.value = answer.result

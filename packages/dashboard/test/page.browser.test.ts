@@ -27,6 +27,8 @@ const writes = [
 
 const story: FakeServer.Story = {
   ...moments,
+  // The page draws each frame, so all of them would keep it busy and moving for seconds. Only the pictures need them.
+  frames: moments.frames.slice(-1),
   writes: writes.map(([key, value, revision]) => ({ key, value, revision }))
 }
 
@@ -66,7 +68,7 @@ const later = {
 const quiet = { ...first!, keys: 0, writes: [], links: [] }
 
 const situations: ReadonlyArray<readonly [name: string, story: Partial<FakeServer.Story>]> = [
-  ["loaded", {}],
+  ["loaded", { frames: moments.frames }],
   [
     "no-leader",
     {
@@ -256,6 +258,32 @@ it("a link of the picture can be cut and healed with the mouse", async ({ open }
     ["/faults", { _tag: "Cut", links }],
     ["/faults", { _tag: "Heal", links }]
   ])
+})
+
+it("the keys are read again at most ten seconds after a slow read", async ({ open }) => {
+  const server = await serve()
+  const page = await open(server.url)
+  // Not `page.clock`, which would also fire the timeouts of the page's requests.
+  const skip = (millis: number) =>
+    page.evaluate((skipped) => {
+      const now = performance.now.bind(performance)
+      performance.now = () => now() + skipped
+    }, millis)
+  const addKey = async (key: string, entries: number) => {
+    await fetch(`${server.url}kv/"${key}"`, { method: "PUT", body: "1" })
+    server.frame({ ...later, nodes: last.nodes.map((node) => ({ ...node, commit: node.commit + entries })) })
+  }
+  const listed = (key: string) => page.locator(".keys").getByText(key).waitFor()
+  await listed("stock/pears")
+
+  const answer = await hold(page, /maxValueBytes/)
+  await Promise.all([page.waitForRequest(/maxValueBytes/), addKey("first", 1)])
+  await skip(60_000)
+  answer()
+  await listed("first")
+  await skip(10_000)
+  await addKey("second", 2)
+  await listed("second")
 })
 
 describe("a value", () => {

@@ -28,7 +28,6 @@ const pathOf = (id: string): string => `/workflows/${encodeURIComponent(id)}`
 let reads = 0
 let nextMillis = 0
 
-/** A slow answer has a long pause after it, so that the page never is a load. */
 const refresh = async (): Promise<void> => {
   const { value: current } = route
   const own = ++reads
@@ -50,8 +49,7 @@ const refresh = async (): Promise<void> => {
       ]))
   if (own !== reads) return
   problem.value = problems[0] ?? ""
-  const endedMillis = performance.now()
-  nextMillis = endedMillis + Math.min(10_000, Math.max(800, 10 * (endedMillis - startedMillis)))
+  nextMillis = Request.nextPollMillis(startedMillis)
 }
 
 export type Action = "retry" | "interrupt" | "delete"
