@@ -13,6 +13,12 @@ export interface Chromium {
   readonly env?: Record<string, string | undefined>
 }
 
+/**
+ * How long a test waits for a page. It only ends what hangs, and is shorter than the timeout of the test, so that the error says
+ * what was missing.
+ */
+export const timeoutMillis = 120_000
+
 const names = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"]
 const version = "158.0.1"
 const installed = path.resolve(import.meta.dirname, `../../node_modules/.cache/chromium-${version}`)

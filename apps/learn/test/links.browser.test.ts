@@ -5,6 +5,7 @@ import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
 import { it } from "@effect-raft/dashboard/test/browser/Browser"
 import type { Page } from "playwright-core"
 import { assert, describe, expect } from "vitest"
+import { timeoutMillis } from "../../../tools/vitest/Chromium.ts"
 import * as Address from "../src/Address.ts"
 import { stateOf } from "./browser/stateOf.ts"
 
@@ -74,7 +75,7 @@ describe("a link", () => {
     await press("One step on")
     await press("Copy link")
     const isCopied = () => page.evaluate(async () => (await navigator.clipboard.readText()) === location.href)
-    await expect.poll(isCopied, { timeout: 120_000 }).toBe(true)
+    await expect.poll(isCopied, { timeout: timeoutMillis }).toBe(true)
     const link = await page.evaluate(() => navigator.clipboard.readText())
 
     const other = await open(new URL(link).hash)

@@ -18,6 +18,10 @@ import { reserveBasePort } from "./support/ReservedPorts.ts"
 
 const base = await reserveBasePort(2)
 
+/** The first call waits for the start of the node and for its migrations. */
+const requestTimeout = "1 minute"
+const singleNode = { nodeId: "n1", members: { n1: "memory:1" }, config: { requestTimeout } } as const
+
 it("the page shows the release, the migrations, size, tables, commands and schedule of each machine, and why a job fails", async ({
   onTestFinished,
   open
@@ -25,13 +29,7 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   const node = ManagedRuntime.make(
     Layer.merge(Dashboard.layer, layerFailingJobs).pipe(
       Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
-      Layer.provideMerge(
-        StateMachine.layer([Shop, Orders, Visits], {
-          nodeId: "n1",
-          members: { n1: "memory:1" },
-          release: "v42"
-        })
-      ),
+      Layer.provideMerge(StateMachine.layer([Shop, Orders, Visits], { ...singleNode, release: "v42" })),
       Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
     )
   )
@@ -90,7 +88,7 @@ it("a follower's page shows its own queries, and its most expensive statement op
   const network = ManagedRuntime.make(RaftTransport.layerMemory)
   const transport = Layer.succeedContext(await network.context())
   const addresses = { n1: `127.0.0.1:${base + 101}`, n2: `127.0.0.1:${base + 102}` }
-  const config = { electionTimeout: "3 seconds", requestTimeout: "1 minute" } as const
+  const config = { electionTimeout: "3 seconds", requestTimeout } as const
   const nodes = (["n1", "n2"] as const).map((nodeId) =>
     ManagedRuntime.make(
       Dashboard.layer.pipe(
@@ -149,7 +147,7 @@ it("60 tables and commands with long names use the card's width, and fit on one 
   const node = ManagedRuntime.make(
     Dashboard.layer.pipe(
       Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
-      Layer.provideMerge(Large.layer({ nodeId: "n1", members: { n1: "memory:1" } })),
+      Layer.provideMerge(Large.layer(singleNode)),
       Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
     )
   )
@@ -182,7 +180,7 @@ it("an operator reads why a job has failed, retries it, cancels another, and pau
   const node = ManagedRuntime.make(
     Layer.merge(Dashboard.layer, layerDelivery(server)).pipe(
       Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
-      Layer.provideMerge(Post.layer({ nodeId: "n1", members: { n1: "memory:1" } })),
+      Layer.provideMerge(Post.layer(singleNode)),
       Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
     )
   )

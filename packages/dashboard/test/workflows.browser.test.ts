@@ -13,6 +13,7 @@ import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
 import type { Page } from "playwright-core"
 import { afterAll, assert, beforeAll } from "vitest"
+import { timeoutMillis } from "../../../tools/vitest/Chromium.ts"
 import * as StoredWorkflows from "../../cluster/test/support/StoredWorkflows.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it, looks, phone, tabTo } from "./browser/Browser.ts"
@@ -169,6 +170,7 @@ it("hostile texts stay texts; a workflow is found by its id, interrupted and del
   onTestFinished
 }) => {
   const page = await browser.newPage({ viewport: phone })
+  page.setDefaultTimeout(timeoutMillis)
   onTestFinished(() => page.close())
   await page.goto(`${url}#workflows?${new URLSearchParams({ name: hostile }).toString()}`)
   await rows(page).filter({ hasText: hostile }).waitFor()

@@ -1,7 +1,7 @@
 /** The built site below a base path, as on GitHub Pages. The build fails on a broken link or anchor. */
-import { type Browser, chromium, type Page } from "playwright-core"
+import { type Browser, type BrowserContextOptions, chromium, type Page } from "playwright-core"
 import { beforeAll, describe, expect, it } from "vitest"
-import { find } from "../../vitest/Chromium.ts"
+import { find, timeoutMillis } from "../../vitest/Chromium.ts"
 import { build } from "../site/build.ts"
 import { serve } from "../site/serve.ts"
 
@@ -9,6 +9,12 @@ const base = "/effect-raft/"
 
 let browser: Browser
 let home: string
+
+const newPage = async (options?: BrowserContextOptions): Promise<Page> => {
+  const page = await browser.newPage(options)
+  page.setDefaultTimeout(timeoutMillis)
+  return page
+}
 
 beforeAll(async () => {
   await build(base)
@@ -26,7 +32,7 @@ describe.each([1440, 390])("the site at %i px", (width) => {
   const problems: Array<string> = []
 
   beforeAll(async () => {
-    page = await browser.newPage({ viewport: { width, height: 900 }, reducedMotion: "reduce" })
+    page = await newPage({ viewport: { width, height: 900 }, reducedMotion: "reduce" })
     page.on("pageerror", (error) => problems.push(error.message))
     page.on("response", (response) => response.status() >= 400 && problems.push(response.url()))
     await page.goto(home, { waitUntil: "networkidle" })
@@ -59,7 +65,7 @@ describe.each([1440, 390])("the site at %i px", (width) => {
     await page.getByRole("button", { name: "Search" }).click()
     await page.locator("#localsearch-input").fill(words)
     const first = page.locator(".VPLocalSearchBox a.result").first()
-    await expect.poll(() => first.getAttribute("href"), { timeout: 10_000 }).toContain(base + expected)
+    await expect.poll(() => first.getAttribute("href"), { timeout: timeoutMillis }).toContain(base + expected)
     await first.click()
     await page.locator(".vp-doc").getByText(words).first().waitFor()
     await page.waitForURL((url) => url.pathname === base + expected)
@@ -72,18 +78,18 @@ it.each([
   ["API", "@effect-raft/core/StateMachine"],
   ["Stories", "From Go to Effect"]
 ])("leads to %s", async (name, link) => {
-  const page = await browser.newPage()
+  const page = await newPage()
   await page.goto(home)
   await page.locator(".VPNavBar").getByRole("link", { name, exact: true }).click()
   await page.waitForURL(/\/(api|learn)\/$/)
   await expect
-    .poll(() => page.locator("a", { hasText: link }).count(), { timeout: 10_000 })
+    .poll(() => page.locator("a", { hasText: link }).count(), { timeout: timeoutMillis })
     .toBeGreaterThan(0)
   await page.close()
 })
 
 it("leads from the first page of a path to the second", async () => {
-  const page = await browser.newPage()
+  const page = await newPage()
   await page.goto(`${home}docs/guides/application.html`)
   expect(await page.locator(".pager-link.next").getAttribute("href")).toBe(`${base}docs/guides/sqlite.html`)
   await page.close()

@@ -7,7 +7,7 @@ import { createRequire } from "node:module"
 import type { AxeResults } from "axe-core"
 import { type BrowserContextOptions, chromium, type Page } from "playwright-core"
 import { assert, expect, inject, test } from "vitest"
-import type * as Chromium from "../../../../tools/vitest/Chromium.ts"
+import * as Chromium from "../../../../tools/vitest/Chromium.ts"
 
 declare module "vitest" {
   interface ProvidedContext {
@@ -46,8 +46,7 @@ export const it = test
       const { href, origin } = new URL(address, inject("pageUrl"))
       const context = await browser.newContext({ viewport: desktop, ...options })
       const page = await context.newPage()
-      // Only ends what hangs. It is shorter than that of the test, so that the error says what was missing.
-      page.setDefaultTimeout(120_000)
+      page.setDefaultTimeout(Chromium.timeoutMillis)
       pages.push(page)
       page.on("console", (message) => {
         // Browsers log every error status, also that of a write whose condition has failed.
