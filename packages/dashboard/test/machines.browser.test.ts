@@ -13,7 +13,7 @@ import { layerFailingJobs, Orders, Visits } from "../../../apps/demo/test/machin
 import { layerDelivery, Post, secret } from "../../../apps/demo/test/machines/Post.ts"
 import { makeLedger } from "../../sqlite/test/slow/Ledger.ts"
 import * as Dashboard from "../src/Dashboard.ts"
-import { checkAccess, it, phone } from "./browser/Browser.ts"
+import { checkAccess, it, phone, resize } from "./browser/Browser.ts"
 import { reserveBasePort } from "./support/ReservedPorts.ts"
 
 const base = await reserveBasePort(2)
@@ -74,7 +74,7 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   for (const text of [/^3 items, \d+ B$/, "the card 4242 was declined"])
     await section(Orders.key).getByText(text).waitFor()
   await checkAccess(page)
-  await page.setViewportSize(phone)
+  await resize(page, phone)
   await checkAccess(page)
   await page.close()
 })
@@ -116,7 +116,7 @@ it("a follower's page shows its own queries, and its most expensive statement op
   await first.locator("summary").click()
   await first.getByText("SCAN accounts").waitFor()
   await checkAccess(page)
-  await page.setViewportSize(phone)
+  await resize(page, phone)
   await checkAccess(page)
   await page.close()
 })
@@ -165,7 +165,7 @@ it("60 tables and commands with long names use the card's width, and fit on one 
   expect(sixteenth.x).toBeGreaterThan(card.x + card.width / 2)
   expect(sixteenth.y + sixteenth.height).toBeLessThan(card.y + card.height)
 
-  await page.setViewportSize(phone)
+  await resize(page, phone)
   for (const part of [".tables", ".commands"])
     expect((await measure(part)).height).toBeLessThan(phone.height / 2)
   await checkAccess(page)
@@ -205,7 +205,7 @@ it("an operator reads why a job has failed, retries it, cancels another, and pau
   server.isDown = false
   await click("Retry")
   await row("ann").waitFor({ state: "detached" })
-  await page.setViewportSize(phone)
+  await resize(page, phone)
   await row("bob").click()
   await click("Cancel item…")
   await checkAccess(page)

@@ -5,7 +5,7 @@
 import * as path from "node:path"
 import type { Page } from "playwright-core"
 import { afterAll, assert, describe } from "vitest"
-import { checkAccess, it, looks, phone } from "./browser/Browser.ts"
+import { checkAccess, it, looks, phone, resize } from "./browser/Browser.ts"
 import * as FakeServer from "./support/FakeServer.ts"
 import * as moments from "./support/moments.ts"
 
@@ -118,7 +118,7 @@ it("the long terms and indexes of a restored cluster stay in their circles and r
   await page.locator(".indexes").first().waitFor()
   await page.evaluate(() => document.fonts.ready)
   for (const width of [1440, 1300, 1000, phone.width]) {
-    await page.setViewportSize({ width, height: 900 })
+    await resize(page, { width, height: 900 })
     assert.isBelow((await measure(".node .term")).width, (await measure(".node .body")).width)
     assert.isBelow((await measure(".indexes")).height, (await measure(".nodes li")).height)
     await checkAccess(page)

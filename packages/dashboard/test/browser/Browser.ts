@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import type { AxeResults } from "axe-core"
-import { type BrowserContextOptions, chromium, type Page } from "playwright-core"
+import { type BrowserContextOptions, chromium, type Page, type ViewportSize } from "playwright-core"
 import { assert, expect, inject, test } from "vitest"
 import * as Chromium from "../../../../tools/vitest/Chromium.ts"
 
@@ -65,6 +65,18 @@ export const it = test
       return page
     }
   })
+
+/**
+ * Resizes the window, and waits until the page has drawn a frame of that size. Before it the plots have their old width,
+ * because a `ResizeObserver` is called only as a part of a frame, after the callbacks of `requestAnimationFrame`.
+ */
+export const resize = async (page: Page, size: ViewportSize): Promise<void> => {
+  await page.setViewportSize(size)
+  await page.evaluate(async () => {
+    await new Promise(requestAnimationFrame)
+    await new Promise(requestAnimationFrame)
+  })
+}
 
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8")
 
