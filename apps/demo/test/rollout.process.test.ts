@@ -118,67 +118,63 @@ const makeCluster = Effect.gen(function* () {
 const connect = (endpoints: ReadonlyArray<string>) =>
   Effect.map(Layer.build(NodeRaft.layerClient(Shop, { endpoints, timeout: "1 minute" })), Context.get(Shop))
 
-Command.scenario(
-  "three releases, a rollback and three broken releases fail no call and lose no field",
-  () =>
-    Effect.gen(function* () {
-      const nodes = yield* makeCluster
-      yield* Effect.forEach(nodes, (node) => node.deploy(Releases.first), { concurrency: "unbounded" })
-      const shop = yield* connect(nodes.map(({ endpoint }) => endpoint))
-      const native = makeCustomer("native")
-      yield* native.resume((seat) => buyNatively(shop, seat))
+Command.scenario("three releases, a rollback and three broken releases fail no call and lose no field", () =>
+  Effect.gen(function* () {
+    const nodes = yield* makeCluster
+    yield* Effect.forEach(nodes, (node) => node.deploy(Releases.first), { concurrency: "unbounded" })
+    const shop = yield* connect(nodes.map(({ endpoint }) => endpoint))
+    const native = makeCustomer("native")
+    yield* native.resume((seat) => buyNatively(shop, seat))
 
-      const customers = [native, ...nodes.map(({ customer }) => customer)]
-      const traffic = Effect.forEach(customers, ({ run }) => run, { concurrency: "unbounded" })
-      const awaitOrders = Effect.forEach(customers, (each) => each.awaitOrders, { concurrency: "unbounded" })
-      const roll = (release: Releases.Release) =>
-        Effect.forEach(nodes, (node) => Effect.andThen(node.deploy(release), awaitOrders))
-      const canary = nodes[0]!
-      /** Returns the output of the release, once it has ended and the others have served on. */
-      const deployBroken = Effect.fnUntraced(function* (release: Releases.Release, code: number | string) {
-        const { ended, stderr, stdout } = yield* canary.restart(release)
-        expect(yield* ended, stdout() + stderr()).toBe(code)
-        yield* awaitOrders
-        const output = stdout() + stderr()
-        expect(output).not.toMatch(/^\s+at /m)
-        return output
+    const customers = [native, ...nodes.map(({ customer }) => customer)]
+    const traffic = Effect.forEach(customers, ({ run }) => run, { concurrency: "unbounded" })
+    const awaitOrders = Effect.forEach(customers, (each) => each.awaitOrders, { concurrency: "unbounded" })
+    const roll = (release: Releases.Release) =>
+      Effect.forEach(nodes, (node) => Effect.andThen(node.deploy(release), awaitOrders))
+    const canary = nodes[0]!
+    /** Returns the output of the release, once it has ended and the others have served on. */
+    const deployBroken = Effect.fnUntraced(function* (release: Releases.Release, code: number | string) {
+      const { ended, stderr, stdout } = yield* canary.restart(release)
+      expect(yield* ended, stdout() + stderr()).toBe(code)
+      yield* awaitOrders
+      const output = stdout() + stderr()
+      expect(output).not.toMatch(/^\s+at /m)
+      return output
+    })
+
+    const deploys = Effect.gen(function* () {
+      yield* awaitOrders
+      expect(native.orders.at(-1)!.price).toBe(10)
+      yield* roll(Releases.second)
+      expect(native.orders.at(-1)!.price).toBe(12)
+      yield* roll(Releases.third)
+      yield* roll(Releases.second)
+      yield* roll(Releases.third)
+
+      expect(yield* deployBroken(Releases.failingMigration, 1)).toMatch(/migration 3.*UNIQUE constraint/)
+      expect(yield* deployBroken(Releases.editedMigration, 1)).toContain("migration 2")
+      yield* deployBroken(Releases.crashing, "SIGKILL")
+      yield* canary.deploy(Releases.third)
+      yield* awaitOrders
+      for (const { pause } of customers) yield* pause
+    })
+    // The traffic ends only if a call fails.
+    yield* Effect.raceFirst(deploys, traffic)
+
+    // The log is replayed by a release that has another price, and knows neither the notes nor `Print`.
+    for (const { kill } of nodes) yield* kill
+    yield* Effect.forEach(nodes, (node) => node.deploy(Releases.first), { concurrency: "unbounded" })
+
+    const orders = customers.flatMap((each) => each.orders).toSorted((a, b) => (a.seat < b.seat ? -1 : 1))
+    for (const { endpoint, status } of nodes) {
+      const { Dump } = yield* connect([endpoint])
+      expect(JSON.parse(yield* Dump())).toEqual(orders)
+      expect(JSON.parse(yield* status)).toMatchObject({
+        machines: [{ migrations: { applied: 3, listed: 1 } }]
       })
-
-      const deploys = Effect.gen(function* () {
-        yield* awaitOrders
-        expect(native.orders.at(-1)!.price).toBe(10)
-        yield* roll(Releases.second)
-        expect(native.orders.at(-1)!.price).toBe(12)
-        yield* roll(Releases.third)
-        yield* roll(Releases.second)
-        yield* roll(Releases.third)
-
-        expect(yield* deployBroken(Releases.failingMigration, 1)).toMatch(/migration 3.*UNIQUE constraint/)
-        expect(yield* deployBroken(Releases.editedMigration, 1)).toContain("migration 2")
-        yield* deployBroken(Releases.crashing, "SIGKILL")
-        yield* canary.deploy(Releases.third)
-        yield* awaitOrders
-        for (const { pause } of customers) yield* pause
-      })
-      // The traffic ends only if a call fails.
-      yield* Effect.raceFirst(deploys, traffic)
-
-      // The log is replayed by a release that has another price, and knows neither the notes nor `Print`.
-      for (const { kill } of nodes) yield* kill
-      yield* Effect.forEach(nodes, (node) => node.deploy(Releases.first), { concurrency: "unbounded" })
-
-      const orders = customers.flatMap((each) => each.orders).toSorted((a, b) => (a.seat < b.seat ? -1 : 1))
-      for (const { endpoint, status } of nodes) {
-        const { Dump } = yield* connect([endpoint])
-        expect(JSON.parse(yield* Dump())).toEqual(orders)
-        expect(JSON.parse(yield* status)).toMatchObject({
-          machines: [{ migrations: { applied: 3, listed: 1 } }]
-        })
-      }
-      yield* Console.log(
-        `${orders.length} orders, ${orders.filter(({ note }) => note !== null).length} with a note`
-      )
-    }),
-  // It starts 22 processes from the sources, most of them one after the other.
-  600_000
+    }
+    yield* Console.log(
+      `${orders.length} orders, ${orders.filter(({ note }) => note !== null).length} with a note`
+    )
+  })
 )
