@@ -219,7 +219,7 @@ export const nodeIdFlag = (flag: string) =>
 export const argument = <A>(name: string, read: (text: string) => A) =>
   Argument.String(name).pipe(Argument.mapTryCatch(read, messageOf))
 
-/** Election timeout and heartbeat interval, in milliseconds. */
+/** A node's timeouts and its heartbeat interval, in milliseconds. */
 export const timing = {
   electionTimeoutMillis: millisAtLeast("election-timeout", 20).pipe(
     Flag.withDescription(
@@ -230,6 +230,13 @@ export const timing = {
   heartbeatIntervalMillis: millisAtLeast("heartbeat", 1).pipe(
     Flag.withDescription("The interval of heartbeats, at most half of --election-timeout; 100 by default"),
     Flag.withDefault(100)
+  ),
+  requestTimeoutMillis: millisAtLeast("request-timeout", 1).pipe(
+    Flag.withDescription(
+      "How long a request waits for a leader, and then for its result; 3000 by default. Keep it above twice --election-timeout, " +
+        "so that requests outlast an election"
+    ),
+    Flag.withDefault(3_000)
   )
 }
 

@@ -62,6 +62,7 @@ export interface LocalCluster {
   readonly restart: boolean
   readonly electionTimeoutMillis: number
   readonly heartbeatIntervalMillis: number
+  readonly requestTimeoutMillis: number
 }
 
 /** Checks flags that depend on each other. */
@@ -88,7 +89,8 @@ export const planOf = (
 /** The flags that every node of the cluster is started with. */
 export const serveFlags = (input: LocalCluster): ReadonlyArray<string> => [
   ...["--election-timeout", String(input.electionTimeoutMillis)],
-  ...["--heartbeat", String(input.heartbeatIntervalMillis)]
+  ...["--heartbeat", String(input.heartbeatIntervalMillis)],
+  ...["--request-timeout", String(input.requestTimeoutMillis)]
 ]
 
 /** Starts and shows the cluster, until it is stopped. */
@@ -97,7 +99,8 @@ export const upHandler = Effect.fnUntraced(
     const file = Option.getOrUndefined(input.program ?? Option.none())
     const config = {
       electionTimeout: input.electionTimeoutMillis,
-      heartbeatInterval: input.heartbeatIntervalMillis
+      heartbeatInterval: input.heartbeatIntervalMillis,
+      requestTimeout: input.requestTimeoutMillis
     }
     const command = file === undefined ? serveFlags(input) : { file, config }
     const plan = yield* planOf(input, { directory: ".effect-raft", basePort: () => Effect.succeed(7_000) })

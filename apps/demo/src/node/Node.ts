@@ -61,6 +61,7 @@ export interface NodeOptions {
   readonly preferredLeader: Option.Option<string>
   readonly electionTimeoutMillis: number
   readonly heartbeatIntervalMillis: number
+  readonly requestTimeoutMillis: number
   /** This node's certificate; without it, connections are in plain text. */
   readonly tls: TlsFiles | undefined
   /** Allows plain text to other machines. */
@@ -136,6 +137,7 @@ const nodeOf = (options: NodeOptions) =>
     config: {
       electionTimeout: options.electionTimeoutMillis,
       heartbeatInterval: options.heartbeatIntervalMillis,
+      requestTimeout: options.requestTimeoutMillis,
       maxCommandBytes
     },
     // An HTTP request is a single call, which its client does not repeat through this node's session.
