@@ -1,20 +1,74 @@
-import { configDefaults, defineConfig } from "vitest/config"
+import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
 import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 
-// A file's name says when it runs: `pnpm test`, `pnpm test:slow`, `pnpm test:processes` and so on, or `pnpm hunt`. The packages are linked
-// by source, so nothing is built before. `TEST_SUMMARY_FILE` names a file that gets the counts and the failures.
+// A file's name says to which project it belongs, and `.ci/run` has a step with the name of each project; `tools/check/test-files.ts`
+// checks that. The packages are linked by source, so nothing is built before. `TEST_SUMMARY_FILE` names a file that gets the counts
+// and the failures.
 const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
-// The guides show the last two under the names that a user would give them. One simulates for long, one opens sockets.
-const processTests = [
-  "**/*.process.test.ts",
+// The guides show these under the names that a user would give them. One simulates for long, one opens sockets.
+const longExamples = [
   "apps/demo/examples/seats/faults.test.ts",
   "apps/demo/examples/transport/transport.test.ts"
 ]
-const slowTests = "**/*.slow.test.ts"
-const browserTests = "**/*.browser.test.ts"
-const clientTests = "**/*.clients.test.ts"
-const containerTests = "**/*.containers.test.ts"
+
+const bundle = "tools/vitest/Bundle.ts"
+const dashboard = "packages/dashboard/test/browser/setup.ts"
+
+const project = (
+  name: string,
+  include: Array<string>,
+  options?: TestProjectInlineConfiguration["test"]
+): TestProjectInlineConfiguration => ({ extends: true, test: { name, include, ...options } })
+
+const gate = [
+  project("test", ["**/*.test.ts"], {
+    // See tools/vitest/Scale.ts. The other projects run at scale 1 by default.
+    env: { TEST_SCALE: process.env["TEST_SCALE"] ?? "0.15" },
+    exclude: [
+      ...configDefaults.exclude,
+      "apps/demo/bundle/**",
+      "**/*.{slow,process,smoke,faults,e2e,browser,clients,containers}.test.ts",
+      ...longExamples
+    ]
+  }),
+  project("slow", ["**/*.slow.test.ts"]),
+  project("processes", ["**/*.process.test.ts"], { globalSetup: [bundle] }),
+  // One at a time: each starts a cluster of processes or a browser.
+  project("smoke", ["**/*.smoke.test.ts"], { globalSetup: [bundle, dashboard], maxWorkers: 1 })
+]
+
+const longRun = [
+  // One at a time: their nodes have the default timeouts, which assume that a node gets CPU time when it needs some.
+  project("faults", ["**/*.faults.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
+  project("e2e", ["**/*.e2e.test.ts", ...longExamples], { globalSetup: [bundle] }),
+  // One browser at a time: the tests measure the frame rate.
+  project("browser", ["**/*.browser.test.ts"], {
+    globalSetup: [dashboard, "apps/learn/test/browser/setup.ts"],
+    maxWorkers: 1
+  }),
+  // One at a time: each starts several servers.
+  project("clients", ["**/*.clients.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
+  // Tests on real files once more, on Linux.
+  project(
+    "simulated-windows",
+    [
+      "packages/storage-file/test/{directory,snapshot-readers.slow}.test.ts",
+      "packages/sqlite/test/files/{files.slow,backup,import,contract.process}.test.ts",
+      // Whole nodes, which install snapshots, restart and recover.
+      "packages/sqlite/test/{catch-up,operator}.process.test.ts",
+      "packages/archive/test/stores.test.ts"
+    ],
+    { setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"] }
+  ),
+  project("planted", ["**/planted.hunt.ts"]),
+  project("fuzzers", ["**/requests*.hunt.ts"])
+]
+
+const byHand = [
+  project("containers", ["**/*.containers.test.ts"], { globalSetup: [bundle] }),
+  project("hunt", ["**/*.hunt.ts"])
+]
 
 // `pnpm test` prints only failures, with the logs of their nodes. The other commands also print their tests' figures.
 const reporter = process.env["npm_lifecycle_event"] === "test" ? "minimal" : "default"
@@ -30,70 +84,6 @@ export default defineConfig({
     testTimeout: 300_000,
     hookTimeout: 300_000,
     reporters: summaryFile === undefined ? [reporter] : [reporter, new SummaryReporter(summaryFile)],
-    projects: [
-      {
-        extends: true,
-        test: {
-          name: "test",
-          // See tools/vitest/Scale.ts. The other projects run at scale 1 by default.
-          env: { TEST_SCALE: process.env["TEST_SCALE"] ?? "0.15" },
-          include: ["**/*.test.ts"],
-          exclude: [
-            ...configDefaults.exclude,
-            "apps/demo/bundle/**",
-            ...processTests,
-            slowTests,
-            browserTests,
-            clientTests,
-            containerTests
-          ]
-        }
-      },
-      { extends: true, test: { name: "slow", include: [slowTests] } },
-      {
-        extends: true,
-        test: { name: "processes", include: processTests, globalSetup: ["tools/vitest/Bundle.ts"] }
-      },
-      {
-        extends: true,
-        test: {
-          name: "browser",
-          include: [browserTests],
-          globalSetup: ["packages/dashboard/test/browser/setup.ts", "apps/learn/test/browser/setup.ts"],
-          // One browser at a time: the tests measure the frame rate.
-          maxWorkers: 1
-        }
-      },
-      // One at a time: each starts several servers.
-      {
-        extends: true,
-        test: {
-          name: "clients",
-          include: [clientTests],
-          globalSetup: ["tools/vitest/Bundle.ts"],
-          maxWorkers: 1
-        }
-      },
-      {
-        extends: true,
-        test: { name: "containers", include: [containerTests], globalSetup: ["tools/vitest/Bundle.ts"] }
-      },
-      // Tests on real files once more, on Linux.
-      {
-        extends: true,
-        test: {
-          name: "simulated-windows",
-          setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"],
-          include: [
-            "packages/storage-file/test/{directory,snapshot-readers.slow}.test.ts",
-            "packages/sqlite/test/files/{files.slow,backup,import,contract.process}.test.ts",
-            // Whole nodes, which install snapshots, restart and recover.
-            "packages/sqlite/test/{catch-up,operator}.process.test.ts",
-            "packages/archive/test/stores.test.ts"
-          ]
-        }
-      },
-      { extends: true, test: { name: "hunt", include: ["**/*.hunt.ts"] } }
-    ]
+    projects: [...gate, ...longRun, ...byHand]
   }
 })

@@ -1,16 +1,30 @@
+# The gate for each change, and the long run every night and before a release: docs/decisions/gate-and-long-run.md.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "43 2 * * *"
+  workflow_dispatch:
+    inputs:
+      all:
+        description: The long run
+        type: boolean
+        default: true
   workflow_call:
+    inputs:
+      all:
+        description: The long run
+        type: boolean
+        required: true
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -24,7 +38,9 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: echo "steps=$(.ci/run --list | jq --raw-input --null-input --compact-output '[inputs]')" >>"$GITHUB_OUTPUT"
+        run: echo "steps=$(.ci/run --list ${ALL:+--all} | jq --raw-input --null-input --compact-output '[inputs]')" >>"$GITHUB_OUTPUT"
+        env:
+          ALL: ${{ (inputs.all || github.event_name == 'schedule') && 'yes' || '' }}
 
   # One job for each step of .ci/run.
   run:
@@ -50,9 +66,10 @@ jobs:
       - name: Let git read a checkout that belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Install Chromium
-        if: contains(fromJSON('["processes", "clients", "browser"]'), matrix.step)
+        if: contains(fromJSON('["smoke", "e2e", "clients", "browser"]'), matrix.step)
         run: apt-get update -qq && apt-get install -qq --no-install-recommends chromium
       - uses: mamba-org/setup-micromamba@v2
+        if: contains(fromJSON('["workflows", "e2e", "clients"]'), matrix.step)
         with:
           init-shell: none
       - run: .ci/run "$STEP"
@@ -61,6 +78,7 @@ jobs:
 
   # It needs a container engine, so it is no step of .ci/run.
   containers:
+    if: inputs.all || github.event_name == 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
@@ -74,12 +92,13 @@ jobs:
 
   # The README's commands and the template. docs/compatibility.md says what differs on these systems.
   platforms:
+    if: inputs.all || github.event_name == 'schedule'
     strategy:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
@@ -102,9 +121,9 @@ jobs:
           PORT=3900 npm run dev &
           curl --fail --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:3900/servers
       # They need a POSIX shell and signals. The guides' hosts are 127.10.0.N there, and macOS has only 127.0.0.1 by itself.
-      - name: Process tests
+      - name: Tests with processes
         if: runner.os == 'macOS'
         run: |
           for n in 1 2 3 4 5 6 7 8 9; do sudo ifconfig lo0 alias "127.10.0.$n" up; done
           brew install bash openssl@3
-          npx -y pnpm@12 test:processes
+          for suite in processes smoke faults e2e; do npx -y pnpm@12 "test:$suite"; done

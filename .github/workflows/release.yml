@@ -11,6 +11,8 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+    with:
+      all: true
 
   pack:
     runs-on: ubuntu-latest

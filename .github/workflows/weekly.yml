@@ -33,7 +33,7 @@ jobs:
         run: npx -y pnpm@12 test:slow
       - name: Test the libraries with real sockets
         if: ${{ !cancelled() }}
-        run: npx -y pnpm@12 test:processes packages/
+        run: npx -y pnpm@12 test:processes packages/ && npx -y pnpm@12 test:e2e packages/
 
   # Node brings its own SQLite, which changes even in minor releases.
   node:
@@ -52,4 +52,4 @@ jobs:
       - name: Run the SQL tests on the newest Node
         run: |
           node --print '"Node " + process.versions.node + ", SQLite " + process.versions.sqlite' >>"$GITHUB_STEP_SUMMARY"
-          node node_modules/vitest/vitest.mjs run --project test --project slow --project processes packages/sqlite apps/demo/test/releases.test.ts
+          node node_modules/vitest/vitest.mjs run --project test --project slow --project processes --project e2e packages/sqlite apps/demo/test/releases.test.ts

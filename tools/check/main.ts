@@ -14,6 +14,7 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
   { name: "unused", command: "knip --no-config-hints" },
   { name: "examples", command: "node tools/check/examples.ts" },
   { name: "links", command: "node tools/check/links.ts" },
+  { name: "test files", command: "node tools/check/test-files.ts" },
   { name: "packages", command: "node tools/check/packages.ts" },
   { name: "format", command: "oxfmt --check" }
 ]

@@ -1,7 +1,7 @@
 /**
  * Packs each library and lints its tarball with publint, and checks that it exports exactly the files directly in `src`,
  * and that it accepts only the tested minor release of Effect. It needs the output of `tsc -b`. The package of the command
- * has only a bundle, which `packed.process.test.ts` runs.
+ * has only a bundle, which `packed.e2e.test.ts` runs.
  */
 import { globSync, readFileSync } from "node:fs"
 import * as path from "node:path"

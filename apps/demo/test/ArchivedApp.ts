@@ -5,6 +5,7 @@ import { RaftTransport, StateMachine } from "@effect-raft/core"
 import { SqlMachine } from "@effect-raft/sqlite"
 import { FileStorage } from "@effect-raft/storage-file"
 import { Effect, Layer, Schedule, Schema } from "effect"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 
 export const modulePath = import.meta.filename
 
@@ -44,7 +45,7 @@ export const layer = (directory: string) =>
   StateMachine.layer([Orders, Visits], {
     nodeId: "n1",
     members: { n1: "127.0.0.1:1" },
-    config: { requestTimeout: "1 minute" }
+    config: Patient.soleConfig
   }).pipe(Layer.provide([RaftTransport.layerMemory, FileStorage.layer({ directory })]))
 
 /** Archives two orders and a visit, the deletion of the orders, and another visit. Returns the archive's URL. */

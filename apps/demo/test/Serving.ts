@@ -6,6 +6,7 @@ import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import * as Command from "./Command.ts"
@@ -30,18 +31,21 @@ export const clientsFlag = ({ clientsPort }: Place) => ["--clients", `127.0.0.1:
 /** A native client of a node that has {@link clientsFlag}. */
 export const connect = ({ clientsPort }: Place) =>
   Layer.build(
-    Layer.provide(Kv.layer, NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`] }))
+    Layer.provide(
+      Kv.layer,
+      NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], ...Patient.client })
+    )
   ).pipe(Effect.map(Context.get(Kv)))
 
-/** The places of the nodes of a new cluster: free ports and new directories. */
-export const places = Effect.fnUntraced(function* (count: number) {
+/** The places of the nodes of a new cluster: free ports and new directories. `timing` are the flags for their timeouts. */
+export const places = Effect.fnUntraced(function* (
+  count: number,
+  timing: ReadonlyArray<string> = Patient.flagsFor(count)
+) {
   const root = yield* Command.temporaryDirectory
   const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, count)))
   const ids = Array.from({ length: count }, (_, at) => `n${at + 1}`)
   const members = ids.flatMap((id, at) => ["--member", `${id}=127.0.0.1:${base + at + 1}`])
-  // Only a fault shall cause an election, also on a busy machine. The first election does not wait for this timeout,
-  // except that of a single node, which has no rival.
-  const timing = count === 1 ? [] : ["--election-timeout", "2000"]
   return ids.map((id, at): Place => {
     const peerPort = base + at + 1
     const httpPort = base + 101 + at
@@ -61,6 +65,9 @@ export const places = Effect.fnUntraced(function* (count: number) {
     }
   })
 })
+
+/** Places whose nodes have the timeouts that users have, for the fault tests. */
+export const placesWithDefaults = (count: number) => places(count, [])
 
 /** Starts a node and waits until it reports that it is ready. */
 export const serve = (place: Place) => serveWith(place, [])

@@ -9,6 +9,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { temporaryDirectory } from "./Command.ts"
 
@@ -31,6 +32,7 @@ it.live("a client that is a reader because it has no node's name can ask but not
         members: { n1: `127.0.0.1:${port}` },
         directory: `${directory}/n1`,
         clients,
+        config: Patient.soleConfig,
         tls: authority.issue(directory, { name: "n1" })
       }).pipe(
         Layer.provide(
@@ -41,7 +43,11 @@ it.live("a client that is a reader because it has no node's name can ask but not
     const clientOf = (name: string) =>
       Effect.map(
         Layer.build(
-          NodeRaft.layerClient(Total, { endpoints: [clients], tls: authority.issue(directory, { name }) })
+          NodeRaft.layerClient(Total, {
+            ...Patient.client,
+            endpoints: [clients],
+            tls: authority.issue(directory, { name })
+          })
         ),
         Context.get(Total)
       )

@@ -3,6 +3,7 @@ import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Net from "node:net"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { scenario, until } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
@@ -163,7 +164,7 @@ describe("the commands of a client", () => {
       const both = ["--endpoint", `${gone.url},${place.url}`]
       expect((yield* InProcess.run(["put", "k", "v", ...both])).code).toBe(0)
 
-      const status = yield* InProcess.run(["status", ...both])
+      const status = yield* InProcess.run(["status", ...both, ...Patient.clientFlags])
       expect(status.code).toBe(0)
       expect(String(status.outputLines[0]).split("\n")).toEqual([
         expect.stringMatching(
@@ -178,7 +179,7 @@ describe("the commands of a client", () => {
         expect.stringMatching(/^effect-raft\/kv\/KvMachine +Active +0 +0 +0 +-$/)
       ])
       const json = JSON.parse(
-        String((yield* InProcess.run(["status", "--json", ...both])).outputLines[0])
+        String((yield* InProcess.run(["status", "--json", ...both, ...Patient.clientFlags])).outputLines[0])
       ) as unknown
       expect(json).toMatchObject([
         { endpoint: gone.url, status: null },

@@ -43,9 +43,9 @@ for (const file of running)
   for (const [, imported] of textOf(file).matchAll(/ from "(\.[^"]*\.ts)"/g))
     running.add(posix.join(posix.dirname(file), imported!))
 
-// packed.process.test.ts opens the shop in a browser.
+// packed.e2e.test.ts opens the shop in a browser.
 running.add(`${examples}shop/page/Page.tsx`)
-// web-guides.process.test.ts renders this one.
+// web-guides.e2e.test.ts renders this one.
 running.add(`${examples}web/Page.tsx`)
 
 const isRun = (file: string) =>

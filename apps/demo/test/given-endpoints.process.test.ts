@@ -2,6 +2,7 @@
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { scenario, temporaryDirectory } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
@@ -113,11 +114,7 @@ scenario("behind a proxy, every command uses the path and the password of its en
       [["backup", `${yield* temporaryDirectory}/backup`], /all checksums correct/]
     ] as const
     for (const [command, answer, exitCode = 0] of commands) {
-      const endpoint = [
-        "-e",
-        "http://me:secret@proxy.example/raft",
-        ...(command[0] === "status" ? [] : ["--timeout", "5000"])
-      ]
+      const endpoint = ["-e", "http://me:secret@proxy.example/raft", ...Patient.clientFlags]
       const { code, errorLines, outputLines } = yield* Effect.provideService(
         InProcess.run([...command, ...endpoint]),
         FetchHttpClient.Fetch,

@@ -1,4 +1,4 @@
-/** The version of Node in a new project. `packed.process.test.ts` installs and runs such projects. */
+/** The version of Node in a new project. `packed.e2e.test.ts` installs and runs such projects. */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"

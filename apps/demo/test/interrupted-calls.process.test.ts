@@ -17,10 +17,15 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 
 const { machine } = KvMachine.internals
-const start = (options: RaftOptions.Options) => LocalNode.start([machine], options)
+const config = {
+  electionTimeoutMillis: Patient.config.electionTimeout,
+  requestTimeoutMillis: Patient.config.requestTimeout
+}
+const start = (options: RaftOptions.Options) => LocalNode.start([machine], { ...options, config })
 const Raw = Context.Service<Effect.Success<ReturnType<typeof start>>>("test/Raw")
 const ids = ["n1", "n2", "n3"] as const
 const rounds = 100
@@ -53,9 +58,10 @@ const startAll = Effect.gen(function* () {
     { concurrency: "unbounded" }
   )
   const client = yield* Layer.build(
-    Layer.provide(Kv.layer, KvMachine.layerClient({ endpoints: clients, exactlyOnce: false })).pipe(
-      Layer.provide(TcpClientTransport.layer())
-    )
+    Layer.provide(
+      Kv.layer,
+      KvMachine.layerClient({ ...Patient.client, endpoints: clients, exactlyOnce: false })
+    ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
   const lonely = yield* Layer.build(
     Layer.effect(Raw, start({ nodeId: ids[0], members: membersAt(6) })).pipe(

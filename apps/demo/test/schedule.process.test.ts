@@ -10,6 +10,7 @@ import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { scenario, temporaryDirectory, until } from "./Command.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
@@ -29,7 +30,7 @@ const start = Effect.gen(function* () {
     Effect.fnUntraced(
       function* ({ directory, httpPort, id, url }) {
         const options = { nodeId: id, members, directory, http: `127.0.0.1:${httpPort}` }
-        const node = NodeRaft.layer(Orders, { ...options, config: { electionTimeout: 2000 } })
+        const node = NodeRaft.layer(Orders, { ...options, config: Patient.config })
         const app = Layer.fresh(Layer.provideMerge(Layer.merge(layerFailingJobs, Dashboard.layer), node))
         const context = yield* Layer.build(app)
         yield* Http.awaitReady(url)
@@ -121,6 +122,7 @@ scenario(
           nodeId: id,
           members: { [id]: address },
           directory: `${root}/${folder}`,
+          config: Patient.soleConfig,
           http: `127.0.0.1:${httpPort}`
         })
       const withJobs = (folder: string) =>
@@ -183,7 +185,9 @@ scenario(
       yield* send("eve").pipe(withJobs("copy"))
       yield* Effect.gen(function* () {
         yield* Http.awaitReady(url)
-        expect(yield* run("status", "-e", url)).toContain("paused in the schedule of app/Post: all items")
+        expect(yield* run("status", "-e", url, ...Patient.clientFlags)).toContain(
+          "paused in the schedule of app/Post: all items"
+        )
         const refused = yield* InProcess.run(["schedule", "resume", "--name", "Deliver", "-e", url])
         expect(refused.code).toBe(2)
         expect(refused.errorLines.join("\n")).toContain("`effect-raft schedule resume`: all items")

@@ -20,7 +20,7 @@ const find = (...patterns: ReadonlyArray<string>) =>
 const pages = find("*.md", "{docs,deploy}/**/*.md", "{apps,packages,tools}/*/{,test/*/}*.md")
 
 it("a page with a block that is not marked is run by a test", () => {
-  const tests = find("apps/demo/test/**/*.{process,clients}.test.ts").map(textOf).join()
+  const tests = find("apps/demo/test/**/*.{process,smoke,e2e,faults,clients}.test.ts").map(textOf).join()
   const unmarked = pages.filter((page) => blocksOf(page).some(({ isMarked }) => !isMarked))
   expect(unmarked).toContain("packages/node/README.md")
   expect(unmarked.filter((page) => !tests.includes(`Shell.page("${page}")`))).toEqual([])

@@ -9,6 +9,7 @@ import * as Schema from "effect/Schema"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { scenario, temporaryDirectory } from "./Command.ts"
 import { run } from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
@@ -39,6 +40,7 @@ const nodeAt = (place: Serving.Place, machine = Notes) =>
     nodeId: "n1",
     members: { n1: addressOf(place) },
     directory: place.directory,
+    config: Patient.soleConfig,
     http: `127.0.0.1:${place.httpPort}`
   })
 
@@ -143,7 +145,7 @@ scenario("status tells an operator why a migration has failed, until the operato
     )
     yield* Effect.gen(function* () {
       yield* add
-      expect((yield* run(["status", "-e", place!.url])).outputLines.join()).toMatch(
+      expect((yield* run(["status", "-e", place!.url, ...Patient.clientFlags])).outputLines.join()).toMatch(
         /migrations applied: 1\n.*migration 2 \(unique\) has failed.*UNIQUE constraint failed: notes.text/
       )
       // Everyone may ask for this, and an error may contain data.

@@ -3,6 +3,7 @@ import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import * as Command from "./Command.ts"
@@ -26,7 +27,11 @@ describe("a command whose output cannot be written", () => {
         const endpoint = ["--endpoint", place!.url]
         yield* Http.requestKey("PUT", place!.url, "big", new Uint8Array(900_000))
 
-        const commands = [["get", "big"], ["status"], ["member", "list", "--json"]]
+        const commands = [
+          ["get", "big"],
+          ["status", ...Patient.clientFlags],
+          ["member", "list", "--json"]
+        ]
         for (const command of commands) {
           const { code, stderr } = yield* Command.run([...command, ...endpoint], "", onFullDisk)
           expect([command, code, stderr.match(error)]).toEqual([
@@ -125,7 +130,7 @@ describe("a process that runs until it is stopped", () => {
       const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 1)))
       const directory = yield* Command.temporaryDirectory
       const flags = ["--nodes", "1", "--directory", directory, "--base-port", String(base)]
-      const up = yield* Command.start(["up", ...flags], "", onFullDisk)
+      const up = yield* Command.start(["up", ...flags, ...Patient.flagsFor(1)], "", onFullDisk)
       const urls = [place!.url, `http://127.0.0.1:${base + 101}`]
       for (const [at, program] of [node, up].entries()) {
         yield* Command.until(Effect.sync(() => program.stderr().includes("cannot be written")))

@@ -6,6 +6,7 @@ import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
 import * as NodeFs from "node:fs"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { scenario, temporaryDirectory } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
@@ -41,7 +42,7 @@ describe("a cluster with certificates", () => {
         InProcess.run([...args, "--endpoint", url, ...own])
       expect((yield* client(["put", "k", "v"], urls[0]!)).code).toBe(0)
       expect((yield* client(["get", "k"], urls[1]!)).bytes.toString()).toBe("v")
-      const status = yield* client(["status"], urls.join(","))
+      const status = yield* client(["status", ...Patient.clientFlags], urls.join(","))
       expect(status.outputLines.join("\n")).toMatch(/n1 .*\n.*n2 /)
     })
   )

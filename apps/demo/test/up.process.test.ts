@@ -1,6 +1,7 @@
 /** `effect-raft up`: it shows which node dies and how, restarts it if asked to, and leaves no process behind. */
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { type Running, scenario, start, temporaryDirectory, until } from "./Command.ts"
@@ -33,13 +34,16 @@ const nodes = ["n1", "n2", "n3"]
 /** Makes a process take its standard output for a terminal. */
 const terminal = "data:text/javascript,Object.assign(process.stdout, { isTTY: true, columns: 80, rows: 24 })"
 
+const three = Patient.flagsFor(3)
+const alone = ["--nodes", "1", ...Patient.flagsFor(1)]
+
 describe("up", () => {
   scenario(
     "shows that a node was killed, restarts it, stops all on Ctrl-C, and continues with the data",
     () =>
       Effect.gen(function* () {
         const { directory, base, urlOf } = yield* newCluster()
-        const flags = ["up", "--directory", directory, "--restart"]
+        const flags = ["up", "--directory", directory, "--restart", ...three]
         const up = yield* start([...flags, "--base-port", String(base)])
         const pids = yield* Effect.forEach(nodes, (node) => pidOf(up, node))
         expect(up.stdout()).toContain(urlOf(2))
@@ -64,7 +68,7 @@ describe("up", () => {
   scenario("replaces the nodes' lines on a terminal, and gives the cursor back after Ctrl-C", () =>
     Effect.gen(function* () {
       const { directory, base } = yield* newCluster()
-      const flags = ["up", "--directory", directory, "--base-port", String(base)]
+      const flags = ["up", "--directory", directory, "--base-port", String(base), ...three]
       const up = yield* start(flags, "", { preload: terminal, env: { TERM: "xterm" } })
       yield* up.waitForOutput(/n\d leads\. One more node may fail\./)
       up.kill("SIGINT")
@@ -80,7 +84,7 @@ describe("up", () => {
   scenario("ends its nodes when it is killed itself, also a paused one", () =>
     Effect.gen(function* () {
       const { directory, base } = yield* newCluster()
-      const up = yield* start(["up", "--directory", directory, "--base-port", String(base)])
+      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...three])
       const pids = yield* Effect.forEach(nodes, (node) => pidOf(up, node))
       const paused = yield* Pages.post(
         `http://127.0.0.1:${base + 100}/faults`,
@@ -97,7 +101,7 @@ describe("up", () => {
   scenario("continues when each node was killed and started again, one after the other", () =>
     Effect.gen(function* () {
       const { directory, base } = yield* newCluster()
-      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), "--nodes", "1"])
+      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...alone])
       yield* pidOf(up, "n1")
       for (const _tag of ["Kill", "Start"]) {
         const headers = { "content-type": "application/json" }
@@ -116,7 +120,7 @@ describe("up", () => {
   scenario("ends when all nodes have exited", () =>
     Effect.gen(function* () {
       const { directory, base } = yield* newCluster()
-      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), "--nodes", "1"])
+      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...alone])
       process.kill(yield* pidOf(up, "n1"), "SIGKILL")
       expect(yield* up.ended).toBe(1)
       expect(up.stdout()).toMatch(/^n1 .* ended: killed by SIGKILL$/m)

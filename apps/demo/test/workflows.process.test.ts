@@ -5,6 +5,7 @@ import { describe, expect } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { scenario, temporaryDirectory } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Orders from "./Orders.ts"
@@ -26,6 +27,7 @@ describe("effect-raft workflows", () => {
         nodeId: "n1",
         members,
         clients,
+        config: Patient.soleConfig,
         directory: yield* temporaryDirectory
       })
       yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))

@@ -1,6 +1,7 @@
 /**
  * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its own.
  */
+import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
@@ -14,6 +15,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { Kv } from "../src/Kv.ts"
 import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
@@ -30,7 +32,7 @@ interface Node {
 }
 
 /** One node with its HTTP API. */
-const nodeLayer = (name: string, transport: RaftTransport["Service"]) =>
+const nodeLayer = (name: string, transport: RaftTransport["Service"], config: RaftConfig) =>
   KvHttp.layer.pipe(
     Layer.provide(Kv.layer),
     Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
@@ -39,25 +41,25 @@ const nodeLayer = (name: string, transport: RaftTransport["Service"]) =>
         exactlyOnce: false,
         nodeId: name,
         members,
-        config: { electionTimeout: 400, heartbeatInterval: 50, requestTimeout: 1000 }
+        config
       })
     ),
     Layer.provide([Layer.succeed(RaftTransport, transport), MemoryStorage.layer])
   )
 
-const start = (name: string, transport: RaftTransport["Service"]) =>
+const start = (name: string, transport: RaftTransport["Service"], config: RaftConfig) =>
   Effect.gen(function* () {
     const scope = yield* Scope.fork(yield* Effect.scope)
-    const context = yield* Layer.buildWithScope(Layer.fresh(nodeLayer(name, transport)), scope)
+    const context = yield* Layer.buildWithScope(Layer.fresh(nodeLayer(name, transport, config)), scope)
     const { port } = Context.get(context, NodeHttp.Server)
     const raft = Context.get(context, RaftNode)
     return { name, port, raft, stop: Scope.close(scope, Exit.void) } satisfies Node
   })
 
-const startAll = Effect.gen(function* () {
+const startAll = Effect.fnUntraced(function* (config: RaftConfig = Patient.config) {
   const transport = yield* MemoryTransport.make
   const nodes: ReadonlyArray<Node> = yield* Effect.forEach(Object.keys(members), (name) =>
-    start(name, transport)
+    start(name, transport, config)
   )
   yield* Effect.forEach(nodes, ({ raft }) => awaitLeader(raft), { discard: true })
   return nodes
@@ -74,7 +76,7 @@ const awaitLeader = (raft: Node["raft"]) =>
 describe("a cluster", () => {
   it.live("answers any request at any node", () =>
     Effect.gen(function* () {
-      const nodes = yield* startAll
+      const nodes = yield* startAll()
       for (const { name, port } of nodes) {
         const put = yield* HttpProbe.ask({ port, method: "PUT", path: "/kv/written-by", body: name })
         assert.strictEqual(put.status, 200)
@@ -88,7 +90,7 @@ describe("a cluster", () => {
 
   it.live("/metrics has the roles of the nodes", () =>
     Effect.gen(function* () {
-      const [node] = yield* startAll
+      const [node] = yield* startAll()
       const leader = yield* awaitLeader(node!.raft)
       const { text } = yield* HttpProbe.ask({ port: node!.port, path: "/metrics" })
       assert.match(text, new RegExp(`^raft_role\\{(?=.*role="Leader")(?=.*node="${leader}").*\\} 1$`, "m"))
@@ -97,7 +99,11 @@ describe("a cluster", () => {
 
   it.live("without a majority a write is answered with 503 or 504, and stale reads succeed", () =>
     Effect.gen(function* () {
-      const [one, two, three] = yield* startAll
+      // The calls without a majority wait for this timeout.
+      const [one, two, three] = yield* startAll({
+        ...Patient.config,
+        requestTimeout: Patient.config.electionTimeout
+      })
       yield* HttpProbe.ask({ port: one!.port, method: "PUT", path: "/kv/a", body: "kept" })
       yield* HttpProbe.ask({ port: one!.port, path: "/kv/a" })
       yield* two!.stop

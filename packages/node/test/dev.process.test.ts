@@ -1,4 +1,4 @@
-/** What `layerDev` does with its directory. apps/demo/test/watch.process.test.ts runs it under `node --watch`. */
+/** What `layerDev` does with its directory. apps/demo/test/watch.e2e.test.ts runs it under `node --watch`. */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -11,6 +11,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 import { Seats, SeatsV0 } from "./upgrade/Seats.ts"
@@ -22,7 +23,7 @@ const named = (name: string) =>
     commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
   })
 
-const config = { electionTimeout: 200, heartbeatInterval: 50, requestTimeout: "1 minute" } as const
+const config = Patient.soleConfig
 
 const setUp = Effect.map(temporaryDirectory, (directory) => {
   const resets: Array<string> = []

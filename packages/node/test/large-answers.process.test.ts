@@ -6,6 +6,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 
 const maxAnswerBytes = 100_000
@@ -41,10 +42,11 @@ const start = Effect.gen(function* () {
       nodeId: "n1",
       members: { n1 },
       directory,
+      config: Patient.soleConfig,
       clients: { listen: clients, maxAnswerBytes }
     })
   )
-  const client = NodeRaft.layerClient(Texts, { endpoints: [clients] })
+  const client = NodeRaft.layerClient(Texts, { ...Patient.client, endpoints: [clients] })
   return Context.get(yield* Layer.build(client), Texts)
 })
 

@@ -7,6 +7,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 
 class Length extends StateMachine.Service<Length>()("test/Length", {
@@ -43,14 +44,14 @@ const start = (config: RaftConfig, exactlyOnce: boolean) =>
             members,
             directory,
             clients: clients[nodeId],
-            config,
+            config: { ...Patient.config, ...config },
             exactlyOnce
           })
         )
       )
     )
     const client = yield* Layer.build(
-      NodeRaft.layerClient(Length, { endpoints: [clients.n1, clients.n2], exactlyOnce })
+      NodeRaft.layerClient(Length, { ...Patient.client, endpoints: [clients.n1, clients.n2], exactlyOnce })
     )
     return [...nodes, client].map(Context.get(Length))
   })
@@ -72,12 +73,7 @@ it.live.each([true, false])(
 
 it.live("a command of 18 MiB succeeds on each node and in a client if the nodes allow it", () =>
   Effect.gen(function* () {
-    const config = {
-      maxCommandBytes: "19 MiB",
-      electionTimeout: "3 seconds",
-      requestTimeout: "30 seconds"
-    } as const
-    const services = yield* start(config, false)
+    const services = yield* start({ maxCommandBytes: "19 MiB" }, false)
     const text = "x".repeat(18 * mebibyte)
     const totals = yield* Effect.forEach(services, (length) => length.Add({ text }))
     assert.deepStrictEqual(totals, [18 * mebibyte, 36 * mebibyte, 54 * mebibyte])

@@ -12,6 +12,7 @@ import * as Logger from "effect/Logger"
 import * as TestClock from "effect/testing/TestClock"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 import { layerNode } from "./support/Serving.ts"
 import { Total } from "./support/Total.ts"
@@ -28,7 +29,11 @@ it.live("a process ends with the reason when its node can no longer write", () =
         rmSync(join(directory, "store.lock"))
         yield* Effect.ignore(total.Add({ by: 1 }))
       })
-    ).pipe(Layer.provideMerge(NodeRaft.layer(Total, { nodeId: "n1", members: { n1 }, directory })))
+    ).pipe(
+      Layer.provideMerge(
+        NodeRaft.layer(Total, { nodeId: "n1", members: { n1 }, directory, config: Patient.soleConfig })
+      )
+    )
     const { message } = yield* Effect.flip(NodeRaft.launch(app))
     assert.match(message, /its storage failed: .*store\.lock was removed while the node ran/)
   })

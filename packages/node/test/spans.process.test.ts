@@ -10,6 +10,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Tracer from "effect/Tracer"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 
 class Sum extends StateMachine.Service<Sum>()("test/Sum", {
@@ -39,11 +40,14 @@ it.live("a command of a remote client or a follower is one trace with the span o
           nodeId,
           members,
           directory: `${directory}/${nodeId}`,
-          clients: clients[nodeId]
+          clients: clients[nodeId],
+          config: Patient.config
         })
       )
     ).pipe(Effect.withTracer(ofNodes.tracer))
-    const client = yield* Layer.build(NodeRaft.layerClient(Sum, { endpoints: Object.values(clients) }))
+    const client = yield* Layer.build(
+      NodeRaft.layerClient(Sum, { ...Patient.client, endpoints: Object.values(clients) })
+    )
 
     // Without a tracer at the caller, the nodes have nothing to record.
     yield* Context.get(client, Sum).Add({ by: 1 }).pipe(Effect.withSpan("untraced"))

@@ -8,11 +8,12 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as SqlMachine from "../src/SqlMachine.ts"
 import { namesIn, temporaryDirectory } from "./files/support.ts"
 
 const nodeIn = (directory: string) => Layer.merge(RaftTransport.layerMemory, FileStorage.layer({ directory }))
-const alone = { nodeId: "n1", members: { n1: "n1" } }
+const alone = { nodeId: "n1", members: { n1: "n1" }, config: Patient.soleConfig }
 
 const notesWith = (schema: string) => {
   const counts = { applied: 0 }
@@ -29,7 +30,10 @@ const notesWith = (schema: string) => {
     }
   }) {}
   const layer = (directory: string) =>
-    Layer.provide(Notes.layer({ ...alone, config: { snapshotEveryEntries: 1 } }), nodeIn(directory))
+    Layer.provide(
+      Notes.layer({ ...alone, config: { ...alone.config, snapshotEveryEntries: 1 } }),
+      nodeIn(directory)
+    )
   const add = Notes.use((notes) => notes.Add())
   /** Runs a node that adds a note, until a mark covers that. Returns the note's id. */
   const addDurably = (directory: string) =>

@@ -6,6 +6,7 @@ import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { makeClient } from "../../core/test/client/ClientTest.ts"
 import * as Feed from "../../core/test/client/Feed.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -57,7 +58,10 @@ const startNode = Effect.fnUntraced(function* (
   const { clientService } = yield* LocalNode.start([Feed.Feed.internals.machine], {
     nodeId,
     members,
-    config: { electionTimeoutMillis: 1000 }
+    config: {
+      electionTimeoutMillis: Patient.config.electionTimeout,
+      requestTimeoutMillis: Patient.config.requestTimeout
+    }
   }).pipe(Effect.provide(services), Scope.provide(scope))
   const accept: RaftClientService["Service"]["accept"] = (options) => {
     const connection = clientService.accept(options)

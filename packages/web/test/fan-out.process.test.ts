@@ -8,6 +8,7 @@ import { HttpRouter, HttpServer } from "effect/http"
 import { get } from "node:http"
 import { connect, type Socket } from "node:net"
 import { WebSocket } from "ws"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "../../node/test/support/Places.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
@@ -51,10 +52,12 @@ const start = Effect.fnUntraced(function* (via: string) {
   const { n1, n2: clients } = yield* addresses
   const directory = yield* temporaryDirectory
   const node = yield* Layer.build(
-    NodeRaft.layer(Counter, { nodeId: "n1", members: { n1 }, clients, directory })
+    NodeRaft.layer(Counter, { nodeId: "n1", members: { n1 }, clients, directory, config: Patient.soleConfig })
   )
   const context: Context.Context<Counter> =
-    via === "node" ? node : yield* Layer.build(NodeRaft.layerClient(Counter, { endpoints: [clients] }))
+    via === "node"
+      ? node
+      : yield* Layer.build(NodeRaft.layerClient(Counter, { ...Patient.client, endpoints: [clients] }))
   const counter = Context.get(context, Counter)
   yield* counter.Add()
   return counter

@@ -8,6 +8,7 @@ import { Caller, type RaftConfig, RaftNode, RaftTransport, StateMachine } from "
 import { SqlMachine } from "@effect-raft/sqlite"
 import { FileStorage } from "@effect-raft/storage-file"
 import { Cron, Effect, Layer, Schedule, Schema } from "effect"
+import * as Patient from "../../../../tools/vitest/Patient.ts"
 
 export const modulePath = import.meta.filename
 
@@ -154,7 +155,7 @@ export const layer = (directory: string, config: RaftConfig.RaftConfig = {}, sho
   StateMachine.layer([shop, Venue], {
     nodeId: member.id,
     members: { [member.id]: member.address },
-    config: { requestTimeout: "1 minute", ...config }
+    config: { ...Patient.soleConfig, ...config }
   }).pipe(Layer.provide([RaftTransport.layerMemory, FileStorage.layer({ directory, segmentBytes: 4096 })]))
 
 export const waitUntil = <A, E, R>(read: Effect.Effect<A, E, R>, isDone: (value: A) => boolean) =>

@@ -10,7 +10,7 @@ export default defineConfig({
   root: fileURLToPath(new URL("../../..", import.meta.url)),
   test: {
     include: ["{archive,core,sqlite,storage-file}/test/**/*.test.ts"],
-    exclude: ["**/*.process.test.ts"],
+    exclude: ["**/*.{process,smoke,e2e,faults}.test.ts"],
     bail: 1,
     // With some bugs a test never ends.
     testTimeout: 20_000,

@@ -14,6 +14,7 @@ import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { join } from "node:path"
+import * as Patient from "../../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "../../../node/test/support/Places.ts"
 import * as EtcdClient from "../../src/EtcdClient.ts"
 import * as EtcdServer from "../../src/EtcdServer.ts"
@@ -46,7 +47,7 @@ export const start = Effect.fnUntraced(
           members,
           directory: join(directory, nodeId),
           attributes: { etcd: url },
-          config: { maxCommandBytes: "1536 KiB", electionTimeout: size === 1 ? "300 millis" : "1 second" },
+          config: { ...Patient.configFor(size), maxCommandBytes: "1536 KiB" },
           exactlyOnce: false,
           tls
         })

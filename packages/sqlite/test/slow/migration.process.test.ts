@@ -53,9 +53,7 @@ const holdReplies = (call: "migrate" | "commit") => {
 }
 
 const start = Effect.fnUntraced(function* (...ids: ReadonlyArray<string>) {
-  const cluster = yield* FileCluster.make(ids, {
-    electionTimeout: ids.length === 1 ? "200 millis" : "4 seconds"
-  })
+  const cluster = yield* FileCluster.make(ids)
   const [first] = yield* Effect.forEach(ids, (id) => cluster.start(id, Old))
   const [club, node] = [Context.get(first!, Old), Context.get(first!, RaftNode.RaftNode)]
   yield* club.Buy({ count: books - 1 })

@@ -8,6 +8,7 @@ import * as Layer from "effect/Layer"
 import * as ManagedRuntime from "effect/ManagedRuntime"
 import * as Schedule from "effect/Schedule"
 import { assert } from "vitest"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { Counter } from "../../../apps/demo/examples/Counter.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it } from "./browser/Browser.ts"
@@ -22,10 +23,13 @@ it("the page of a counter names it, shows its nodes and writes, and has no keys 
   const directory = await mkdtemp(path.join(tmpdir(), "effect-raft-dashboard-"))
   const address = (port: number) => `127.0.0.1:${base + port}`
   const members = { n1: address(1), n2: address(2), n3: address(3) }
-  // On a busy machine a leader is sometimes late.
-  const config = { electionTimeout: "3 seconds" } as const
   const nodes = [1, 2, 3].map((n) => {
-    const options = { nodeId: `n${n}`, members, config, directory: path.join(directory, `n${n}`) }
+    const options = {
+      nodeId: `n${n}`,
+      members,
+      config: Patient.config,
+      directory: path.join(directory, `n${n}`)
+    }
     const node = NodeRaft.layer(Counter, { ...options, http: address(100 + n) })
     return ManagedRuntime.make(Layer.provideMerge(Dashboard.layer, node))
   })

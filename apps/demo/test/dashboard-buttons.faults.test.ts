@@ -16,9 +16,7 @@ const json = { "content-type": "application/json" }
 const begin = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 4)))
-  // With a long timeout, only the faults cause elections, also on a busy machine.
-  const timing = ["--election-timeout", "3000", "--heartbeat", "300"]
-  const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...timing])
+  const up = yield* start(["up", "--directory", directory, "--base-port", String(base)])
   const url = `http://127.0.0.1:${base + 100}`
   yield* up.waitForOutput(new RegExp(`in a browser: +${url}`))
   // The nodes are started after the dashboard.
@@ -124,7 +122,7 @@ describe("the dashboard of up", () => {
 describe("serve", () => {
   scenario("does not load grpc-js or the modules for faults, nor those of the page before it is opened", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.placesWithDefaults(1)
       const preload = NodePath.resolve(import.meta.dirname, "LoadedModules.ts")
       const node = yield* Serving.serveWith(place!, ["--etcd", `127.0.0.1:${place!.etcdPort}`], { preload })
       expect(node.stderr()).toMatch(/loaded .*\/etcd\/src\/EtcdServer\.ts/)

@@ -15,12 +15,11 @@ import * as Serving from "./Serving.ts"
 const program = NodePath.resolve(import.meta.dirname, "machines/node.ts")
 
 const makeCluster = Effect.fnUntraced(function* (size: number) {
-  const places = yield* Serving.places(size)
+  const places = yield* Serving.placesWithDefaults(size)
   const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
   const launch = ({ clientsPort, directory, httpPort, id }: Serving.Place, binary: Binary) => {
     const addresses = { http: `127.0.0.1:${httpPort}`, clients: `127.0.0.1:${clientsPort}` }
-    const config = size === 1 ? {} : { electionTimeout: 2000 }
-    const options = { nodeId: id, members, directory, config, ...addresses }
+    const options = { nodeId: id, members, directory, ...addresses }
     return Command.start([binary, JSON.stringify(options)], "", { program })
   }
   const start = Effect.fnUntraced(function* (place: Serving.Place, binary: Binary) {

@@ -1,7 +1,4 @@
-/**
- * Live queries at a remote client of three nodes over TCP, through kills of the node that serves it. This is the smoke test
- * of `pnpm test`: all other clusters with real sockets are process tests.
- */
+/** Live queries at a remote client of three nodes over TCP, through kills of the node that serves it. */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -14,6 +11,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { join } from "node:path"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 
 class Numbers extends StateMachine.Service<Numbers>()("test/Numbers", {
@@ -37,7 +35,7 @@ it.live("shows the answers to live queries once and in order, while each node is
     const start = Effect.fnUntraced(function* (nodeId: (typeof ids)[number]) {
       const scope = yield* Scope.fork(yield* Effect.scope)
       const options = { nodeId, members, directory: join(directory, nodeId), clients: clients[nodeId] }
-      yield* Layer.buildWithScope(NodeRaft.layer(Numbers, options), scope)
+      yield* Layer.buildWithScope(NodeRaft.layer(Numbers, { ...options, config: Patient.config }), scope)
       return scope
     })
     const running = new Map(
@@ -46,8 +44,8 @@ it.live("shows the answers to live queries once and in order, while each node is
 
     const endpoints = Object.values(clients)
     const [writer, reader] = yield* Effect.all([
-      Layer.build(NodeRaft.layerClient(Numbers, { endpoints, timeout: "30 seconds" })),
-      Layer.build(NodeRaft.layerClient(Numbers, { endpoints, timeout: "30 seconds" }))
+      Layer.build(NodeRaft.layerClient(Numbers, { ...Patient.client, endpoints })),
+      Layer.build(NodeRaft.layerClient(Numbers, { ...Patient.client, endpoints }))
     ])
     yield* Context.get(writer, Numbers).Add({ next: 0 })
     const following = yield* Context.get(reader, Numbers)

@@ -14,11 +14,11 @@ import * as Serving from "./Serving.ts"
 import * as Shell from "./Shell.ts"
 
 const program = NodePath.resolve(import.meta.dirname, "files/node.ts")
-const config = { electionTimeout: 2000, diskQuotaBytes: "2 MiB" }
+const config = { diskQuotaBytes: "2 MiB" }
 
 /** A cluster with five files, and a client that writes all the time. The test fails if one of its writes does. */
 const underWrites = Effect.gen(function* () {
-  const places = yield* Serving.places(3)
+  const places = yield* Serving.placesWithDefaults(3)
   const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
   const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
   const nodes: Array<Command.Running> = []

@@ -21,13 +21,13 @@ import * as Http from "./Http.ts"
 import * as Serving from "./Serving.ts"
 
 const Ledger = makeLedger()
-const config = { electionTimeout: 2000, snapshotEveryEntries: 20, snapshotTrailingEntries: 0 }
+const config = { snapshotEveryEntries: 20, snapshotTrailingEntries: 0 }
 
 Command.scenario(
   "every slow answer is linearizable and from one state, no process is left, and the WAL stays bounded",
   () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.placesWithDefaults(3)
       const dir = `${places[0]!.directory}-bundle`
       const output = { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }
       const input = NodePath.join(import.meta.dirname, "slow-sql/node.ts")

@@ -131,7 +131,7 @@ scenario("every command of the bundle works without the sources", () =>
     expect(yield* learn.ended).toBe(0)
     tried.add("learn")
 
-    // It finds its template, but has no packages beside it. `packed.process.test.ts` has the rest.
+    // It finds its template, but has no packages beside it. `packed.e2e.test.ts` has the rest.
     const init = yield* run(["init", NodePath.join(root, "shop"), "--packages", root], "", { program })
     expect([init.code, init.stderr]).toEqual([1, expect.stringContaining("run `pnpm packages`")])
     tried.add("init")

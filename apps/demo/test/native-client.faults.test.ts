@@ -23,7 +23,7 @@ const serve = Effect.fnUntraced(function* (place: Serving.Place) {
 
 scenario("with sessions every write is acknowledged and kept although the leader is killed", () =>
   Effect.gen(function* () {
-    const nodes = yield* Effect.forEach(yield* Serving.places(3), serve, { concurrency: 3 })
+    const nodes = yield* Effect.forEach(yield* Serving.placesWithDefaults(3), serve, { concurrency: 3 })
     const endpoints = nodes.map(({ address }) => address)
     const client = yield* Layer.build(
       Layer.provide(Kv.layer, KvMachine.layerClient({ endpoints, exactlyOnce: true })).pipe(

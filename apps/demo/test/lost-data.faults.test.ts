@@ -44,7 +44,7 @@ const kill = (node: Running) =>
 describe("a node whose disk fails, or is full,", () => {
   scenario("stops, reports why, and has every acknowledged write after a restart", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.placesWithDefaults(3)
       const [first, second, victim] = places as [Serving.Place, Serving.Place, Serving.Place]
       yield* Effect.forEach([first, second], Serving.serve, { concurrency: 2 })
       for (const [code, words] of [
@@ -80,7 +80,7 @@ describe("a node whose disk fails, or is full,", () => {
 describe("a node", () => {
   scenario("whose fsync hangs fails its probes, is named by status, and exits on SIGTERM", () =>
     Effect.gen(function* () {
-      const [first, second, victim] = (yield* Serving.places(3)) as [
+      const [first, second, victim] = (yield* Serving.placesWithDefaults(3)) as [
         Serving.Place,
         Serving.Place,
         Serving.Place
@@ -119,7 +119,7 @@ describe("a node", () => {
 
   scenario("whose directory is copied while it runs continues, and a second process on the copy stops", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.placesWithDefaults(3)
       const [original, other] = places as [Serving.Place, Serving.Place]
       yield* Effect.forEach(places, Serving.serve, { concurrency: 3 })
       yield* putMany(original, "before")
@@ -144,7 +144,7 @@ describe("a node", () => {
     "whose directory is replaced by an old copy gets the missing entries, and a node whose directory is emptied is refused",
     () =>
       Effect.gen(function* () {
-        const places = yield* Serving.places(3)
+        const places = yield* Serving.placesWithDefaults(3)
         const running = new Map<string, Running>()
         const start = (place: Serving.Place) =>
           Effect.map(Serving.serve(place), (node) => running.set(place.id, node))

@@ -86,7 +86,7 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
     expect(yield* increment(1)).toBe(106)
     yield* Shell.kill([survivor])
 
-    // seats.process.test.ts starts restored nodes.
+    // seats.e2e.test.ts starts restored nodes.
     NodeFs.rmSync(data, { recursive: true })
     const members = bootstrapMembers.flatMap((n) => ["--member", `n${n}=${address(n)}`])
     const place = ["--directory", NodePath.join(data, "n1"), "--node-id", "n1"]

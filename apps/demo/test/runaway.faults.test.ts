@@ -16,12 +16,12 @@ Command.scenario(
   "a runaway query fails without an election, and one that the budget misses blocks only one node",
   () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.placesWithDefaults(3)
       const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
       const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
       const nodes = yield* Effect.forEach(places, ({ directory, httpPort, id }, at) => {
         const addresses = { http: `127.0.0.1:${httpPort}`, clients: endpoints[at] }
-        const options = { nodeId: id, members, directory, config: { electionTimeout: 2000 }, ...addresses }
+        const options = { nodeId: id, members, directory, ...addresses }
         return Command.start([JSON.stringify(options)], "", { program })
       })
       // A new cluster waits for all of its members, so none becomes ready if one cannot start.

@@ -79,7 +79,7 @@ const makeCluster = Effect.gen(function* () {
   const makeNode = (n: number) => {
     const nodeId = `n${n}`
     const addresses = { http: address(100 + n), clients: address(200 + n) }
-    const options = { nodeId, members, directory: nodeId, config: { electionTimeout: 2000 }, ...addresses }
+    const options = { nodeId, members, directory: nodeId, ...addresses }
     const web = `http://${address(300 + n)}`
     const source = NodePath.join(directory, `src${n}`)
     NodeFs.mkdirSync(source)

@@ -2,6 +2,7 @@
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import { mainModule, run, scenario, temporaryDirectory } from "./Command.ts"
 
 describe("the story", () => {
@@ -9,7 +10,10 @@ describe("the story", () => {
     Effect.gen(function* () {
       const env = { HTTP_PROXY: "http://127.0.0.1:9", NODE_USE_ENV_PROXY: "1", NO_PROXY: "example.com" }
       // From the sources, as `pnpm demo` runs it.
-      const { code, stdout } = yield* run(["demo"], "a=1\nb=2\n", { env, program: mainModule })
+      const { code, stdout } = yield* run(["demo", ...Patient.flagsFor(3)], "a=1\nb=2\n", {
+        env,
+        program: mainModule
+      })
       expect(stdout).toMatch(/write +2 keys from standard input/)
       expect(stdout).toMatch(/a = "1", revision \d+\n.*b = "2", revision \d+\n/)
       expect(stdout).toMatch(

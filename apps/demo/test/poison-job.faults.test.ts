@@ -18,8 +18,7 @@ Command.scenario("a job that crashes its process is failed and named, and 1,000 
         nodeId: `n${n}`,
         members,
         directory: `n${n}`,
-        http: address(100 + n),
-        config: { electionTimeout: 600 }
+        http: address(100 + n)
       }
       const running = yield* start("node.ts", JSON.stringify(options))
       processes.push(running)

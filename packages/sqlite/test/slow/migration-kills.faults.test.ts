@@ -76,7 +76,7 @@ it.live(
   "a kill leaves the old schema or the new one and no process, and the next start completes the migration",
   () =>
     Effect.gen(function* () {
-      const cluster = yield* FileCluster.make(["n1"], { electionTimeout: "200 millis" })
+      const cluster = yield* FileCluster.make(["n1"])
       const directory = cluster.directoryOf("n1")
       const scripts: Array<string> = []
       const open = Effect.suspend(() => {
