@@ -133,6 +133,11 @@ export default defineConfig({
         "no-restricted-properties": ["error", { object: "Math", property: "random" }]
       }
     },
+    {
+      // Waits take their time from Clock, and statements from the stopwatch, which tests can replace.
+      files: ["packages/sqlite/src/**"],
+      rules: { "no-restricted-globals": ["error", "performance"] }
+    },
     ...floors,
     {
       // It finds these globals in the handlers of a state machine.

@@ -3,6 +3,7 @@ import type { DatabaseSync, SQLInputValue } from "node:sqlite"
 import * as Functions from "../sql/Functions.ts"
 import * as Recursion from "../sql/Recursion.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
+import { stopwatch } from "../sql/Stopwatch.ts"
 import * as Values from "../sql/Values.ts"
 
 /** Identifies the commit that a connection sees. Each commit stores a new position (see `files/Position`). */
@@ -36,14 +37,14 @@ export const compute = (request: {
   readonly values: ReadonlyArray<SQLInputValue>
   readonly isFirstOnly: boolean
 }) => {
-  const beganMillis = performance.now()
+  const beganMillis = stopwatch.now()
   const statement = db!.prepare(request.text, { readBigInts: true, returnArrays: true })
   // An empty blob loses its memory on the way here, and would be bound as NULL.
   const values = request.values.map((value, at) =>
     value instanceof Uint8Array ? Values.toInput(value, at) : value
   )
   const rows = Values.fetchRows(statement, values, request.isFirstOnly)
-  return { rows, tookMillis: performance.now() - beganMillis }
+  return { rows, tookMillis: stopwatch.now() - beganMillis }
 }
 
 export const close = (): void => {

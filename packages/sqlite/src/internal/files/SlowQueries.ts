@@ -5,6 +5,7 @@
  * connection here, and the child computes each slow statement for them (see `sql/QueryRuns`). So the whole answer is from one
  * state, which is no older than that of the first run, while commands go on in the main connection.
  */
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import { messageOf, Overloaded, type RaftErrorReason } from "@effect-raft/core/RaftError"
 import { type QueryHost, SlowQuery } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
@@ -23,6 +24,7 @@ import * as Errors from "../sql/Errors.ts"
 import { QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import type { Handler, Prepared } from "../sql/Statements.ts"
+import { stopwatch } from "../sql/Stopwatch.ts"
 import { isDamage } from "./FileErrors.ts"
 import type { Readers } from "./Generation.ts"
 
@@ -55,7 +57,7 @@ class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> 
 
 /** A query, and the last slow statement that it has come to. */
 interface Call {
-  /** When it got the child, by `performance.now()`. */
+  /** When it got the child, by `Clock`. */
   turnMillis?: number
   readonly method: string
   prepared: Prepared
@@ -72,10 +74,12 @@ export const make = Effect.fnUntraced(function* (
   main: Database,
   current: () => { readonly path: string; readonly readers: Readers }
 ) {
+  const clock = yield* Clock.Clock
+  const nowMillis = () => Monotonic.millisOf(clock)
   const shared = yield* RcRef.make({ acquire: Child.start("Low"), idleTimeToLive: childIdleMillis })
   const turn = yield* Semaphore.make(1)
   const trying = yield* Semaphore.make(1)
-  let restUntilMillis = 0
+  let restUntilMillis = -Infinity
   let queued = 0
   let failedStart: { readonly error: NoChild; readonly untilMillis: number } | undefined
   /** The hashes of slow statements, with their values, for which an attempt on the event loop would be in vain. */
@@ -96,20 +100,20 @@ export const make = Effect.fnUntraced(function* (
   const isWorthTrying = (hashes: Hashes) =>
     (queued > 0 || current().readers.isWalLarge()) &&
     !tooExpensive.has(hashes.withValues) &&
-    performance.now() >= (suspendedUntilMillis.get(hashes.text) ?? 0)
+    nowMillis() >= (suspendedUntilMillis.get(hashes.text) ?? -Infinity)
 
   /** What the event loop can answer does not wait behind a report. `undefined` if the query needs the child. */
   const tryOnEventLoop = Effect.fnUntraced(function* <A>(host: QueryHost<A>, hashes: Hashes) {
-    const restMillis = restUntilMillis - performance.now()
+    const restMillis = restUntilMillis - nowMillis()
     if (restMillis > 0 && isWorthTrying(hashes)) yield* Effect.sleep(restMillis)
     if (!isWorthTrying(hashes)) return undefined
     return yield* host.inTimeSlice(() => {
       const runs = new QueryRuns(false, "the child process is busy")
-      const beganMillis = performance.now()
+      const beganMillis = stopwatch.now()
       runs.giveUpAtMillis = beganMillis + maxTrialMillis
       const answer = askOn(host, main, runs)
-      const tookMillis = performance.now() - beganMillis
-      if (tookMillis >= longTrialMillis) restUntilMillis = performance.now() + restFactor * tookMillis
+      const tookMillis = stopwatch.now() - beganMillis
+      if (tookMillis >= longTrialMillis) restUntilMillis = nowMillis() + restFactor * tookMillis
       const hasFailed =
         runs.pending !== undefined ||
         Option.exists(Exit.findErrorOption(answer), ({ _tag }) => _tag === "QueryTooExpensive")
@@ -117,17 +121,16 @@ export const make = Effect.fnUntraced(function* (
       if (hasFailed || tookMillis > maxTrialMillis) tooExpensive.add(hashes.withValues)
       if (suspendedUntilMillis.size >= maxRemembered) suspendedUntilMillis.clear()
       if (tookMillis > overrunMillis)
-        suspendedUntilMillis.set(hashes.text, performance.now() + suspensionFactor * tookMillis)
+        suspendedUntilMillis.set(hashes.text, nowMillis() + suspensionFactor * tookMillis)
       return hasFailed ? undefined : answer
     })
   }, Semaphore.withPermit(trying))
 
   const acquireChild = Effect.gen(function* () {
-    const nowMillis = yield* Clock.currentTimeMillis
-    if (failedStart !== undefined && nowMillis < failedStart.untilMillis) return yield* failedStart.error
+    if (failedStart !== undefined && nowMillis() < failedStart.untilMillis) return yield* failedStart.error
     const child = yield* Effect.catch(RcRef.get(shared), ({ message }) => {
       const error = new NoChild({ because: "this node cannot start its child process; its log says why" })
-      failedStart = { error, untilMillis: nowMillis + startBackoffMillis }
+      failedStart = { error, untilMillis: nowMillis() + startBackoffMillis }
       const warning = `Slow queries run on the event loop, under maxQueryRows, because the child process cannot start: ${message}`
       return Effect.andThen(Effect.logWarning(warning), error)
     })
@@ -136,7 +139,7 @@ export const make = Effect.fnUntraced(function* (
   })
 
   /** Opens the last commit here and in the child. `undefined` if another commit came between the two, which never waits for them. */
-  const openTwice = Effect.fnUntraced(function* (child: Child.Child, nowMillis: number) {
+  const openTwice = Effect.fnUntraced(function* (child: Child.Child, wallMillis: number) {
     const { path, readers } = current()
     yield* readers.pin
     const cannotOpen = (cause: unknown) =>
@@ -144,7 +147,7 @@ export const make = Effect.fnUntraced(function* (
     // A child that does not close its connection in time is killed, which closes it too.
     yield* Effect.addFinalizer(() => Effect.exit(Effect.timeout(child.call("closeSnapshot"), "1 second")))
     const childsId = yield* Effect.catchTag(
-      child.call("openSnapshot", { path, nowMillis }),
+      child.call("openSnapshot", { path, nowMillis: wallMillis }),
       "CallFailed",
       cannotOpen
     )
@@ -169,11 +172,11 @@ export const make = Effect.fnUntraced(function* (
     })
   })
 
-  const openSnapshot = Effect.fnUntraced(function* (child: Child.Child, nowMillis: number) {
+  const openSnapshot = Effect.fnUntraced(function* (child: Child.Child, wallMillis: number) {
     for (let attempts = 0; attempts < maxOpenings; attempts++) {
       yield* current().readers.isApplied.await
       const scope = yield* Scope.fork(yield* Effect.scope)
-      const snapshot = yield* Scope.provide(openTwice(child, nowMillis), scope)
+      const snapshot = yield* Scope.provide(openTwice(child, wallMillis), scope)
       if (snapshot !== undefined) return snapshot
       yield* Scope.close(scope, Exit.void)
     }
@@ -181,7 +184,7 @@ export const make = Effect.fnUntraced(function* (
   })
 
   const askWithChild = Effect.fnUntraced(function* <A>(host: QueryHost<A>, call: Call) {
-    call.turnMillis ??= performance.now()
+    call.turnMillis ??= nowMillis()
     const child = yield* acquireChild
     if (!(yield* host.commit))
       return yield* new NoChild({
@@ -195,9 +198,9 @@ export const make = Effect.fnUntraced(function* (
       if (runs.pending === undefined) return yield* answer
       const { isFirstOnly, prepared, values } = runs.pending
       call.prepared = prepared
-      const beganMillis = performance.now()
+      const beganMillis = nowMillis()
       const record = () =>
-        main.stats.recordComputed(call.method, prepared, performance.now() - beganMillis, "InChild")
+        main.stats.recordComputed(call.method, prepared, nowMillis() - beganMillis, "InChild")
       const computed = yield* child.call("compute", { text: prepared.rewritten, values, isFirstOnly }).pipe(
         Effect.ensuring(Effect.sync(record)),
         Effect.catchTag("CallFailed", (failed) =>
@@ -236,11 +239,11 @@ export const make = Effect.fnUntraced(function* (
   return (handler: Handler, slow: SlowStatement): Error =>
     new SlowQuery((host) => {
       const call: Call = { method: handler.name!, prepared: slow.prepared }
-      const [beganMillis, duration] = [performance.now(), handler.timeoutMillis!]
+      const [beganMillis, duration] = [nowMillis(), handler.timeoutMillis!]
       const checkTime = (share: number) =>
         Effect.sync(() => main.stats.checkLimit(call.method, call.prepared, "queryTimeout", share))
       return finish(host, slow, call).pipe(
-        Effect.tap(() => checkTime(Math.min(1, (performance.now() - beganMillis) / duration))),
+        Effect.tap(() => checkTime(Math.min(1, (nowMillis() - beganMillis) / duration))),
         Effect.timeoutOrElse({
           duration,
           // A query that has mostly waited for others is not to blame, and may succeed later.

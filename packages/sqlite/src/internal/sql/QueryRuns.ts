@@ -11,6 +11,7 @@ import type { RowBudget } from "./RowBudget.ts"
 import type { Handler, Prepared } from "./Statements.ts"
 import type { StatementStats } from "./StatementStats.ts"
 import { fromRows, get, type Step } from "./Steps.ts"
+import { stopwatch } from "./Stopwatch.ts"
 import * as Values from "./Values.ts"
 
 /** A statement is slow when it has visited this many rows, which takes a millisecond or two. */
@@ -65,7 +66,7 @@ const abandon = (): never => {
 export class QueryRuns {
   /** The statement at which the last run was abandoned. A handler cannot hide that by catching the error. */
   pending: SlowStatement | undefined
-  /** By `performance.now()`. After it, even a statement that would stay on the event loop abandons its run. */
+  /** By the `stopwatch`. After it, even a statement that would stay on the event loop abandons its run. */
   giveUpAtMillis = Infinity
   /** Whether the last statement was answered with computed rows. */
   hasUsedComputed = false
@@ -147,7 +148,7 @@ export class QueryRuns {
   resolveInPlace(connection: Connection, handler: Handler | undefined): void {
     const { budget } = connection
     const { isFirstOnly, prepared, values } = this.pending!
-    const beganMillis = performance.now()
+    const beganMillis = stopwatch.now()
     const dueMillis = beganMillis + (handler?.timeoutMillis ?? Infinity) - this.inPlaceMillis
     budget.watchClock(dueMillis, () => {
       throw timedOut(handler!)
@@ -163,7 +164,7 @@ export class QueryRuns {
     } finally {
       budget.alarmRows = Infinity
       budget.onAlarm = undefined
-      tookMillis = performance.now() - beganMillis
+      tookMillis = stopwatch.now() - beganMillis
       this.inPlaceMillis += tookMillis
       if (handler?.name !== undefined) {
         connection.stats.recordComputed(handler.name, prepared, tookMillis, budget.rows)
@@ -226,9 +227,9 @@ export const runCount = (
   { budget, countMillis }: Connection,
   { statement, text }: Prepared
 ): StatementSync => {
-  const beganMillis = performance.now()
+  const beganMillis = stopwatch.now()
   const rows = Values.fetchRows(statement, [], true)
-  countMillis.set(text, performance.now() - beganMillis)
+  countMillis.set(text, stopwatch.now() - beganMillis)
   budget.alarmRows = Infinity
   budget.spend(Math.ceil(Number(rows[0]![0]) / countedRowsPerVisit))
   return fromRows(rows)

@@ -11,6 +11,7 @@ import * as Digest from "./Digest.ts"
 import { evaluation } from "./Evaluation.ts"
 import * as Functions from "./Functions.ts"
 import * as SchemaComparison from "./SchemaComparison.ts"
+import { stopwatch } from "./Stopwatch.ts"
 
 export const make = (
   migrations: ReadonlyArray<Migration>,
@@ -22,7 +23,7 @@ export const make = (
     countRows,
     statements: {
       list: (database, limit) => database.stats.list(limit),
-      nowMillis: () => performance.now(),
+      nowMillis: () => stopwatch.now(),
       observe: (database, observer) => void (database.stats.observer = observer)
     },
     evaluation,
