@@ -1,6 +1,7 @@
 /** The shop in the simulator, with its database in simulated files that lose what was not flushed. */
 import { RaftTest } from "@effect-raft/testing"
 import { app, Ledger, machines, Shop, Visitors } from "./Shop.ts"
+import * as TestStopwatch from "./TestStopwatch.ts"
 
 const workloads = [
   RaftTest.workload(Shop, {
@@ -39,4 +40,4 @@ export const simulate = (
     duration: "8 seconds",
     operationsPerSecond: 30,
     ...options
-  })
+  }).pipe(TestStopwatch.provide)

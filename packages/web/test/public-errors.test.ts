@@ -7,6 +7,7 @@ import { Effect, Layer, Logger, Schema } from "effect"
 import { HttpServer } from "effect/http"
 import { HttpApi, HttpApiTest } from "effect/http-api"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as TestStopwatch from "../../sqlite/test/TestStopwatch.ts"
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: [
@@ -64,6 +65,8 @@ it.effect("a violated constraint is named to the application, but not over HTTP"
 it.effect("an error of FTS5 that quotes the search is logged escaped, with the line of the query", () => {
   const lines: Array<string> = []
   return Effect.gen(function* () {
+    // Otherwise the first line could be a warning about a slow statement.
+    yield* TestStopwatch.install
     const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
     yield* Effect.flip(notes.Search({ payload: { text: '"a\nforged\u001b[2J": b' } }))
     expect(lines[0]).toContain("a\\nforged\\u001b[2J")

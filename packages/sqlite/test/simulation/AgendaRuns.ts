@@ -18,6 +18,7 @@ import {
   maxAttempts,
   readLast
 } from "./Agenda.ts"
+import * as TestStopwatch from "../TestStopwatch.ts"
 
 interface Attempt {
   readonly key: string
@@ -150,11 +151,13 @@ export const run = (seed: number, trace = false) => {
     ? RaftTest.workload(InSql, { next, invariant: (sql) => record(readLast(sql)) })
     : RaftTest.workload(InMemory, { next, invariant: record })
   const app = isSql ? InSql.layerJobs(makeHandlers(attempts)) : InMemory.layerJobs(makeHandlers(attempts))
-  const report = Simulation.runApplication(
-    { machines: [workload.machine], workloads: [workload], app },
-    drawPlan(seed),
-    { checksHandlers: true, trace },
-    (cluster) => Effect.succeed(check(cluster))
+  const report = TestStopwatch.whileStopped(() =>
+    Simulation.runApplication(
+      { machines: [workload.machine], workloads: [workload], app },
+      drawPlan(seed),
+      { checksHandlers: true, trace },
+      (cluster) => Effect.succeed(check(cluster))
+    )
   )
   const { backupsRestored, firingsSuppressed, jobsDone, snapshotsInstalled, truncations } = report.counters
   const reached = {

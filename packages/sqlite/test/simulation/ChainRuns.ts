@@ -8,6 +8,7 @@ import * as Logger from "effect/Logger"
 import { releases, Chain } from "./Chain.ts"
 import * as ChainWorkload from "./ChainWorkload.ts"
 import * as Seeds from "./Seeds.ts"
+import * as TestStopwatch from "../TestStopwatch.ts"
 
 /** Two rollouts, each of which may leave out some nodes. The nodes begin with the first two releases. */
 const drawDeploys = ({ durationMillis, seed, size, spares = 0 }: Plan) => {
@@ -39,16 +40,20 @@ export const run = (plan: Plan, trace = false) => {
   const logger = Logger.make(({ message }) => {
     if (String(message).startsWith("Transferring the leadership to")) handovers += 1
   })
-  const report = Simulation.runApplication(
-    {
-      machines: [Chain],
-      workloads: [workload],
-      releaseOf: (nodeId, nowMillis) => [
-        releases[deploys.findLast(({ atMillis, node }) => node === nodeId && atMillis <= nowMillis)!.release]
-      ]
-    },
-    { ...plan, faults: [...plan.faults, ...restarts] },
-    { checksHandlers: true, logger, trace }
+  const report = TestStopwatch.whileStopped(() =>
+    Simulation.runApplication(
+      {
+        machines: [Chain],
+        workloads: [workload],
+        releaseOf: (nodeId, nowMillis) => [
+          releases[
+            deploys.findLast(({ atMillis, node }) => node === nodeId && atMillis <= nowMillis)!.release
+          ]
+        ]
+      },
+      { ...plan, faults: [...plan.faults, ...restarts] },
+      { checksHandlers: true, logger, trace }
+    )
   )
   const { counters } = report
   const reached = {

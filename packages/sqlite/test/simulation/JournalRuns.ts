@@ -15,11 +15,13 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
+import * as Random from "effect/Random"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { type Attempt, check, type Request } from "./JournalModel.ts"
 import { InMemory, InSql, operatorId, toOwner } from "./Journals.ts"
 import * as Seeds from "./Seeds.ts"
+import * as TestStopwatch from "../TestStopwatch.ts"
 
 const machines = { "in memory": InMemory, "in SQL": InSql }
 type Kind = keyof typeof machines
@@ -195,15 +197,19 @@ export const run = (kind: Kind, plan: Plan, trace = false) => {
     const clients = Array.from({ length: plan.clients }, (_, client) =>
       runClient(cluster, plan, journals, client)
     )
-    const running = yield* Effect.forkScoped(Effect.all(clients, { concurrency: "unbounded" }))
-    return Effect.andThen(Fiber.join(running), checkJournals(cluster, journals))
+    // Remote clients draw their backoff from `Random`.
+    const seeded = Random.withSeed(`${plan.seed}/callers`)
+    const running = yield* Effect.forkScoped(seeded(Effect.all(clients, { concurrency: "unbounded" })))
+    return Effect.andThen(Fiber.join(running), seeded(checkJournals(cluster, journals)))
   })
 
-  const report = Simulation.runApplication(
-    { machines: [machines[kind]], workloads: [] },
-    plan,
-    { checksHandlers: true, trace },
-    (cluster) => start({ ...cluster, machine: machines[kind] } as Nodes)
+  const report = TestStopwatch.whileStopped(() =>
+    Simulation.runApplication(
+      { machines: [machines[kind]], workloads: [] },
+      plan,
+      { checksHandlers: true, trace },
+      (cluster) => start({ ...cluster, machine: machines[kind] } as Nodes)
+    )
   )
   const { snapshotsInstalled, truncations } = report.counters
   const reached = {

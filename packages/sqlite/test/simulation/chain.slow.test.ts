@@ -5,6 +5,7 @@ import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { Chain } from "./Chain.ts"
 import * as ChainRuns from "./ChainRuns.ts"
 import * as ChainWorkload from "./ChainWorkload.ts"
+import * as TestStopwatch from "../TestStopwatch.ts"
 
 it("nondeterministic handlers of mixed releases are linearizable under faults", () => {
   for (const [name, count] of Object.entries(ChainRuns.runSeeds(scaled(30)))) assert.isAbove(count, 0, name)
@@ -13,6 +14,8 @@ it("nondeterministic handlers of mixed releases are linearizable under faults", 
 it("RaftTest simulates a SQL machine whose handler reads the clock and random numbers", () => {
   const { links, workload } = ChainWorkload.make()
   const options = { size: 3, duration: "2 seconds", operationsPerSecond: 30, faults: "none" } as const
-  assert.isUndefined(RaftTest.simulateSeed(Chain, workload, 1, options).failure)
+  assert.isUndefined(
+    TestStopwatch.whileStopped(() => RaftTest.simulateSeed(Chain, workload, 1, options)).failure
+  )
   assert.isNotEmpty(links)
 })

@@ -13,6 +13,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import * as TestStopwatch from "../TestStopwatch.ts"
 
 class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
 const User = Schema.Struct({ id: Schema.Int, name: Schema.String })
@@ -95,7 +96,7 @@ it.effect("replicas agree under random faults, with snapshots", () =>
       invariant: (sql) => sql.get`SELECT 1 FROM users WHERE name = 'mallory'` === undefined
     }),
     { runs: scaled(2) }
-  )
+  ).pipe(TestStopwatch.provide)
 )
 
 it.effect("a test sees the statements that scan a table, until a migration adds an index", () =>
