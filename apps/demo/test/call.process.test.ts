@@ -14,6 +14,7 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as TestConsole from "effect/testing/TestConsole"
+import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as Cli from "../src/Cli.ts"
 import { scenario, until } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
@@ -55,7 +56,11 @@ class Vault extends StateMachine.Service<Vault>()("test/Vault", {
 const start = Effect.gen(function* () {
   const { directory, httpPort, url } = (yield* Serving.places(1))[0]!
   const boot = Layer.build(
-    NodeRaft.layerDev([Counter, Vault], { directory, http: `127.0.0.1:${httpPort}` })
+    NodeRaft.layerDev([Counter, Vault], {
+      directory,
+      config: Patient.soleConfig,
+      http: `127.0.0.1:${httpPort}`
+    })
   ).pipe(Effect.provide(Logger.layer([])))
   const call = (...args: ReadonlyArray<string>) =>
     Effect.map(InProcess.run(["call", ...args, "-e", url]), ({ code, errorLines, outputLines }) => [

@@ -25,7 +25,7 @@ const config = {
   electionTimeoutMillis: Patient.config.electionTimeout,
   requestTimeoutMillis: Patient.config.requestTimeout
 }
-const start = (options: RaftOptions.Options) => LocalNode.start([machine], { ...options, config })
+const start = (options: RaftOptions.Options) => LocalNode.start([machine], options)
 const Raw = Context.Service<Effect.Success<ReturnType<typeof start>>>("test/Raw")
 const ids = ["n1", "n2", "n3"] as const
 const rounds = 100
@@ -49,7 +49,7 @@ const startAll = Effect.gen(function* () {
     ids,
     (nodeId, i) =>
       Layer.build(
-        Layer.effect(Raw, start({ nodeId, members })).pipe(
+        Layer.effect(Raw, start({ nodeId, members, config })).pipe(
           Layer.provide(TcpClientServer.layer({ listen: clients[i]! })),
           Layer.provide(MemoryStorage.layer),
           Layer.provide(TcpTransport.layer({ listen: addresses[i]! }))
@@ -63,6 +63,7 @@ const startAll = Effect.gen(function* () {
       KvMachine.layerClient({ ...Patient.client, endpoints: clients, exactlyOnce: false })
     ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
+  // Its timers are shared by all calls with the same deadline, and end with the request timeout, so it keeps the short default.
   const lonely = yield* Layer.build(
     Layer.effect(Raw, start({ nodeId: ids[0], members: membersAt(6) })).pipe(
       Layer.provide(MemoryStorage.layer),
@@ -126,7 +127,7 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
     yield* Effect.repeat(left, {
       until: ({ slots, sockets, timers }) => slots === 0 && sockets === 0 && timers === 0,
       schedule: Schedule.spaced(20),
-      times: 250
+      times: 1_500
     })
     expect(yield* left).toEqual({ slots: 0, sockets: 0, timers: 0 })
   }).pipe(Effect.scoped)
