@@ -38,19 +38,19 @@ export const withChecks = (
   if (backend.stateName !== undefined) return { execute: backend.execute, upgrade: backend.upgrade }
 
   const runDeterministic = <A>(handler: string, handle: () => A): A => {
-    const sources: Array<Nondeterminism.Source> = []
+    let violation: string | undefined
     const before = backend.applied.current
     try {
-      return Nondeterminism.observe(handle, (source) => {
+      return Nondeterminism.observe(handle, {
         // Publishing the new state resumes the fibers of live queries at once. They are no part of the handler.
-        if (backend.applied.current === before) sources.push(source)
+        isWatching: () => violation === undefined && backend.applied.current === before,
+        onUse: ({ kind, name }, location) => {
+          const where = location === undefined ? "" : ` at ${location}`
+          violation = `${machineName}: ${handler} called ${name}()${where}, which differs between nodes. ${alternatives[kind]}`
+        }
       })
     } finally {
-      const [source] = sources
-      if (source !== undefined)
-        onViolation(
-          `${machineName}: ${handler} called ${source.name}(), which differs between nodes. ${alternatives[source.kind]}`
-        )
+      if (violation !== undefined) onViolation(violation)
     }
   }
 

@@ -2,9 +2,17 @@
  * Notices when a handler reads a clock or takes a random number. For test layers only: it replaces global functions while
  * the handler runs. They return their usual results, so a handler cannot hide the mistake in a `catch`.
  */
+import * as CallSites from "./CallSites.ts"
 
-/** Reports what the running handler uses; `undefined` while none runs. */
-let report: ((source: Source) => void) | undefined
+export interface Observer {
+  /** Whether a use would be of interest now. Asked first, because finding its caller takes time. */
+  readonly isWatching: () => boolean
+  /** `location` is the nearest line of the user's code. There is none if the handler itself is in `node_modules`. */
+  readonly onUse: (source: Source, location: string | undefined) => void
+}
+
+/** The observer of the running handler; `undefined` while none runs. */
+let current: Observer | undefined
 
 export interface Source {
   readonly name: string
@@ -19,28 +27,29 @@ interface Trap {
   readonly source: Source
 }
 
-/** V8 has this property; elsewhere it has no effect. */
-const errors = Error as { stackTraceLimit?: number | undefined }
+const fileOf = ({ location }: CallSites.CallSite) => location.replace(/:\d+:\d+$/, "")
 
-/** `Hash` takes a random number for each method of a class, so `Equal.equals` and a `HashMap` key would be reported. */
-const isHashing = (): boolean => {
-  const { stackTraceLimit } = errors
-  // This function, the trap, and its caller.
-  errors.stackTraceLimit = 3
-  const { stack = "" } = new Error()
-  errors.stackTraceLimit = stackTraceLimit
-  return /effect[/\\](dist|src)[/\\]Hash\.[jt]s/.test(stack)
+/** Called by a trap, which is therefore the first of the callers. */
+const report = (source: Source): void => {
+  if (current === undefined || !current.isWatching()) return
+  // Hashing is frequent, so it is recognized without the whole stack.
+  if (CallSites.isHashing(CallSites.captureCallers(2).slice(1))) return
+  const [trap, ...callers] = CallSites.captureCallers(Infinity)
+  if (CallSites.isConsole(callers) || CallSites.isEffectLogger(callers)) return
+  // The test that has sent the command may be further down the stack, and is not to blame.
+  const end = callers.findIndex((site) => site.name.endsWith(observe.name) && fileOf(site) === fileOf(trap!))
+  current.onUse(source, callers.slice(0, end).find(CallSites.isUserCode)?.location)
 }
 
 const withReport = (original: Callable, source: Source): Callable =>
   new Proxy(original, {
     apply: (target, self, args: Array<unknown>) => {
-      if (report !== undefined && !isHashing()) report(source)
+      report(source)
       return Reflect.apply(target, self, args)
     },
     construct: (target, args, newTarget) => {
       // `new Date(millis)` is deterministic.
-      if (args.length === 0) report?.(source)
+      if (args.length === 0) report(source)
       return Reflect.construct(target, args, newTarget) as object
     }
   })
@@ -82,8 +91,8 @@ const trapNodeFunctions = (): void => {
 
 const proxies = new WeakMap<Callable, Callable>()
 
-/** Runs a handler, and calls `onUse` for each clock or random number that it uses. */
-export const observe = <A>(handle: () => A, onUse: (source: Source) => void): A => {
+/** Runs a handler, and tells the observer of each clock or random number that it uses, except for the timestamps of logs. */
+export const observe = <A>(handle: () => A, observer: Observer): A => {
   if (!areNodeFunctionsTrapped) trapNodeFunctions()
   // Looked up each time, because a test may have installed fake timers.
   const traps = [
@@ -104,12 +113,12 @@ export const observe = <A>(handle: () => A, onUse: (source: Source) => void): A 
     owner[key] = proxies.get(original)
     return original
   })
-  const outer = report
-  report = onUse
+  const outer = current
+  current = observer
   try {
     return handle()
   } finally {
-    report = outer
+    current = outer
     traps.forEach(({ key, owner }, at) => (owner[key] = originals[at]))
   }
 }
