@@ -1,11 +1,99 @@
 /**
  * Tasks that run on one node of a cluster at a time.
  */
+import * as Cause from "effect/Cause"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { RaftError } from "./RaftError.ts"
 import { RaftNode } from "./RaftNode.ts"
+
+/**
+ * Runs `task` in the background while this node is the leader, and restarts it when it fails. Terms and the fencing `token`
+ * are those of {@link run}.
+ *
+ * After an error or a defect, the cause is logged with the task's `name`, and the task starts again with the same token. The
+ * backoff begins at 1 second and doubles up to 30 seconds. It is reset in each term, and by an attempt that has run for a
+ * minute. Each attempt has its own `Scope`, and begins when the node has caught up. A task that succeeds, or whose token is
+ * stale, runs again only in this node's next term. Closing the layer interrupts the task, or its backoff, at once.
+ *
+ * @example
+ * ```ts
+ * import { Effect, Layer, Schedule, Schema } from "effect"
+ * import { Leadership, StateMachine } from "@effect-raft/core"
+ *
+ * class Ticks extends StateMachine.Service<Ticks>()("app/Ticks", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Tick: { apply: (count) => ({ state: count + 1 }) } }
+ * }) {}
+ *
+ * const Ticker = Leadership.layer("ticker", (token) =>
+ *   Ticks.use((ticks) => ticks.Tick({}, { token })).pipe(Effect.repeat(Schedule.spaced("1 second")))
+ * )
+ * const app = Layer.provideMerge(Ticker, Ticks.layerMemory)
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = <A, E, R>(
+  name: string,
+  task: (token: number) => Effect.Effect<A, E, R>
+): Layer.Layer<never, never, Exclude<R, Scope.Scope> | RaftNode> =>
+  run((token) =>
+    restartOnFailure(name, untilReplaced(Effect.scoped(Effect.suspend(() => task(token))), token))
+  ).pipe(
+    // It fails only with the node, which logs why.
+    Effect.ignore,
+    Effect.annotateLogs({ fiber: name }),
+    Effect.forkScoped({ startImmediately: true }),
+    Layer.effectDiscard
+  )
+
+const initialBackoffMillis = 1000
+const maxBackoffMillis = 30_000
+const backoffResetMillis = 60_000
+
+const restartOnFailure = Effect.fnUntraced(function* <A, E, R>(
+  name: string,
+  attempt: Effect.Effect<A, E, R>
+) {
+  let backoffMillis = initialBackoffMillis
+  while (true) {
+    // In a fiber of its own, so that a task which interrupts itself has failed like any other.
+    const fiber = yield* Effect.forkChild(attempt, { startImmediately: true })
+    const [duration, exit] = yield* Fiber.await(fiber).pipe(
+      Effect.onInterrupt(() => stopAttempt(name, fiber)),
+      Effect.timed
+    )
+    if (Exit.isSuccess(exit)) return
+    if (Duration.toMillis(duration) >= backoffResetMillis) backoffMillis = initialBackoffMillis
+    yield* logFailure(
+      `The leader's task ${name} has failed, and restarts in ${backoffMillis / 1000} s`,
+      exit.cause
+    )
+    yield* Effect.sleep(backoffMillis)
+    yield* RaftNode.use(confirm)
+    backoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
+  }
+})
+
+/** A finalizer of the task that fails must neither go unnoticed nor keep the task from running in the next term. */
+const stopAttempt = Effect.fnUntraced(function* <A, E>(name: string, fiber: Fiber.Fiber<A, E>) {
+  yield* Fiber.interrupt(fiber)
+  const exit = yield* Fiber.await(fiber)
+  if (Exit.isFailure(exit) && !Cause.hasInterruptsOnly(exit.cause))
+    yield* logFailure(`The leader's task ${name} has failed while it was being stopped`, exit.cause)
+})
+
+const logFailure = <E>(message: string, cause: Cause.Cause<E>) =>
+  Cause.hasDies(cause) ? Effect.logError(message, cause) : Effect.logWarning(message, cause)
 
 /**
  * Runs `task` on the leader: once in each term, interrupted when this node is no longer the leader. It starts when a
@@ -17,7 +105,8 @@ import { RaftNode } from "./RaftNode.ts"
  * fail with `StaleToken`; other systems should refuse a lower token than they have seen. A task that fails with
  * `StaleToken` has ended: `run` waits until this node is the leader again.
  *
- * Never succeeds. Fails with the error of the task, or when the node has stopped.
+ * Never succeeds. Fails with the error of the task, or when the node has stopped. For a task in the background, use
+ * {@link layer}, which restarts it.
  *
  * @example
  * ```ts
@@ -41,21 +130,22 @@ import { RaftNode } from "./RaftNode.ts"
 export const run = <A, E, R>(
   task: (token: number) => Effect.Effect<A, E, R>
 ): Effect.Effect<never, E | RaftError, R | RaftNode> =>
-  RaftNode.use((node) => {
-    const confirmed = Effect.retry(node.catchUp, Schedule.spaced("100 millis"))
-    return node.statusChanges.pipe(
+  RaftNode.use((node) =>
+    node.statusChanges.pipe(
       Stream.map(({ role, term }) => (role === "Leader" ? term : undefined)),
       Stream.changes,
       Stream.switchMap((token) =>
         token === undefined
           ? Stream.never
-          : Stream.fromEffect(Effect.andThen(confirmed, untilReplaced(task(token), token)))
+          : Stream.fromEffect(Effect.andThen(confirm(node), untilReplaced(task(token), token)))
       ),
       Stream.runDrain,
       // The stream ends when the Scope of the node closes; then this effect is interrupted.
       Effect.andThen(Effect.never)
     )
-  })
+  )
+
+const confirm = (node: RaftNode["Service"]) => Effect.retry(node.catchUp, Schedule.spaced("100 millis"))
 
 /** The command of another leader may arrive before this node knows that there is one. */
 const untilReplaced = <A, E, R>(task: Effect.Effect<A, E, R>, token: number): Effect.Effect<A, E, R> =>

@@ -230,7 +230,7 @@ export const layer = <const M extends Machines>(
   MachineLayers.layer(machines, options) as never
 
 /**
- * A node without peers, files or ports, for tests of code that uses the machines. Timers, jobs and `Leadership.run` work, on
+ * A node without peers, files or ports, for tests of code that uses the machines. Timers, jobs and `Leadership` work, on
  * any clock. A call dies if a handler in memory reads a clock, takes a random number, mutates the state or returns one that the Schema
  * rejects.
  *

@@ -145,12 +145,8 @@ const enforceQuota = Effect.fnUntraced(function* (bytes: number) {
     const detail = "only a node can set the quota; provide NodeRaft.layer(KvMachine, …), or omit the option"
     return yield* new InvalidOptions({ option: "quotaBytes", detail })
   }
-  yield* Leadership.run(() => Quota.enforce(node.machine, bytes)).pipe(
-    Effect.provideService(RaftNode, node.raft),
-    // It fails only with the node, which logs why.
-    Effect.ignore,
-    Effect.forkScoped
-  )
+  const task = Leadership.layer("quota", () => Quota.enforce(node.machine, bytes))
+  yield* Effect.provideService(Layer.build(task), RaftNode, node.raft)
 })
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })

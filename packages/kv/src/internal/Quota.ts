@@ -44,8 +44,7 @@ export const enforce = (
     )
   }).pipe(
     Effect.catch(({ message }) => Effect.logWarning(`The quota of the store is not set yet: ${message}`)),
-    Effect.repeat(everySecond),
-    Effect.annotateLogs({ fiber: "quota" })
+    Effect.repeat(everySecond)
   )
 
 /** The percentages of the quota at which a node warns. */

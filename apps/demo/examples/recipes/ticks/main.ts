@@ -1,12 +1,12 @@
 /** A node. The leader does one turn of the task after the other. */
-import { Console, Effect, Schedule } from "effect"
+import { Console, Effect, Layer } from "effect"
 import { Leadership } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { nodeId, nodeOptions } from "../nodeOptions.ts"
 import { Ticks } from "./Ticks.ts"
 
-const program = Leadership.run((token) =>
+const Ticker = Leadership.layer("ticker", (token) =>
   Effect.gen(function* () {
     const ticks = yield* Ticks
     for (let turn = (yield* ticks.state()) + 1; ; turn++) {
@@ -15,7 +15,8 @@ const program = Leadership.run((token) =>
       yield* Console.log(`turn ${turn} of ${nodeId}, token ${token}`)
       yield* Effect.sleep("500 millis")
     }
-  }).pipe(Effect.tapError(Effect.logWarning), Effect.retry(Schedule.spaced("1 second")))
+  })
 )
 
-NodeRuntime.runMain(Effect.provide(program, NodeRaft.layer(Ticks, nodeOptions("ticks"))))
+const node = NodeRaft.layer(Ticks, nodeOptions("ticks"))
+NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Ticker, node)))

@@ -8,6 +8,7 @@ import { Drains, toBytes, toMillis, decodeOption } from "@effect-raft/core/unsta
 import type * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ObjectStoreError, type Service } from "../../ObjectStore.ts"
@@ -110,7 +111,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     yield* Effect.addFinalizer(() => Effect.sync(() => (current.endedMillis = source.logMillis())))
     current.uploader = yield* problems.retry("read where the archive ends", resume, Uploader.maxBackoffMillis)
     return yield* current.uploader.run
-  }).pipe(Effect.scoped)
+  })
 
   /** Each node writes a marker, and looks for that of its leader, which is missing if they have different stores. */
   const checkShared = Effect.fnUntraced(function* (leader: string) {
@@ -166,7 +167,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
       )
     )
   )
-  // Both fail only when the node has failed, which `RaftNode.failure` reports.
-  yield* Effect.forkScoped(Effect.ignore(Leadership.run(() => lead)))
+  yield* Layer.build(Leadership.layer("archive", () => lead))
+  // It fails only when the node has failed, which `RaftNode.failure` reports.
   yield* Effect.forkScoped(Effect.ignore(checkLeaders))
 })

@@ -497,7 +497,7 @@ export interface QueryOptions {
  */
 export interface CommandOptions {
   /**
-   * A fencing token of `Leadership.run`. The command is applied only if no other leader was elected since. Otherwise it
+   * A fencing token of `Leadership`. The command is applied only if no other leader was elected since. Otherwise it
    * fails with `StaleToken`.
    */
   readonly token?: number | undefined
