@@ -326,6 +326,9 @@ export class RaftNode extends Context.Service<
     /** @internal For `@effect-raft/archive`. */
     readonly "~archive": ArchiveSource
 
+    /** @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with. */
+    readonly "~logging": Context.Context<never>
+
     /** @internal For the admin API and the dashboard, which work with any state machine. */
     readonly "~machines": ReadonlyArray<MachineService>
   }

@@ -21,6 +21,7 @@ import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
+import type * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
@@ -107,6 +108,46 @@ export const layer = <const M extends StateMachine.Machines, Http extends string
   // Without `http`, the type `Http` is `never`.
   return Layer.unwrap(Effect.map(OptionTypes.validate(schemas, all), () => assemble(machines, all))) as never
 }
+
+/**
+ * {@link layer} with options from Effect's `Config`, which reads environment variables by default. Takes one `Config` of all
+ * options, or an object with a `Config` for each; write a constant as `Config.succeed(value)`.
+ *
+ * Fails with `ConfigError` if a value is missing or malformed, and otherwise like {@link layer}.
+ *
+ * @example
+ * ```ts
+ * import { Config, Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { NodeRaft } from "@effect-raft/node"
+ * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", { state: Schema.Int, initial: 0 }) {}
+ *
+ * // NODE_ID=n1 MEMBERS=n1=127.0.0.1:7001,n2=127.0.0.1:7002,n3=127.0.0.1:7003
+ * const node = NodeRaft.layerConfig(Counter, {
+ *   nodeId: Config.String("NODE_ID"),
+ *   members: Config.Record(Schema.String, Schema.String, "MEMBERS"),
+ *   directory: Config.succeed("data")
+ * })
+ * NodeRuntime.runMain(NodeRaft.launch(node))
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerConfig: {
+  <const M extends StateMachine.Machines>(
+    machines: M,
+    options: Config.Wrap<Options & { readonly http: string | NodeHttp.Options }>
+  ): Layer.Layer<StateMachine.Services<M> | NodeHttp.NodeHttp, RaftNode.StartError | Config.ConfigError>
+  <const M extends StateMachine.Machines>(
+    machines: M,
+    options: Config.Wrap<Options>
+  ): Layer.Layer<StateMachine.Services<M>, RaftNode.StartError | Config.ConfigError>
+} = (machines: StateMachine.Machines, options: unknown) =>
+  // `layer` validates what was read.
+  Layer.unwrap(Effect.map(OptionTypes.readConfig(options), (all) => layer(machines, all as Options)))
 
 /**
  * The options of {@link layerDev}. `directory` is ".effect-raft-dev" by default, and `http` is "127.0.0.1:7101", where the
@@ -341,7 +382,8 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
 }
 
 /**
- * Runs `app`, which contains a node, like `Layer.launch`, and logs when the node becomes the leader.
+ * Runs `app`, which contains a node, like `Layer.launch`, and logs when the node becomes the leader. It logs as the node does:
+ * a `Logger` or a minimum level that `app` provides to the node applies to these lines too.
  *
  * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership,
  * while its clients are still connected; under
@@ -392,6 +434,8 @@ export const launch = <A, E, R>(
         )
       )
     }).pipe(
+      // `Layer.provide` hides a Logger from all but the layers that it was given to, so it is taken from the node.
+      (supervise) => RaftNode.RaftNode.use((node) => Effect.provideContext(supervise, node["~logging"])),
       Effect.provide(app as Layer.Layer<A | RaftNode.RaftNode, E, R>),
       Effect.tapError(Launch.dropStackOfMistake),
       Effect.provideService(Drains, drains),

@@ -34,6 +34,7 @@ const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, 
     if (Effect.isEffect(member) || Stream.isStream(member) || name === "clientService") return []
     // Only `layerJobs`, the admin API, the dashboard and the archive use these, after they have validated the input.
     if (name === "~runJobs" || name === "~machines" || name === "~archive") return []
+    if (name === "~logging") return []
     if (!Predicate.isObjectKeyword(member)) return []
     const inner = methodsIn(member, `${prefix}${name}.`)
     return Predicate.isFunction(member) ? [[prefix + name, member as Method], ...inner] : inner

@@ -170,6 +170,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     groupId: defaultGroup,
     machineNames: [machine.name],
     "~archive": undefined as never,
+    "~logging": undefined as never,
     "~machines": [],
     config: {
       electionTimeout: Duration.millis(config.electionTimeoutMillis),

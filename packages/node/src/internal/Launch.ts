@@ -7,6 +7,7 @@ import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
 import { isStopReason } from "@effect-raft/core/unstable"
+import * as Config from "effect/Config"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -54,6 +55,7 @@ export const handOver = <A, E>(
 /** `runMain` prints an error with its stack. For a wrong option, binary, directory or port, that would only show the library's checks. */
 export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
   Effect.sync(() => {
+    if (error instanceof Config.ConfigError) return dropStack(error.cause)
     if (!(error instanceof Error)) return
     const reason = error instanceof RaftError ? error.reason : error
     if (
@@ -64,8 +66,12 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
       // An unknown outcome means a bug in a handler or in the library, whose stack helps.
       (isStopReason(reason) && reason.outcome === "none")
     )
-      error.stack = `${error.name}: ${error.message}`
+      dropStack(error)
   })
+
+const dropStack = (error: Error): void => {
+  error.stack = `${error.name}: ${error.message}`
+}
 
 /**
  * Runs after an interruption, when the layers are released. Fails if the node has failed meanwhile.

@@ -4,8 +4,10 @@
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { decodeOption } from "@effect-raft/core/unstable"
+import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
+import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 
 const text = Schema.optional(Schema.String)
@@ -61,6 +63,24 @@ export const validate = (schemas: Readonly<Record<string, Schema.Codec<unknown>>
   Effect.forEach(Object.entries(schemas), ([name, schema]) =>
     decodeOption(name, schema, Reflect.get(options, name))
   )
+
+/**
+ * Reads a `Config.Wrap`, like `Config.unwrap`. That function throws at an option that is `undefined`, although the type
+ * allows it, and overflows the stack at a plain string.
+ */
+export const readConfig = (
+  wrapped: unknown,
+  path: ReadonlyArray<string> = []
+): Effect.Effect<unknown, Config.ConfigError | InvalidOptions> => {
+  if (Config.isConfig(wrapped)) return wrapped
+  if (wrapped === undefined && path.length > 0) return Effect.undefined
+  if (Predicate.isObject(wrapped) && Object.getPrototypeOf(wrapped) === Object.prototype)
+    return Effect.all(
+      Record.map(wrapped as Record<string, unknown>, (each, key) => readConfig(each, [...path, key]))
+    )
+  const detail = "expected a Config; write a constant as Config.succeed(value), or use NodeRaft.layer"
+  return Effect.fail(new InvalidOptions({ option: path.join(".") || "options", detail }))
+}
 
 /** Unlike the other errors, that of `user` does not show the value, which may contain a password. */
 export const validateClient = ({ user, ...options }: Record<keyof typeof client, unknown>) =>

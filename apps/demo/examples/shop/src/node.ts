@@ -1,29 +1,32 @@
 /** One node of a cluster. `npm run cluster` starts three, and gives each its options as JSON in RAFT_OPTIONS. */
 import * as Archive from "@effect-raft/archive/Archive"
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Config from "effect/Config"
+import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { App } from "./App.ts"
 import { Shop } from "./Shop.ts"
 
 // The node validates its options. The parser's error has the line of a missing comma.
-const options = Effect.try({
-  try: () => JSON.parse(process.env["RAFT_OPTIONS"] ?? "") as NodeRaft.Options,
-  catch: (error) =>
-    new InvalidOptions({
-      option: "RAFT_OPTIONS",
-      detail: `set this variable to the node's options as JSON, as in deploy.md (${String(error)})`
-    })
-})
+const options = Config.mapEffect(Config.String("RAFT_OPTIONS").pipe(Config.withDefault("")), (text) =>
+  Effect.try({
+    try: () => JSON.parse(text) as NodeRaft.Options & { readonly http: string },
+    catch: (error) => {
+      const message = `Set RAFT_OPTIONS to the node's options as JSON, as in deploy.md (${String(error)})`
+      return new Config.ConfigError(new ConfigProvider.SourceError({ message }))
+    }
+  })
+)
 
 // A command may take half of the election timeout. A leader that crashes is replaced sooner, because its connections close.
-const node = Layer.unwrap(
-  Effect.map(options, (json) =>
-    NodeRaft.layer(Shop, { ...json, config: { electionTimeout: "2 seconds", ...json.config } })
-  )
+const node = NodeRaft.layerConfig(
+  Shop,
+  Config.map(options, (json) => ({
+    ...json,
+    config: { electionTimeout: "2 seconds" as const, ...json.config }
+  }))
 )
 
 const archive = Layer.unwrap(

@@ -91,7 +91,7 @@ export const toContext = Effect.fnUntraced(function* (
       Context.add(each.Node, NodeServices.toMachineNode(machine, node))
     )
   }
-  const raftNode = NodeServices.toRaftNode(node, services)
+  const raftNode = NodeServices.toRaftNode(node, services, yield* Effect.context())
   return Context.add(context, RaftNode.RaftNode, raftNode) as Context.Context<never>
 })
 

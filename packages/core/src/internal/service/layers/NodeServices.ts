@@ -3,12 +3,15 @@
  * arguments, because a turn trusts its mail.
  */
 import * as Clock from "effect/Clock"
+import * as Console from "effect/Console"
+import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Digest from "effect/crypto/Digest"
 import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as References from "effect/References"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -50,9 +53,18 @@ const statusChanges = (node: RunningNode): Stream.Stream<AnnouncedStatus, RaftEr
 
 const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
 
+const pickLogging = Context.pick(
+  References.CurrentLoggers,
+  References.MinimumLogLevel,
+  References.CurrentLogAnnotations,
+  References.LogToStderr,
+  Console.Console
+)
+
 export const toRaftNode = (
   { attributes, channels, clientService, listener, running: node }: LocalNode,
-  services: ReadonlyArray<MachineService> = []
+  services: ReadonlyArray<MachineService> = [],
+  context: Context.Context<never> = Context.empty()
 ): RaftNode["Service"] => {
   const { config, owner } = node
   const all = node.replicas.listed
@@ -205,6 +217,7 @@ export const toRaftNode = (
     failure: node.failure,
     clientService,
     "~archive": node.archive,
+    "~logging": pickLogging(context),
     "~machines": services
   }
 }

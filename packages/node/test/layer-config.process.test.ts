@@ -1,0 +1,76 @@
+/** `NodeRaft.layerConfig` reads the options of a node from `Config`. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import type { NodeHttp } from "@effect-raft/node/NodeHttp"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { assert, expectTypeOf, it } from "@effect/vitest"
+import * as Cause from "effect/Cause"
+import * as Config from "effect/Config"
+import * as ConfigProvider from "effect/ConfigProvider"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import { addresses, temporaryDirectory } from "./support/Places.ts"
+import { Total } from "./support/Total.ts"
+
+const place = {
+  nodeId: Config.String("NODE_ID"),
+  members: Config.Record(Schema.String, Schema.String, "MEMBERS"),
+  directory: Config.String("DATA")
+}
+
+const buildWith = <A, E>(env: Record<string, string>, layer: Layer.Layer<A, E>) =>
+  Layer.build(Layer.provide(layer, ConfigProvider.layer(ConfigProvider.fromEnv({ env }))))
+
+const environment = Effect.gen(function* () {
+  return { NODE_ID: "n1", MEMBERS: `n1=${(yield* addresses).n1}`, DATA: yield* temporaryDirectory }
+})
+
+it.live("a node starts with a Config for each option, also for nested ones, and provides its server", () =>
+  Effect.gen(function* () {
+    const layer = NodeRaft.layerConfig(Total, {
+      ...place,
+      http: Config.succeed("127.0.0.1:0"),
+      config: { electionTimeout: Config.succeed("7 seconds"), requestTimeout: Config.Duration("TIMEOUT") },
+      tls: undefined
+    })
+    const context = yield* buildWith({ ...(yield* environment), TIMEOUT: "1 minute" }, layer)
+    const { config, nodeId } = Context.get(context, RaftNode)
+    assert.deepStrictEqual(
+      [nodeId, Duration.toSeconds(config.electionTimeout), Duration.toSeconds(config.requestTimeout)],
+      ["n1", 7, 60]
+    )
+    expectTypeOf<Extract<Layer.Success<typeof layer>, NodeHttp>>().toEqualTypeOf<NodeHttp>()
+  })
+)
+
+it.live("a node starts with one Config of all options, and without http its type has no server", () =>
+  Effect.gen(function* () {
+    const layer = NodeRaft.layerConfig(Total, Config.all(place))
+    expectTypeOf<Extract<Layer.Success<typeof layer>, NodeHttp>>().toBeNever()
+    assert.strictEqual(Context.get(yield* buildWith(yield* environment, layer), RaftNode).nodeId, "n1")
+  })
+)
+
+it.effect("launch reports a missing variable without a stack", () =>
+  Effect.gen(function* () {
+    const layer = NodeRaft.layerConfig(Total, { ...place, nodeId: Config.String("MISSING") })
+    const error = yield* Effect.flip(NodeRaft.launch(layer))
+    assert.notMatch(Cause.pretty(Cause.fail(error)), /\.[jt]s:\d/)
+  })
+)
+
+it.effect.each([
+  ["a missing variable", { nodeId: Config.String("MISSING") }, "ConfigError", /MISSING/],
+  ["a plain string", { directory: "data" }, "InvalidOptions", /^directory: expected a Config; .*succeed/],
+  ["a nested constant", { config: { electionTimeout: 1 } }, "InvalidOptions", /^config\.electionTimeout: /],
+  ["a misspelled option", { htpp: Config.succeed("") }, "InvalidOptions", /^htpp: unknown option/]
+] as const)("%s fails the layer with an error that names it", ([, options, tag, message]) =>
+  Effect.gen(function* () {
+    const layer = NodeRaft.layerConfig(Total, { ...place, ...options } as never)
+    const error = yield* Effect.flip(buildWith(yield* environment, layer))
+    assert.strictEqual(error._tag, tag)
+    assert.match(error.message, message)
+  })
+)
