@@ -500,10 +500,10 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
+    devDependencies:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../node
-    devDependencies:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing

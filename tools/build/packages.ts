@@ -18,6 +18,7 @@ interface Manifest {
   readonly name: string
   readonly version: string
   readonly dependencies?: Readonly<Record<string, string>>
+  readonly peerDependencies?: Readonly<Record<string, string>>
 }
 
 const root = path.resolve(import.meta.dirname, "../..")
@@ -90,7 +91,10 @@ for (const archive of archives) {
   const directory = path.join(unpacked, "package")
   const manifest = manifestIn(directory)
   const { name } = manifest
-  packages.set(name, { archive, needs: Object.keys(manifest.dependencies ?? {}) })
+  packages.set(name, {
+    archive,
+    needs: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies })
+  })
   const source = name === "effect-raft" ? "apps/demo" : name.replace("@effect-raft/", "packages/")
   const online = repository === undefined ? undefined : `${repository}/blob/v${version}/`
   if (repository !== undefined) {

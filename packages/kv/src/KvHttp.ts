@@ -31,8 +31,8 @@ export { KvApi as api } from "./internal/http/KvApi.ts"
  * @example
  * ```ts
  * import { Layer } from "effect"
- * import { KvHttp } from "@effect-raft/kv"
  * import { Kv } from "@effect-raft/kv/Kv"
+ * import * as KvHttp from "@effect-raft/kv/KvHttp"
  * import { KvMachine } from "@effect-raft/kv/KvMachine"
  * import { NodeRaft } from "@effect-raft/node"
  *

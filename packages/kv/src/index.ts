@@ -1,5 +1,5 @@
 /**
- * A key-value store on a replicated state machine.
+ * A key-value store on a replicated state machine. `KvHttp` is imported by its path, because it needs `@effect-raft/node`.
  */
 export * as Auth from "./Auth.ts"
 export * as Election from "./Election.ts"
@@ -7,7 +7,6 @@ export * as Key from "./Key.ts"
 export * as KeyValueStore from "./KeyValueStore.ts"
 export * as Kv from "./Kv.ts"
 export * as KvError from "./KvError.ts"
-export * as KvHttp from "./KvHttp.ts"
 export * as KvImport from "./KvImport.ts"
 export * as KvMachine from "./KvMachine.ts"
 export * as KvSchema from "./KvSchema.ts"
