@@ -1,4 +1,5 @@
 /** A handler may log, although loggers read the clock. Every other reading is reported, with the line that has led to it. */
+// oxlint-disable no-console -- the console is the subject of these tests
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -48,12 +49,12 @@ const source = readFileSync(import.meta.filename, "utf8").split("\n")
 it.effect.each<readonly [string, () => unknown]>([
   ["directly", () => Date.now()],
   ["after a log", () => (console.log(), Date.now())],
-  ["for an argument of console.log", () => console.log(Date.now() * 0)],
-  ["for an argument of Effect.log", () => Effect.runSync(Effect.log(Date.now() * 0))],
-  ["in a toString that console calls", () => console.log("%s", { toString: () => Date.now() * 0 })],
-  ["in a getter that console calls", () => console.table([withGetter(() => Date.now() * 0)])],
+  ["for an argument of console.log", () => console.log(Date.now())],
+  ["for an argument of Effect.log", () => Effect.runSync(Effect.log(Date.now()))],
+  ["in a toString that console calls", () => console.log("%s", { toString: () => Date.now() })],
+  ["in a getter that console calls", () => console.table([withGetter(() => Date.now())])],
   ["in a library that console calls", () => console.log({ [inspect.custom]: DateTime.nowUnsafe })],
-  ["in a getter that a Logger calls", () => logAsJson(withGetter(() => Date.now() * 0))],
+  ["in a getter that a Logger calls", () => logAsJson(withGetter(() => Date.now()))],
   ["in a library", () => DateTime.nowUnsafe()],
   ["through Effect's Clock", () => Effect.runSync(Clock.currentTimeMillis)],
   ["through DateTime.now", () => Effect.runSync(DateTime.now)],
