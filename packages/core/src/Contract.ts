@@ -16,7 +16,7 @@ import { cronsKey } from "./internal/machines/model/CronsKey.ts"
  * @since 0.1.0
  */
 export interface Method {
-  readonly payload?: Schema.Struct.Fields | Definition.AnyStruct
+  readonly payload?: Definition.PayloadSchema
   readonly success?: Definition.PlainSchema
   readonly error?: Definition.PlainSchema
 }

@@ -385,15 +385,16 @@ export const Service =
       readonly state?: S
       /**
        * The class of the version before this one, unchanged. This version inherits its state, methods, jobs and `allow`,
-       * except those that it defines again. With a new `state` it needs `migrate`, and inherits only the jobs. A node runs the
-       * previous version until every member supports this one; see the guide "Rolling upgrade".
+       * except those that it defines again. A new `state` needs `migrate`. If that state does more than add top-level
+       * fields, only the jobs are inherited. A node runs the previous version until every member supports this one; see
+       * the guide "Rolling upgrade".
        */
       readonly previous?: Previous
       /** The methods of the previous version that this one drops, or `"allow"`. A job cannot be dropped. */
       readonly without?: ReadonlyArray<Without>
       /** Which clients are operators. Default: all that pass the node's ports. Web users need the `allow` of each method. */
       readonly allow?: NoInfer<D.MachineAllow<D.StateOf<D.Form<S, Previous>>>>
-      /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
+      /** Replicated through the log. `payload` is a `Schema.Struct`, its fields, or a `Schema.Class`. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands?: D.Commands<
         D.StateOf<D.Form<S, Previous>>,
         CP,
@@ -403,7 +404,10 @@ export const Service =
         CN,
         | D.Items<JN, JP>
         | D.Inherited<Previous, "command", CN | Without>
-        | D.Inherited<Previous, "job", JN | Without>
+        | D.Inherited<Previous, "job", JN | Without>,
+        "Memory",
+        D.StateOf<D.Form<S, Previous>>,
+        D.PreviousHandlers<S, Previous>
       >
       /** Side effects that commands can start with `meta.schedule`. Each has a `payload` and {@link JobOptions}; `layerJobs` has the handlers. */
       readonly jobs?: D.Jobs<JN, JP>

@@ -143,10 +143,9 @@ describe.each([
   )
 })
 
-it.effect("an answer that no remote client could get fails in its own process too", () => {
+it.effect("a node does not start with an answer that no remote client could get", () => {
   const Answers = inMemory(makeQuery(Schema.Union([Schema.Struct({ id: Schema.Int }), User]), user))
-  return Answers.use(({ Get }) => Effect.flip(Get({}))).pipe(
-    Effect.map(({ message }) => assert.include(message, "not uniquely identifiable")),
-    Effect.provide(Answers.layerMemory)
+  return Effect.exit(Effect.provide(Effect.void, Answers.layerMemory)).pipe(
+    Effect.map((exit) => assert.include(String(exit), "not uniquely identifiable"))
   )
 })

@@ -225,7 +225,7 @@ it.effect("before the switch, a caller of a new or changed method gets VersionNo
     const cluster = yield* RaftTest.make(NextBoard, { size: 1, config: { maxMachineVersion: 0 } })
     const board = cluster.at(NextBoard, "n1")
     const calls: ReadonlyArray<Effect.Effect<unknown, RaftError>> = [
-      board.Post({}),
+      board.Post({ text: "" }),
       board.Count(),
       Stream.runHead(board.Count.changes())
     ]

@@ -28,7 +28,13 @@ it.each([
 })
 
 it("a field of a decoded command, which the state may keep, has its own buffer", () => {
-  const variant = { name: "Put", since: 0, until: 0, schemas: { payload: { value: Schema.Uint8Array } } }
+  const variant = {
+    name: "Put",
+    since: 0,
+    until: 0,
+    additions: [],
+    schemas: { payload: { value: Schema.Uint8Array } }
+  }
   const { decode, encode } = Codecs.ofMethods(
     "test",
     "command",

@@ -95,14 +95,14 @@ describe("before the switch", () => {
   )
 
   for (const startWith of [V0, V1])
-    it.effect(`new and changed commands are refused by ${startWith.name}, also from a remote client`, () =>
+    it.effect(`new commands and fields are refused by ${startWith.name}, also from a remote client`, () =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(V1, { size: 1, config: held, startWith })
         const remote = cluster.remote(V1, "n1")
         for (const call of [
           cluster.client(V1).Note({ note: "" }),
-          cluster.at(V1, "n1").Set({ to: 1 }),
-          cluster.drive(remote.Set({ to: 1 }))
+          cluster.at(V1, "n1").Set({ to: 1, note: "" }),
+          cluster.drive(remote.Set({ to: 1, note: "" }))
         ])
           assert.deepInclude(
             yield* Effect.map(Effect.flip(call), (error) =>
@@ -343,11 +343,15 @@ it("a version with a different name than the previous one is refused", () => {
   )
 })
 
-it("a command names the version that gave it its Schemas, in a format that logs contain", () => {
+it("a command names the first version that understands it, in a format that logs contain", () => {
   const headerOf = (command: StateMachine.CommandOf<typeof V1>, bytes: number) =>
     Buffer.from(V1.internals.machine.command.encode(command)).toString("hex", 0, bytes)
   assert.deepStrictEqual(
-    [headerOf({ _tag: "Add", by: 1 }, 4), headerOf({ _tag: "Set", to: 1 }, 12)],
-    ["14aac39d", "1e4521d401000000a39eb128"]
+    [
+      headerOf({ _tag: "Add", by: 1 }, 4),
+      headerOf({ _tag: "Set", to: 1 }, 4),
+      headerOf({ _tag: "Set", to: 1, note: "" }, 12)
+    ],
+    ["14aac39d", "a39eb128", "1e4521d401000000a39eb128"]
   )
 })

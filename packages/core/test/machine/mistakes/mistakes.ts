@@ -33,6 +33,14 @@ define("full", { previous: Full, without: ["Ad"] }) // misspelt without
 define("full", { previous: Full, commands: { Add: { apply: () => ({ state: "x" }) } } }) // wrong inherited state
 define("full", { previous: Full, without: ["Add"], commands: { Later: { apply: (n, _, meta) => (meta.schedule("Add", { by: 1 }), { state: n }) } } }) // dropped, but scheduled
 define("full", { previous: Full, without: ["Add"] }).use((full) => full.Add({ by: 1 })) // dropped, but called
+const Totals = define("totals", { state: Schema.Struct({ total: state }), initial: { total: 0 }, commands: { Add: { payload, error: Poor, apply: (s) => ({ state: s }) } } })
+const more = { previous: Totals, state: Schema.Struct({ total: state, count: state }), migrate: () => ({ total: 0, count: 0 }) }
+define("totals", { previous: Totals, state: Schema.Struct({ total: Schema.String }), migrate: () => ({ total: "" }), commands: {} }) // changed field
+define("totals", { ...more, commands: { Add: { payload, apply: (s, p, meta, previous) => previous(s, p, meta) } } }) // error of the previous handler
+define("totals", { ...more, commands: { Add: { error: Poor, apply: (s, p, meta, previous) => previous(s, p, meta) } } }) // payload of the previous handler
+define("totals", { ...more, commands: { Reset: { apply: (s, p, meta, previous): { state: typeof s } => previous(s, p, meta) } } }) // no previous handler
+declare const withService: Schema.Codec<string, string, Bank>
+define("field with a service", { state, initial, commands: { Add: { payload: { withService }, apply: (n) => ({ state: n }) } } })
 define("error in one branch", { state, initial, commands: { Add: { apply: (n) => (n > 1 ? { error: new Poor({ balance: n }) } : { state: n }) } } })
 export const launched = NodeRaft.launch(Layer.provide(Layer.empty, Bank.layerMemory))
 

@@ -2,10 +2,13 @@
  * The binary form of commands, queries and requests for streams: four bytes that name the method, and then its payload.
  *
  * The four bytes are a hash of the name, so they stay the same when methods are added, removed or reordered. A method
- * that needs a version after 0 is preceded by a marker and the number of any version that has it with these Schemas.
+ * that needs a version after 0 is preceded by a marker and the number of a version that understands the call. A caller names the
+ * earliest one, so that a node can serve the call before the switch, even with an earlier binary.
  */
+import * as Bytes from "effect/Bytes"
 import { memoize } from "effect/Function"
 import * as Predicate from "effect/Predicate"
+import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
@@ -15,6 +18,7 @@ import {
   CommandFailed,
   fromReason,
   IdempotencyKeyReused,
+  messageOf,
   Overloaded,
   QuotaExceeded,
   RaftError
@@ -23,6 +27,7 @@ import { ByteSlab } from "../../raft/model/ByteSlab.ts"
 import * as Envelope from "../model/Envelope.ts"
 import { evaluatedMarker, type Exit, type Tagged } from "../model/Handler.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"
+import * as Classes from "./Classes.ts"
 import type { PlainSchema } from "./Definition.ts"
 import * as PayloadLimits from "./PayloadLimits.ts"
 import { schemaOf } from "../state/StateShape.ts"
@@ -30,10 +35,8 @@ import * as Varints from "./Varints.ts"
 import { describe } from "./Results.ts"
 import type { CallCodec, AnySchemas, Variant } from "./Machine.ts"
 
-export const payloadOf = ({ payload = {} }: AnySchemas) =>
-  (Schema.isSchema(payload) ? payload : Schema.Struct(payload)) as unknown as Schema.Struct<
-    Record<string, Schema.Codec<unknown>>
-  >
+export const payloadOf = ({ payload = {} }: AnySchemas): Classes.PlainStruct =>
+  Classes.structOf(Schema.isSchema(payload) ? payload : Schema.Struct(payload))
 
 const noValue: BinaryCodec.BinaryCodec<unknown> = { encode: () => new Uint8Array(0), decode: () => undefined }
 
@@ -42,6 +45,8 @@ export interface Format {
   readonly ofPayload: (schema: ReturnType<typeof payloadOf>) => BinaryCodec.BinaryCodec<object>
   /** For bytes that are copied into a message at once: like those of a payload, they are valid only until the next `encode`. */
   readonly ofBorrowedValue: (schema: PlainSchema) => BinaryCodec.BinaryCodec<unknown>
+  /** Like `ofBorrowedValue`, for a method's `error`. The bytes of an error do not depend on which other errors the method has. */
+  readonly ofError: (schema: PlainSchema) => BinaryCodec.BinaryCodec<unknown>
 }
 
 const ofBorrowedValue: Format["ofBorrowedValue"] = (schema) => {
@@ -70,8 +75,14 @@ const ofPayload: Format["ofPayload"] = (schema) => {
   }
 }
 
-/** Compact, but safe only if writer and reader have the same Schemas, which versions ensure. */
-export const binary: Format = { ofPayload, ofBorrowedValue }
+/** Only the members of a union are encoded with their tag or type. This member makes a union of every `error`. */
+const NoError = Schema.TaggedStruct("~NoError", {})
+
+const ofError: Format["ofError"] = (schema) =>
+  ofBorrowedValue(Schema.Union([schema as Schema.Codec<unknown>, NoError]))
+
+/** Compact, but safe only if writer and reader have compatible Schemas, which versions ensure. */
+export const binary: Format = { ofPayload, ofBorrowedValue, ofError }
 
 const notBytes = (part: string, value: unknown) =>
   new Error(`codecs.${part}.encode returned ${describe(value)}. Return a Uint8Array`)
@@ -91,7 +102,7 @@ export const encodeKeyError = (reason: IdempotencyKeyReused | Overloaded | Comma
 export const ofExit = (schemas: AnySchemas, format: Format): BinaryCodec.BinaryCodec<Exit> => {
   const success =
     schemas.codecs?.success ?? (schemas.success ? format.ofBorrowedValue(schemas.success) : noValue)
-  const error = schemas.error ? format.ofBorrowedValue(schemas.error) : noValue
+  const error = schemas.error ? format.ofError(schemas.error) : noValue
   // A Schema copies what it decodes. A hand-written codec may return views, which would keep a connection's buffer in memory.
   const mayReturnViews = schemas.codecs?.success !== undefined
   return {
@@ -111,22 +122,29 @@ export const ofExit = (schemas: AnySchemas, format: Format): BinaryCodec.BinaryC
       if (bytes[0] === 2) return { isError: true, value: fromReason(denial.decode(bytes.subarray(1))) }
       if (bytes[0] === 3) return { isError: true, value: fromReason(quotaExceeded.decode(bytes.subarray(1))) }
       if (bytes[0] === 4) return { isError: true, value: fromReason(keyError.decode(bytes.subarray(1))) }
-      const isError = bytes[0] === 1
-      if (isError && error === noValue) throw new Error("it is an error, but the method declares none")
       const body = mayReturnViews ? bytes.slice(1) : bytes.subarray(1)
-      return { isError, value: (isError ? error : success).decode(body) }
+      if (bytes[0] !== 1) return { isError: false, value: success.decode(body) }
+      if (error === noValue) throw new Error("it is an error, but the method declares none")
+      try {
+        return { isError: true, value: error.decode(body) }
+      } catch (cause) {
+        throw new Error(`it is none of the errors that the method declares (${messageOf(cause)})`, { cause })
+      }
     }
   }
 }
 
+/** With a hand-written codec and without an `error`, an answer has no leading byte, which saves a copy. */
+export const isBareAnswer = ({ codecs, error }: AnySchemas): boolean =>
+  codecs?.success !== undefined && error === undefined
+
 /**
- * Encodes what `read` returns, or an item of a stream. A method without an `error` needs no leading byte, which saves a copy.
- * JSON always has that byte, because another release may have added an `error`.
+ * Encodes what `read` returns, or an item of a stream, like the reply to a command. It has the leading byte even if the method has no
+ * `error`, because another release may have added one.
  */
 export const ofAnswer = (schemas: AnySchemas, format: Format) => {
-  if (schemas.error === undefined && format === binary) {
-    const { decode, encode } =
-      schemas.codecs?.success ?? (schemas.success ? BinaryCodec.fromSchema(schemas.success) : noValue)
+  if (isBareAnswer(schemas)) {
+    const { decode, encode } = schemas.codecs!.success!
     return {
       encode: (value: unknown) => {
         const bytes = encode(value)
@@ -229,7 +247,7 @@ const marker = idOf("~Newer")
 const wordAt = (bytes: Uint8Array, at: number): number =>
   (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
 
-const headerOf = ({ name, since }: Variant): Uint8Array =>
+const headerOf = (name: string, since: number): Uint8Array =>
   Uint8Array.from(
     (since === 0 ? [idOf(name)] : [marker, since, idOf(name)]).flatMap((word) => [
       word,
@@ -256,6 +274,24 @@ const namesById = memoize(
     new Map(Array.from(variants.values(), ({ name }) => [idOf(name), name]))
 )
 
+/**
+ * Returns a test whether the Schemas `before` keep all of a call that `codec` encodes. Their codec skips the fields that it does not
+ * know, at any depth, so such a field is missing when it encodes the payload again.
+ */
+const makeIsKept = (before: AnySchemas, codec: BinaryCodec.BinaryCodec<object>, format: Format) => {
+  const schema = payloadOf(before)
+  const { decode, encode } = format.ofPayload(schema)
+  return (call: Tagged): boolean => {
+    // A new field that is `undefined` is not set.
+    const fields = Object.entries(call).filter(
+      ([field, value]) => value !== undefined || Object.hasOwn(schema.fields, field)
+    )
+    const bytes = codec.encode(Object.fromEntries(fields)).slice()
+    const kept = Result.try(() => encode(decode(bytes)))
+    return Result.isSuccess(kept) && Bytes.Equivalence(kept.success, bytes)
+  }
+}
+
 const slab = new ByteSlab()
 
 /**
@@ -269,15 +305,24 @@ export const ofMethods = (
   variants: ReadonlyMap<string, Variant>,
   format: Format
 ): CallCodec => {
-  const all = Array.from(variants, ([tag, variant]) => ({
-    tag,
-    ids: Array.from(
-      { length: variant.until - variant.since + 1 },
-      (_, later) => (variant.since + later) * 2 ** 32 + idOf(variant.name)
-    ),
-    header: headerOf(variant),
-    codec: variant.schemas.codecs?.payload ?? format.ofPayload(payloadOf(variant.schemas))
-  }))
+  const all = Array.from(variants, ([tag, { additions, name, schemas, since, until }]) => {
+    const codec = schemas.codecs?.payload ?? format.ofPayload(payloadOf(schemas))
+    return {
+      tag,
+      ids: Array.from({ length: until - since + 1 }, (_, later) => (since + later) * 2 ** 32 + idOf(name)),
+      since,
+      header: headerOf(name, since),
+      codec,
+      additions: additions.map(({ before, version }) => ({
+        since: version,
+        header: headerOf(name, version),
+        isKeptBefore: makeIsKept(before, codec, format)
+      }))
+    }
+  })
+  /** The version that a call needs, with its header. */
+  const selectVersion = (method: (typeof all)[number], call: Tagged) =>
+    method.additions.find(({ isKeptBefore }) => !isKeptBefore(call)) ?? method
   const byTag = new Map(all.map((method) => [method.tag, method]))
   const byId = new Map<number, (typeof all)[number]>()
   for (const method of all)
@@ -311,9 +356,9 @@ export const ofMethods = (
     encode: (value) => {
       const method = byTag.get(value._tag)
       if (method === undefined) throw unknown(`"${value._tag}"`)
-      const { codec, header } = method
+      const { header } = method.additions.length === 0 ? method : selectVersion(method, value)
       const caller = value["~caller"]
-      const payload = codec.encode(value)
+      const payload = method.codec.encode(value)
       if (!(payload instanceof Uint8Array)) throw notBytes("payload", payload)
       const body = slab.take(header.byteLength + payload.byteLength)
       body.set(header)
@@ -321,6 +366,7 @@ export const ofMethods = (
       return caller === undefined ? body : Envelope.encode({ caller, body })
     },
     decode: (bytes) => decodeBody(kind === "command" ? Envelope.parse(bytes) : { body: bytes }),
-    decodeBody
+    decodeBody,
+    findFirstVersion: (call) => selectVersion(byTag.get(call._tag)!, call).since
   }
 }

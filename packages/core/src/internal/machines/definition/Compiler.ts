@@ -15,6 +15,7 @@ import * as Variants from "./Variants.ts"
 import { lastHandler } from "../model/Handler.ts"
 import type * as Signature from "../../raft/model/Signature.ts"
 import * as Authorization from "./Authorization.ts"
+import { checkEncodable } from "./CodecCheck.ts"
 import * as Codecs from "./Codecs.ts"
 import {
   type AnyDefinition,
@@ -42,10 +43,10 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   const version = previous === undefined ? (definition.version ?? 0) : previous.version + 1
   const firstVersion = previous?.firstVersion ?? version
   const variants = {
-    command: Variants.next(previous?.variants.command, version, commands),
-    job: Variants.next(previous?.variants.job, version, jobs),
-    query: Variants.next(previous?.variants.query, version, { ...queries, [stateQuery]: {} }),
-    stream: Variants.next(previous?.variants.stream, version, streams)
+    command: Variants.next("command", previous?.variants.command, version, commands),
+    job: Variants.next("job", previous?.variants.job, version, jobs),
+    query: Variants.next("query", previous?.variants.query, version, { ...queries, [stateQuery]: {} }),
+    stream: Variants.next("stream", previous?.variants.stream, version, streams)
   }
   const versions = { first: firstVersion, last: version }
   const format =
@@ -63,7 +64,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
           name,
           kind,
           { first: version, last: version },
-          Variants.next(undefined, version, methods),
+          Variants.next(kind, undefined, version, methods),
           format
         )
   const replicated = { command: makeReplicated("command", commands), job: makeReplicated("job", jobs) }
@@ -229,7 +230,10 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     scrub: onDisk?.scrub,
     scheduleRows: onDisk?.evaluation && onDisk.schedule,
     keyRows: onDisk?.evaluation && onDisk.keys,
-    validate: structure?.validate,
+    validate: () => {
+      structure?.validate?.()
+      if (format === Codecs.binary) checkEncodable(definition)
+    },
     interceptors: []
   }
   return machine

@@ -10,7 +10,7 @@ import type { Caller } from "../../../Caller.ts"
 import type { CertificateRole } from "../../../CertificateRole.ts"
 import type { OnDisk } from "../model/OnDisk.ts"
 import type { AccessDenied, RaftError } from "../../../RaftError.ts"
-import type { CommandMeta, EvaluationMeta, QueryMeta } from "../model/ApplyMeta.ts"
+import type { ApplyMeta, CommandMeta, EvaluationMeta, QueryMeta } from "../model/ApplyMeta.ts"
 import type { SnapshotOrigin } from "../model/Handler.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import type { JobOptions } from "./JobPolicy.ts"
@@ -171,6 +171,16 @@ type Redefined<Kind extends string, Names extends PropertyKey> = [Names] extends
   ? unknown
   : { readonly [K in Kind]: DefineForNewStateOrListInWithout<Names> }
 
+type AllRedefined<P extends Previous, Without> = Redefined<
+  "commands",
+  Exclude<Tags<P["~types"]["command"]>, Without>
+> &
+  Redefined<"queries", Exclude<QueryNames<OwnMethods<P>>, Without>> &
+  Redefined<
+    "streams",
+    Exclude<keyof OwnMethods<P>, Tags<P["~types"]["command"]> | QueryNames<OwnMethods<P>> | Without>
+  >
+
 interface Migration<From, To> {
   /**
    * Converts the previous version's state when the group switches to this version, and until then for reads that only
@@ -180,17 +190,46 @@ interface Migration<From, To> {
   readonly migrate: (previous: From) => To
 }
 
-/** Where the state of a version comes from. The handlers of the previous version do not fit a new one. */
+/** Whether the handlers of the class `P` fit the state `S`, which at most adds top-level fields. `AddedFields` compares the Schemas. */
+type KeepsFields<S, P extends Previous> = [S] extends [undefined]
+  ? true
+  : [S] extends [AnyStruct]
+    ? "state" extends keyof P["~types"]["methods"]
+      ? HasFieldsOf<StateOf<S>, P["~types"]["state"]>
+      : false
+    : false
+
+type HasFieldsOf<New, Old> = [Old, keyof Old] extends [object, keyof New]
+  ? [Pick<New, keyof Old & keyof New>, Old] extends [Old, Pick<New, keyof Old & keyof New>]
+    ? true
+    : false
+  : false
+
+/** The handlers of the class `P` by their names, as a version with the state `S` can call them. */
+export type PreviousHandlers<S, P> = P extends Previous
+  ? KeepsFields<S, P> extends true
+    ? {
+        readonly [Command in Extract<P["~types"]["command"], { readonly _tag: string }> as Command["_tag"]]: (
+          state: StateOf<Form<S, P>>,
+          payload: Omit<Command, "_tag">,
+          meta: ApplyMeta
+        ) => ResultOfMethod<StateOf<Form<S, P>>, At<P["~types"]["methods"], Command["_tag"]>>
+      }
+    : {}
+  : {}
+
+type ResultOfMethod<State, M> = M extends (...args: never) => Effect.Effect<infer A, infer E>
+  ? Extract<ApplyResult<State, A, never>, { readonly error?: undefined }> | ErrorResult<Exclude<E, RaftError>>
+  : never
+
+type ErrorResult<E> = [E] extends [never] ? never : { readonly error: E; readonly state?: undefined }
+
+/** Where the state of a version comes from, and the handlers that it needs if those of the previous version do not fit. */
 export type Origin<S, P, Without> = [P] extends [Previous]
   ? [S] extends [undefined]
     ? Partial<Migration<P["~types"]["state"], P["~types"]["state"]>>
     : Migration<P["~types"]["state"], StateOf<S>> &
-        Redefined<"commands", Exclude<Tags<P["~types"]["command"]>, Without>> &
-        Redefined<"queries", Exclude<QueryNames<OwnMethods<P>>, Without>> &
-        Redefined<
-          "streams",
-          Exclude<keyof OwnMethods<P>, Tags<P["~types"]["command"]> | QueryNames<OwnMethods<P>> | Without>
-        >
+        (KeepsFields<S, P> extends true ? unknown : AllRedefined<P, Without>)
   : {
       /** The first version must have one. */
       readonly state: unknown
@@ -205,8 +244,13 @@ export type Origin<S, P, Without> = [P] extends [Previous]
 
 // --- the types of a command or query ------------------------------------------------------------------
 
-/** A `Schema.Struct`, with its checks. */
+/** A `Schema.Struct` or a `Schema.Class`, with its checks. */
 export type AnyStruct = Schema.Top & { readonly fields: Schema.Struct.Fields }
+
+/** What a method accepts as its `payload`. Like a {@link PlainSchema}, its fields need no services. */
+export type PayloadSchema = PlainFields | (Schema.Top & { readonly fields: PlainFields })
+
+type PlainFields = { readonly [field: PropertyKey]: PlainSchema }
 
 /** The schema with the name `K`, or `unknown` if it was left out. */
 export type At<Schemas, K> = K extends keyof Schemas ? Schemas[K] : unknown
@@ -264,7 +308,7 @@ type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof S
  * The `commands` of a definition, for a constructor that wraps `Service`, as that of `@effect-raft/sqlite` does. Handlers
  * get a `State`. The compiler infers the other parameters, each a record by the names of
  * the commands: the payloads, the Schemas of successes and errors, what the handlers return, and the names
- * themselves. `Item` is what the handlers can schedule besides these commands.
+ * themselves. `Item` is what the handlers can schedule besides these commands. `Replaced` has the handlers of the previous version.
  *
  * @category models
  * @since 0.1.0
@@ -278,12 +322,13 @@ export type Commands<
   Names extends string,
   Item extends { readonly _tag: string },
   Kind extends "Memory" | "Disk" = "Memory",
-  ReadState = State
+  ReadState = State,
+  Replaced = {}
 > = Record<Names, unknown> &
   Payloads<P> &
   Successes<A> &
   Errors<E> &
-  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>, Kind, ReadState>
+  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>, Kind, ReadState, Replaced>
 
 interface MetaByKind<Item extends { readonly _tag: string }> {
   readonly Memory: CommandMeta<Item>
@@ -357,8 +402,8 @@ export type ErrorAt<E, K> = Failure<At<E, K>>
 
 export type Payloads<P> = {
   readonly [K in keyof P]: {
-    /** The input of the method: a `Schema.Struct`, or its fields. Default: no input. */
-    readonly payload?: P[K] & (Schema.Struct.Fields | AnyStruct)
+    /** The input of the method: a `Schema.Struct` or its fields, or a `Schema.Class`, whose instance the handler gets. Default: no input. */
+    readonly payload?: P[K] & PayloadSchema
   }
 }
 export type Successes<A> = {
@@ -373,7 +418,7 @@ type Errors<E> = {
     readonly error?: E[K] & PlainSchema
   }
 }
-type Appliers<State, P, A, Out, Meta, Kind, ReadState> = {
+type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
   readonly [K in keyof Out]: {
     /** For a machine in memory: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
@@ -386,8 +431,18 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState> = {
     readonly freesSpace?: boolean
     /** Without it, only operators may call this method. */
     readonly allow?: NoInfer<Allow<ReadState, Payload<At<P, K>>>>
-    /** The synchronous handler. In memory it returns `{ state, success }` or `{ error }`; in SQL nothing, `{ success }` or `{ error }`. */
-    readonly apply: (state: State, payload: Payload<At<P, K>>, meta: Meta) => Out[K]
+    /**
+     * The synchronous handler. In memory it returns `{ state, success }` or `{ error }`; in SQL nothing, `{ success }` or `{ error }`.
+     *
+     * A command that a version defines again can call `previous(state, payload, meta)`, the handler that it replaces, if the state has
+     * at most gained top-level fields. That handler sees only the old fields, and its result keeps the new ones as they were passed.
+     */
+    readonly apply: (
+      state: State,
+      payload: Payload<At<P, K>>,
+      meta: Meta,
+      previous: At<Replaced, K>
+    ) => Out[K]
   }
 }
 type Readers<State, P, A, Out, Kind> = {

@@ -4,6 +4,7 @@ import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as SchemaAST from "effect/SchemaAST"
 import * as JobPolicy from "./JobPolicy.ts"
+import { hasFields } from "./Classes.ts"
 import * as Codecs from "./Codecs.ts"
 import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
 import { checkMigrations } from "./MigrationList.ts"
@@ -77,6 +78,15 @@ const checkState = (name: string, definition: AnyDefinition): void => {
 const checkMethod = (where: string, schemas: AnySchemas): void => {
   checkKeys(where, schemas, methodKeys)
   if ((schemas as { readonly allow?: unknown }).allow !== undefined) checkFunction(where, schemas, "allow")
+  const { payload = {} } = schemas
+  if (Schema.isSchema(payload) ? !hasFields(payload) : !Object.values(payload).every(Schema.isSchema))
+    throw new Error(
+      `${where}: payload must be a Schema.Struct, a Schema.Class, or an object whose fields are Schemas. Put any other Schema into a field`
+    )
+  if (Object.getOwnPropertySymbols(Codecs.payloadOf(schemas).fields).length > 0)
+    throw new Error(
+      `${where}: a field of the payload is named by a symbol, which cannot be sent; use a string`
+    )
   for (const key of ["success", "error"] as const)
     if (schemas[key] !== undefined && !Schema.isSchema(schemas[key]))
       throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
@@ -175,7 +185,9 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
         `${name}: "${tag}" names more than one command, job, query or stream; give each its own name`
       )
     if ("_tag" in Codecs.payloadOf(schemas).fields)
-      throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
+      throw new Error(
+        `${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it, or use a Struct or Class without a tag`
+      )
   }
   checkJobs(name, definition)
   checkPreviousJobs(name, definition)

@@ -2,7 +2,12 @@
 import { identity } from "effect/Function"
 import * as Record from "effect/Record"
 import { cronsKey } from "../model/CronsKey.ts"
+import * as AddedFields from "./AddedFields.ts"
+import { withInstances } from "./ClassPayloads.ts"
 import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
+import { synchronous } from "./Results.ts"
+
+type Command = AnyDefinition["commands"][string]
 
 /** The names of all functions that take the state as an argument. */
 const listHandlers = ({ allow, commands, queries, streams }: WrittenDefinition): ReadonlyArray<string> =>
@@ -22,9 +27,16 @@ const joinCrons = (
   return { ...own, crons: { ...ofFeatures, ...own.crons } }
 }
 
+/** Passes a command that is defined again the handler that it replaces, as its fourth argument. */
+const withPrevious = (tag: string, command: Command, replaced: Command): Command => {
+  const apply = synchronous(`the handler of ${tag}`, command.apply)
+  const previous = synchronous(`the previous handler of ${tag}`, replaced.apply)
+  return { ...command, apply: (state, payload, meta) => apply(state, payload, meta, previous) }
+}
+
 /** The complete definition. Throws if it would lose a handler that `without` does not name. */
 export const resolve = (name: string, written: WrittenDefinition): AnyDefinition => {
-  const { without = [], ...own } = joinCrons(name, written)
+  const { without = [], ...own } = withInstances(joinCrons(name, written))
   if (own.previous === undefined) {
     if (written.without !== undefined)
       throw new Error(
@@ -35,33 +47,46 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
   if (own.previous.internals === undefined)
     throw new Error(`${name}: previous must be the class of the previous version`)
   const before = own.previous.internals.machine.unchecked
-  const { allow, commands, jobs = {}, queries = {}, streams = {} } = before
   const handlers = listHandlers(before)
-  const known = [...handlers, ...Object.keys(jobs)]
+  const known = [...handlers, ...Object.keys(before.jobs ?? {})]
   if (!Array.isArray(without) || without.some((each: string) => !known.includes(each)))
     throw new Error(
       `${name}: without is ${JSON.stringify(without)}, but must list names of the previous version: ${known.join(", ")}`
     )
 
-  if (own.state !== undefined) {
-    const lost = handlers.filter((each) => !listHandlers(own).includes(each) && !without.includes(each))
-    if (own.migrate === undefined)
-      throw new Error(
-        `${name}: a version with a new state needs migrate, a function from the old state to the new one`
-      )
-    if (lost.length > 0)
-      throw new Error(
-        `${name}: a version with a new state inherits no handlers, so it would lose ${lost.join(", ")}. ` +
-          `Define each again, or drop it with without: ${JSON.stringify(lost)}`
-      )
-  }
+  if (own.state !== undefined && own.migrate === undefined)
+    throw new Error(
+      `${name}: a version with a new state needs migrate, a function from the old state to the new one`
+    )
+  const change = own.state === undefined ? undefined : AddedFields.findOtherChange(before.state, own.state)
+  const inherited =
+    own.state === undefined || change !== undefined ? before : AddedFields.adapt(before, own.state)
+  const { allow, commands, jobs = {}, queries = {}, streams = {} } = inherited
+  const reason = `Handlers are inherited only if the state just gains top-level fields, but ${change}`
+  const lost = handlers.filter((each) => !listHandlers(own).includes(each) && !without.includes(each))
+  if (change !== undefined && lost.length > 0)
+    throw new Error(
+      `${name}: this version would lose ${lost.join(", ")}. ` +
+        `Define each again, or drop it with without: ${JSON.stringify(lost)}. ${reason}`
+    )
 
   const keep = <A>(methods: Readonly<Record<string, A>>) =>
     Record.filter(methods, (_, tag) => !without.includes(tag))
-  // Otherwise the fix of a handler would open its command to every writer.
-  const withRoles = Record.map(own.commands ?? {}, (command, tag) => {
-    const role = commands[tag]?.role
-    return role === undefined || command?.role !== undefined ? command : { ...command, role }
+  const ownCommands = Record.map(own.commands ?? {}, (command, tag): Command => {
+    // `checkDefinition` reports a missing handler.
+    if (typeof command?.apply !== "function") return command
+    const replaced = Object.hasOwn(commands, tag) ? commands[tag] : undefined
+    // Otherwise the fix of a handler would open its command to every writer.
+    const role = command.role ?? replaced?.role
+    const withRole = role === undefined ? command : { ...command, role }
+    if (replaced !== undefined && change === undefined) return withPrevious(tag, withRole, replaced)
+    // Otherwise the command would fail only after the switch, which cannot be undone.
+    if (written.commands![tag]!.apply.length > 3)
+      throw new Error(
+        `${name}: the handler of ${tag} takes the previous handler as its fourth argument, but there is none. ` +
+          (replaced === undefined ? "The previous version has no such command" : reason)
+      )
+    return withRole
   })
   const rules = own.allow ?? (without.includes("allow") ? undefined : allow)
   return {
@@ -69,7 +94,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
     state: own.state ?? before.state,
     migrate: own.migrate ?? identity,
     ...(rules && { allow: rules }),
-    commands: { ...keep(commands), ...withRoles },
+    commands: { ...keep(commands), ...ownCommands },
     jobs: { ...keep(jobs), ...own.jobs },
     crons: own.crons ?? before.crons ?? {},
     queries: { ...keep(queries), ...own.queries },

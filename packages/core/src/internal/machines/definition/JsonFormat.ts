@@ -115,7 +115,7 @@ const ofPayload = (payload: Payload, options?: AST.ParseOptions): BinaryCodec<ob
 }
 
 /** Ignores unknown fields, as a web server does. */
-export const lenient = { ofPayload, ofBorrowedValue }
+export const lenient = { ofPayload, ofBorrowedValue, ofError: ofBorrowedValue }
 
 /** Refuses a payload with an unknown field, at any depth. */
 export const exact = {

@@ -9,10 +9,10 @@ import type { AnyCron, CompiledCron } from "../model/Crons.ts"
 import type { Tagged, CommandResult, Exit, Subscription } from "../model/Handler.ts"
 import type {
   Allow,
-  AnyStruct,
   MachineAllow,
   MethodCodecs,
   Cursor,
+  PayloadSchema,
   PlainSchema,
   Structure
 } from "./Definition.ts"
@@ -118,7 +118,7 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   readonly usedBytes: OnDisk<unknown>["usedBytes"] | undefined
   readonly scrub: OnDisk<unknown>["scrub"] | undefined
   /** Throws if this process cannot run the machine. A node calls it before it starts. */
-  readonly validate: (() => void) | undefined
+  readonly validate: () => void
   /** See {@link intercept}. */
   readonly interceptors: ReadonlyArray<Interceptor>
 }
@@ -155,18 +155,21 @@ export const withoutBuiltIns = <A>(methods: Readonly<Record<string, A>> = {}): R
 
 /** The Schemas and hand-written codecs of a method. */
 export interface AnySchemas {
-  readonly payload?: Schema.Struct.Fields | AnyStruct
+  readonly payload?: PayloadSchema
   readonly success?: PlainSchema
   readonly error?: PlainSchema
   readonly codecs?: MethodCodecs<object, unknown>
 }
 
-/** A method with the Schemas that it has in the versions from `since` to `until`. */
+/** A method in the versions from `since` to `until`, between which it has gained at most errors and optional fields. */
 export interface Variant {
   readonly name: string
   readonly since: number
   readonly until: number
+  /** The Schemas in the version `until`. */
   readonly schemas: AnySchemas
+  /** The versions that have added fields to the payload, newest first, each with the Schemas of the version before it. */
+  readonly additions: ReadonlyArray<{ readonly version: number; readonly before: AnySchemas }>
 }
 
 /** By `_tag`: the name for a current variant, and "name@since" for an earlier one. */
@@ -199,7 +202,8 @@ interface AnyCommand extends AnySchemas {
   readonly apply: (
     state: unknown,
     payload: object,
-    meta: HandlerMeta
+    meta: HandlerMeta,
+    previous?: AnyCommand["apply"]
   ) => { readonly state?: unknown; readonly success?: unknown; readonly error?: unknown }
 }
 
@@ -219,4 +223,6 @@ export const isSchema = (state: AnyDefinition["state"]): state is PlainSchema =>
 export interface CallCodec extends BinaryCodec<Tagged> {
   /** Like `decode`, for an envelope that is already parsed. */
   readonly decodeBody: (envelope: Pick<Envelope, "body" | "caller">) => Tagged
+  /** The earliest version that understands all of a call: that of its variant, or a later one if the call sets an added field. */
+  readonly findFirstVersion: (call: Tagged) => number
 }

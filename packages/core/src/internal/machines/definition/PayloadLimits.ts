@@ -102,7 +102,7 @@ const listChildren = (value: object): Iterable<unknown> => {
 // --- Schemas ------------------------------------------------------------------------------------------
 
 /** Whether `test` holds for a part of a Schema, decoded or encoded. It does not enter a `suspend`. */
-const contains = (ast: AST.AST, test: (ast: AST.AST) => boolean): boolean =>
+export const contains = (ast: AST.AST, test: (ast: AST.AST) => boolean): boolean =>
   test(ast) ||
   listParts(ast).some((part) => contains(part, test)) ||
   (ast.encoding?.some(({ to }) => contains(to, test)) ?? false)

@@ -85,7 +85,7 @@ const explain = (what: string, value: unknown, fix: string): string =>
   `${what} ${describe(value)}. ${fix}${isLazy(value) ? `. ${mustBeSynchronous}` : ""}`
 
 /** An `async` function is never called, because what follows its first `await` would change a Structure at any time. */
-const synchronous = <Args extends Array<unknown>, A>(where: string, run: (...args: Args) => A) =>
+export const synchronous = <Args extends Array<unknown>, A>(where: string, run: (...args: Args) => A) =>
   Object.prototype.toString.call(run).startsWith("[object Async")
     ? (): never => {
         throw new CommandDefect(`${where} is an async function. Remove "async". ${mustBeSynchronous}`)

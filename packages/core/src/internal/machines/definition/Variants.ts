@@ -1,16 +1,21 @@
 /**
  * The forms that the methods of a state machine have had in its versions.
  *
- * A method stays the same from one version to the next if its name and the signatures of its Schemas do. Otherwise the next
- * version has a new variant, and keeps the earlier one for the clients that still send it.
+ * A method keeps its variant from one version to the next if its Schemas stay the same, or only gain errors and optional fields.
+ * Then the later version reads all that the earlier one writes, and a call that sets no new field is valid in both. After any other
+ * change the next version has a new variant, and keeps the earlier one for the clients that still send it.
  */
+import * as Schema from "effect/Schema"
+import * as AST from "effect/SchemaAST"
 import * as Signature from "../../raft/model/Signature.ts"
-import { payloadOf } from "./Codecs.ts"
-import type { AnySchemas, Variant, Variants } from "./Machine.ts"
+import { isBareAnswer, payloadOf } from "./Codecs.ts"
+import type { AnySchemas, MethodKind, Variant, Variants } from "./Machine.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
+import { schemaOf } from "../state/StateShape.ts"
 
 /** The variants of one kind of method in `version`, after those of the version before it. */
 export const next = (
+  kind: MethodKind,
   previous: Variants | undefined,
   version: number,
   methods: Readonly<Record<string, AnySchemas>>
@@ -18,10 +23,12 @@ export const next = (
   const variants = new Map<string, Variant>()
   for (const [name, schemas] of Object.entries(methods)) {
     const before = previous?.get(name)
-    const isSame =
-      before !== undefined &&
-      Signature.difference(toSignature(name, before.schemas), toSignature(name, schemas)) === undefined
-    variants.set(name, { name, schemas, since: isSame ? before.since : version, until: version })
+    variants.set(
+      name,
+      before !== undefined && isCompatible(kind, before.schemas, schemas)
+        ? extend(before, version, schemas)
+        : { name, schemas, since: version, until: version, additions: [] }
+    )
   }
   for (const variant of previous?.values() ?? [])
     if (variants.get(variant.name)?.since !== variant.since)
@@ -29,19 +36,35 @@ export const next = (
   return variants
 }
 
+const extend = (variant: Variant, version: number, schemas: AnySchemas): Variant => {
+  const { additions, schemas: before } = variant
+  const hasNewFields = !isSame(toPayloadSignature(before), toPayloadSignature(schemas))
+  return {
+    ...variant,
+    schemas,
+    until: version,
+    additions: hasNewFields ? [{ version, before }, ...additions] : additions
+  }
+}
+
+// --- signatures ---------------------------------------------------------------------------------------
+
 export const toSignature = (path: string, schemas: AnySchemas): Signature.Signature => ({
-  [path]: [
-    "a method",
-    ...Object.keys(schemas.codecs ?? {})
-      .toSorted()
-      .map((part) => `with a ${part} codec`)
-  ].join(" "),
+  [path]: describeCodecs(schemas),
   ...SchemaSignature.of({
     [`${path}.payload`]: payloadOf(schemas),
     [`${path}.success`]: schemas.success,
     [`${path}.error`]: schemas.error
   })
 })
+
+const describeCodecs = ({ codecs = {} }: AnySchemas): string =>
+  [
+    "a method",
+    ...Object.keys(codecs)
+      .toSorted()
+      .map((part) => `with a ${part} codec`)
+  ].join(" ")
 
 /** `freesSpace` decides whether an entry is applied, so nodes must agree on it. It makes no new variant for clients. */
 export const toCommandSignature = (
@@ -51,6 +74,71 @@ export const toCommandSignature = (
   ...toSignature(path, command),
   ...(command.freesSpace === true && { [`${path}.freesSpace`]: "true" })
 })
+
+const toPayloadSignature = (schemas: AnySchemas) => SchemaSignature.of({ payload: payloadOf(schemas) })
+
+const toSuccessSignature = ({ codecs, success }: AnySchemas): Signature.Signature => ({
+  codec: String(codecs?.success !== undefined),
+  success: "none",
+  ...SchemaSignature.of({ success })
+})
+
+const isSame = (a: Signature.Signature, b: Signature.Signature): boolean =>
+  Signature.difference(a, b) === undefined
+
+// --- compatible changes -------------------------------------------------------------------------------
+
+const isCompatible = (kind: MethodKind, earlier: AnySchemas, later: AnySchemas): boolean => {
+  // Nothing is known about what a hand-written codec does with a new field.
+  const fits = (part: "payload" | "success") => (later.codecs?.[part] ? isSame : onlyGainsOptionalFields)
+  return (
+    describeCodecs(earlier) === describeCodecs(later) &&
+    (kind === "command" || isBareAnswer(earlier) === isBareAnswer(later)) &&
+    fits("payload")(toPayloadSignature(earlier), toPayloadSignature(later)) &&
+    fits("success")(toSuccessSignature(earlier), toSuccessSignature(later)) &&
+    keepsErrors(earlier, later)
+  )
+}
+
+/** Each error is encoded with its own tag (`Codecs.binary`), so the other members of its union do not matter. */
+const keepsErrors = (earlier: AnySchemas, later: AnySchemas): boolean => {
+  const listErrors = ({ error }: AnySchemas) =>
+    listMembers((error ?? Schema.Union([])).ast).map((ast) => SchemaSignature.of({ error: schemaOf(ast) }))
+  const errors = listErrors(later)
+  return listErrors(earlier).every((before) => errors.some((after) => onlyGainsOptionalFields(before, after)))
+}
+
+const listMembers = (ast: AST.AST): ReadonlyArray<AST.AST> =>
+  AST.isUnion(ast) && ast.encoding === undefined && ast.checks === undefined
+    ? ast.types.flatMap(listMembers)
+    : [ast]
+
+const onlyGainsOptionalFields = (before: Signature.Signature, after: Signature.Signature): boolean =>
+  findOtherChange(before, after) === undefined
+
+/** The path of the outermost difference, other than an added optional field. */
+const findOtherChange = (before: Signature.Signature, after: Signature.Signature): string | undefined => {
+  const added = Object.keys(after).filter((path) => !(path in before) && isOptionalField(after, path))
+  const isAdded = (path: string) =>
+    added.some((field) => path.startsWith(field) && /^($|[.[(])/.test(path.slice(field.length)))
+  const kept = Object.entries(after).filter(([path]) => path in before || !isAdded(path))
+  return Signature.difference(before, Object.fromEntries(kept))?.path
+}
+
+/** Whether the bytes may lack this field. In a Struct with a Record, they may already have its name as a key. */
+const isOptionalField = (signature: Signature.Signature, path: string): boolean => {
+  const parent = /^(.*)\.[^.[(]*$/.exec(path)?.[1]
+  const encodedType = signature[path]!.split("encoded as ").at(-1)!
+  return (
+    parent !== undefined &&
+    encodedType.startsWith("optional") &&
+    !Object.keys(signature).some((other) => other.startsWith(`${parent}[key`))
+  )
+}
+
+/** The path of the outermost difference between two payloads, other than an added optional field. */
+export const findBreakingChange = (earlier: AnySchemas, later: AnySchemas): string | undefined =>
+  findOtherChange(toPayloadSignature(earlier), toPayloadSignature(later))
 
 /**
  * Whether a client with the earlier Schemas reads the later success correctly. The bytes of a value do not name its type, so
@@ -64,19 +152,3 @@ export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): bo
     ([path, type]) => (after[path] ?? (type.startsWith("optional") ? type : "")) === type
   )
 }
-
-/** The path of the outermost difference between two payloads, other than an added optional field. */
-export const findBreakingChange = (earlier: AnySchemas, later: AnySchemas): string | undefined => {
-  const before = SchemaSignature.of({ payload: payloadOf(earlier) })
-  const after = Object.entries(SchemaSignature.of({ payload: payloadOf(later) }))
-  const added = after.filter(([path, type]) => !(path in before) && type.startsWith("optional"))
-  const isAdded = (path: string) =>
-    added.some(([field]) => path.startsWith(field) && /^($|[.[(])/.test(path.slice(field.length)))
-  return Signature.difference(before, Object.fromEntries(after.filter(([path]) => !isAdded(path))))?.path
-}
-
-const toSuccessSignature = ({ codecs, success }: AnySchemas): Signature.Signature => ({
-  codec: String(codecs?.success !== undefined),
-  success: "none",
-  ...SchemaSignature.of({ success })
-})

@@ -108,20 +108,26 @@ const checkPayload = (machine: Machine, kind: "command" | "job", method: Tagged,
     throw notAccepted(machine, kind, machine.variants[kind].get(method._tag)!)
 }
 
-const findVariant = ({ variants }: Machine, { _tag }: Tagged): Variant | undefined =>
-  variants.command.get(_tag) ?? variants.query.get(_tag) ?? variants.stream.get(_tag)
+const callKinds = ["command", "query", "stream"] as const
 
-/** The error for a call that needs a version after the active one. */
+const findKind = ({ variants }: Machine, { _tag }: Tagged) =>
+  callKinds.find((kind) => variants[kind].has(_tag))
+
+/** The error for a call that needs a version after the active one, for its method or for a field that it sets. */
 export const checkActive = (machine: Machine, active: number, call: Tagged): VersionNotActive | undefined => {
-  const needed = Codecs.isNewer(call) ? call.since : (findVariant(machine, call)?.since ?? active)
+  if (Codecs.isNewer(call)) return new VersionNotActive({ needed: call.since, current: active })
+  const kind = active < machine.version ? findKind(machine, call) : undefined
+  const needed = kind === undefined ? active : machine[kind].findFirstVersion(call)
   return needed > active ? new VersionNotActive({ needed, current: active }) : undefined
 }
 
-/** A call with the tag by which `version` knows it; `undefined` if that version lacks the method, or has different Schemas. */
+/** A call with the tag by which `version` knows it; `undefined` if that version would not understand all of it. */
 export const callAt = (machine: Machine, version: number, call: Tagged): Tagged | undefined => {
   const { _tag } = call
-  const variant = findVariant(machine, call)
-  if (variant === undefined || version < variant.since || version > variant.until) return undefined
+  const { command, query, stream } = machine.variants
+  const variant = command.get(_tag) ?? query.get(_tag) ?? stream.get(_tag)
+  if (variant === undefined || version > variant.until) return undefined
+  if (version < machine.version && checkActive(machine, version, call) !== undefined) return undefined
   return _tag === variant.name ? call : { ...call, _tag: variant.name }
 }
 
@@ -151,9 +157,10 @@ export const checkCommand = (
   // A client without the earlier versions names its first one, also in a command that they had.
   if (Codecs.isNewer(command)) throw new VersionNotActive({ needed: command.since, current: active })
   const variant = machine.variants.command.get(command._tag)!
-  if (variant.since > active) throw new VersionNotActive({ needed: variant.since, current: active })
   const isCurrent = variant.until === machine.version
   if (active < machine.version) {
+    const notActive = checkActive(machine, active, command)
+    if (notActive !== undefined) throw notActive
     const earlier = at(machine, active)
     checkCommand(earlier, active, earlier.command.decode(bytes), bytes)
   } else if (!isCurrent) {
@@ -206,9 +213,8 @@ export const answer = (
       machine.runQuery(given.state, toCurrent(machine, "query", asked), meta)
     )
   const active = at(machine, given.version)
-  const since = machine.variants.query.get(asked._tag)?.since ?? Infinity
-  // Only a query that the active version lacks needs the migration, which may be expensive.
-  if (since <= active.version)
+  // Only a query that the active version does not understand needs the migration, which may be expensive.
+  if (checkActive(machine, active.version, asked) === undefined)
     return answer(active, given, active.query.decode(machine.query.encode(asked)), meta)
   const query = toCurrent(machine, "query", asked)
   return machine.encodeAnswer(asked._tag, machine.runQuery(stateOf(machine, given), query, meta))

@@ -14,6 +14,7 @@ import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as JobPolicy from "../definition/JobPolicy.ts"
+import * as Classes from "../definition/Classes.ts"
 import * as Versions from "../definition/Versions.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import * as Attempts from "./Attempts.ts"
@@ -100,7 +101,8 @@ export const make = Effect.fnUntraced(function* (
     const attempt = item.attempts + 1
     return Effect.suspend(() => {
       const { _tag, ...payload } = Versions.decodeJob(machine, item.payload)
-      return Effect.scoped(handler(payload, { id: item.id, attempt }))
+      const construct = Classes.makeConstructor(machine.definition.jobs![name]!.payload)
+      return Effect.scoped(handler(construct(payload), { id: item.id, attempt }))
     }).pipe(
       Effect.withSpan(
         Spans.nameOf(machine.name, name),

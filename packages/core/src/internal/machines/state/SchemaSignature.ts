@@ -7,9 +7,10 @@ import type * as SchemaAST from "effect/SchemaAST"
 import type { Signature } from "../../raft/model/Signature.ts"
 import { fieldIdOf } from "./StateShape.ts"
 
-/** The signature of the Schemas that are given by their paths. */
+/** The signature of the Schemas that are given by their paths. All classes are alike in it, unless `nameClass` tells them apart. */
 export const of = (
-  schemas: Readonly<Record<string, { readonly ast: SchemaAST.AST } | undefined>>
+  schemas: Readonly<Record<string, { readonly ast: SchemaAST.AST } | undefined>>,
+  nameClass?: (ast: SchemaAST.Declaration) => string
 ): Signature => {
   const signature: Record<string, string> = {}
   /** The path of each suspended Schema. It is described only once, because recursive ones have very many paths. */
@@ -22,7 +23,7 @@ export const of = (
       path,
       ast.context?.isOptional === true && "optional",
       fieldId !== undefined && `fieldId(${fieldId})`,
-      ast._tag !== "Suspend" && nameOf(ast),
+      ast._tag !== "Suspend" && nameOf(ast, nameClass),
       ...checksOf(ast.checks).toSorted(),
       ast.encoding && "encoded as"
     )
@@ -50,10 +51,10 @@ const literalOf = (value: unknown): string =>
     ? JSON.stringify(value)
     : `${String(value)}${typeof value === "bigint" ? "n" : ""}`
 
-const nameOf = (ast: SchemaAST.AST): string => {
+const nameOf = (ast: SchemaAST.AST, nameClass?: (ast: SchemaAST.Declaration) => string): string => {
   switch (ast._tag) {
     case "Declaration":
-      return representationOf(ast.annotations) ?? "Class"
+      return representationOf(ast.annotations) ?? nameClass?.(ast) ?? "Class"
     case "Literal":
       return literalOf(ast.literal)
     case "Enum":

@@ -54,8 +54,9 @@ export const makeBuiltIns = (machine: Machine, channel: Channel): Record<string,
 const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
   const { decodeReply, variants } = machine
   const makePayload = machine.payloadMaker(tag)
+  const { additions, since } = variants.command.get(tag)!
   const toPropose = ({ propose }: Pick<Channel, "propose">) =>
-    variants.command.get(tag)!.since === 0 ? propose : retryUntilActive(propose)
+    since === 0 && additions.length === 0 ? propose : retryUntilActive(propose)
   const withCaller = toPropose(channel)
   const withoutCaller = toPropose(channel.withoutCaller ?? channel)
   const span = Spans.nameOf(machine.name, tag)

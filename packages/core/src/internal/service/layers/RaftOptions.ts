@@ -58,7 +58,7 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
     if (other !== undefined)
       return yield* invalid(`the names ${other} and ${name} have the same hash; rename one`)
     yield* Effect.try({
-      try: () => validate?.(),
+      try: validate,
       // Its stack would show only the library.
       catch: (cause) =>
         Object.assign(new InvalidOptions({ option: name, detail: messageOf(cause) }), { stack: "" })
