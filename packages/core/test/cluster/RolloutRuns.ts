@@ -8,6 +8,7 @@ import * as Schema from "effect/Schema"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { NodeId } from "../../src/Identity.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 
@@ -27,6 +28,8 @@ class Sum extends StateMachine.Service<Sum>()("test/Sum", {
     Add: { payload, apply: ({ fees, sum }, { by }) => ({ state: { sum: sum + by - 1, fees: fees + 1 } }) }
   }
 }) {}
+
+const sums = RaftTest.workload(Sum, { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 100]) }) })
 
 const drawPlan = (seed: number): Plan => {
   const plan = DrawPlan.draw(`rollout ${seed}`, {
@@ -48,21 +51,19 @@ const drawPlan = (seed: number): Plan => {
 }
 
 /** Returns how often the runs have reached each situation that could raise a false alarm. */
-export const run = (seeds: ReadonlyArray<number>) => {
+export const run = (
+  seeds: ReadonlyArray<number>,
+  { machine, workload }: RaftTest.WorkloadFor<StateMachine.Any> = sums
+) => {
   const seen = { recoveries: 0, snapshotsInstalled: 0, backupsRestored: 0, upgrades: 0 }
   for (const seed of seeds) {
-    const { counters, failure } = Simulation.run(
-      Sum,
-      { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 100]) }) },
-      drawPlan(seed),
-      {},
-      (cluster) =>
-        Effect.succeed(
-          Effect.sync(() => {
-            seen.upgrades += Math.max(...cluster.nodeIds.map((id) => cluster.hosted(id).replica.version()))
-            return undefined
-          })
-        )
+    const { counters, failure } = Simulation.run(machine, workload as never, drawPlan(seed), {}, (cluster) =>
+      Effect.succeed(
+        Effect.sync(() => {
+          seen.upgrades += Math.max(...cluster.nodeIds.map((id) => cluster.hosted(id).replica.version()))
+          return undefined
+        })
+      )
     )
     assert.isUndefined(failure?.message, `seed ${seed}`)
     for (const name of ["recoveries", "snapshotsInstalled", "backupsRestored"] as const)

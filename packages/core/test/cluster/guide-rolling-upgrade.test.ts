@@ -27,14 +27,14 @@ class CounterV1 extends StateMachine.Service<CounterV1>()("app/Counter", {
 // guide: state
 class Counter extends StateMachine.Service<Counter>()("app/Counter", {
   previous: CounterV1,
-  state: Schema.Struct({ total: Schema.Int, resets: Schema.Int }),
-  migrate: ({ total }) => ({ total, resets: 0 }),
+  state: Schema.Struct({ current: Schema.Int, archived: Schema.Int }),
+  migrate: ({ total }) => ({ current: total, archived: 0 }),
   commands: {
     Add: {
       payload: { by: Schema.Int },
-      apply: (state, { by }) => ({ state: { ...state, total: Math.max(0, state.total + by) } })
+      apply: (state, { by }) => ({ state: { ...state, current: Math.max(0, state.current + by) } })
     },
-    Reset: { apply: ({ resets }) => ({ state: { total: 0, resets: resets + 1 } }) }
+    Reset: { apply: ({ archived, current }) => ({ state: { current: 0, archived: archived + current } }) }
   }
 }) {}
 // guide: end
@@ -51,9 +51,9 @@ it.effect("a rolling upgrade keeps the total", () =>
       yield* cluster.client(Counter).Add({ by: 1 })
       yield* cluster.deploy(nodeId, Counter)
     }
-    assert.deepStrictEqual(yield* cluster.client(Counter).state(), { total: 3, resets: 0 })
+    assert.deepStrictEqual(yield* cluster.client(Counter).state(), { current: 3, archived: 0 })
     yield* cluster.client(Counter).Reset()
-    assert.deepStrictEqual(yield* cluster.client(Counter).state(), { total: 0, resets: 1 })
+    assert.deepStrictEqual(yield* cluster.client(Counter).state(), { current: 0, archived: 3 })
   })
 )
 // guide: end
@@ -102,10 +102,10 @@ it.effect("the guide has the message for a field that is added without a new ver
   })
 )
 
-it("the code blocks of the guide are those of this file", () => {
+it("the code blocks of the guide that name no example are those of this file", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
   assert.deepStrictEqual(
-    Array.from(guide.matchAll(/^```ts\n([^]*?)^```/gm), ([, code]) => code),
+    Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code),
     Array.from(file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm), ([, code]) => code)
   )
 })

@@ -1,0 +1,88 @@
+import { StateMachine } from "@effect-raft/core"
+import { DateTime, HashMap, Option, Schema } from "effect"
+import { Bid, Lot, LotClosed, LotExists, LotId, NoSuchLot, Sale, TooLow } from "./domain.ts"
+
+export class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
+
+/** The third release: `Auctions` without `AuctionsV0`. It is the same version, so every command has the same result. */
+export class AuctionsAlone extends StateMachine.Service<AuctionsAlone>()("house/Auctions", {
+  version: 1,
+  state: Schema.Struct({
+    lots: Schema.HashMap(LotId, Lot),
+    unannounced: Schema.Array(Sale),
+    banned: Schema.Array(Schema.String)
+  }),
+  initial: { lots: HashMap.empty(), unannounced: [], banned: [] },
+  jobs: { Settle: { payload: Sale } },
+  commands: {
+    Ban: {
+      payload: { user: Schema.String },
+      apply: (state, { user }) => ({ state: { ...state, banned: [...state.banned, user] } })
+    },
+    Open: {
+      payload: { id: LotId, title: Schema.NonEmptyString, runsFor: Schema.Duration },
+      success: Lot,
+      error: LotExists,
+      apply: (state, { id, runsFor, title }, meta) => {
+        if (HashMap.has(state.lots, id)) return { error: new LotExists({ id }) }
+        const endsAt = DateTime.addDuration(DateTime.makeUnsafe(meta.timestampMillis), runsFor)
+        const lot = new Lot({ id, title, endsAt, best: Option.none(), status: "open" })
+        meta.schedule("Close", { id }, { at: endsAt, key: id })
+        return { state: { ...state, lots: HashMap.set(state.lots, id, lot) }, success: lot }
+      }
+    },
+    Bid: {
+      payload: { id: LotId, bid: Bid },
+      error: Schema.Union([NoSuchLot, LotClosed, TooLow, Banned]),
+      apply: (state, { bid, id }, meta) => {
+        if (state.banned.includes(bid.user)) return { error: new Banned() }
+        const lot = Option.getOrUndefined(HashMap.get(state.lots, id))
+        if (lot === undefined) return { error: new NoSuchLot({ id }) }
+        if (lot.status !== "open") return { error: new LotClosed({ id }) }
+        const atLeast = Option.match(lot.best, { onNone: () => 1, onSome: (best) => best.amount + 1 })
+        if (bid.amount < atLeast) return { error: new TooLow({ atLeast }) }
+        // A late bid gives the others two more seconds.
+        const endsAt = DateTime.max(lot.endsAt, DateTime.makeUnsafe(meta.timestampMillis + 2000))
+        meta.schedule("Close", { id }, { at: endsAt, key: id })
+        const next = new Lot({ ...lot, endsAt, best: Option.some(bid) })
+        return { state: { ...state, lots: HashMap.set(state.lots, id, next) } }
+      }
+    },
+    Close: {
+      payload: { id: LotId },
+      apply: (state, { id }, meta) => {
+        const lot = Option.getOrUndefined(HashMap.get(state.lots, id))
+        if (lot?.status !== "open") return { state }
+        const sales = Option.toArray(lot.best).map(({ amount, user }) => ({ lot: id, user, amount }))
+        for (const sale of sales) meta.schedule("Settle", sale)
+        const next = new Lot({ ...lot, status: sales.length > 0 ? "sold" : "unsold" })
+        return {
+          state: {
+            lots: HashMap.set(state.lots, id, next),
+            unannounced: [...state.unannounced, ...sales],
+            banned: state.banned
+          }
+        }
+      }
+    },
+    Announced: {
+      payload: { id: LotId },
+      apply: (state, { id }) => ({
+        state: { ...state, unannounced: state.unannounced.filter((s) => s.lot !== id) }
+      })
+    }
+  },
+  queries: {
+    Get: {
+      payload: { id: LotId },
+      success: Lot,
+      error: NoSuchLot,
+      read: ({ lots }, { id }) =>
+        Option.getOrElse(HashMap.get(lots, id), () => ({ error: new NoSuchLot({ id }) }))
+    },
+    NextSale: {
+      success: Schema.Option(Sale),
+      read: ({ unannounced }) => Option.fromUndefinedOr(unannounced[0])
+    }
+  }
+}) {}

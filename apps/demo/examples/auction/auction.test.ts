@@ -1,0 +1,85 @@
+import { RaftTest } from "@effect-raft/testing"
+import { assert, it } from "@effect/vitest"
+import { Context, Duration, Effect, Layer, Option } from "effect"
+import { Auctions, Banned } from "./Auctions.ts"
+import { AuctionsAlone } from "./AuctionsAlone.ts"
+import { AuctionsV0 } from "./AuctionsV0.ts"
+import { Bid, LotId, TooLow } from "./domain.ts"
+
+const id = LotId.make("vase")
+const lot = { id, title: "A vase", runsFor: Duration.minutes(1) }
+const bid = (user: string, amount: number) => ({ id, bid: new Bid({ user, amount }) })
+
+it.effect.each([{}, { maxMachineVersion: 0 }])(
+  "at every step of the rollout, every node takes good bids and refuses low ones, with %j",
+  (config) =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Auctions, { startWith: AuctionsV0, config, app: Layer.empty })
+      yield* cluster.client(Auctions).Open(lot)
+      let best = 0
+      for (const upgraded of cluster.nodeIds) {
+        yield* cluster.deploy(upgraded, Auctions)
+        yield* cluster.awaitLeader()
+        // The application in each node has the release of that node. Remote clients may have either.
+        const callers = cluster.nodeIds.flatMap((nodeId) => [
+          Context.get(cluster.app(nodeId), Auctions),
+          cluster.remote(AuctionsV0, nodeId),
+          cluster.remote(Auctions, nodeId)
+        ])
+        for (const caller of callers) {
+          yield* cluster.drive(caller.Bid(bid("ann", ++best)))
+          const refusal = yield* cluster.drive(Effect.flip(caller.Bid(bid("bob", best))))
+          assert.deepStrictEqual(refusal, new TooLow({ atLeast: best + 1 }))
+        }
+      }
+      yield* cluster.advance("2 seconds")
+      const { machines } = yield* cluster.node("n1").status
+      assert.strictEqual(machines[0]!.version, config.maxMachineVersion ?? 1)
+    })
+)
+
+it.effect("a reply that was kept before the switch reaches old and new clients after it", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Auctions, { startWith: AuctionsV0 })
+    const options = { idempotencyKey: "0b9e4c1e-6f0a-4c5d-9a57-3f1f6a1b2c3d" }
+    const auctions = cluster.client(Auctions)
+    yield* auctions.Open(lot)
+    yield* auctions.Bid(bid("ann", 5))
+    yield* Effect.flip(cluster.remote(AuctionsV0, "n1").Bid(bid("bob", 1), options))
+    for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, Auctions)
+    yield* auctions.Ban({ user: "bob" })
+    for (const client of [cluster.remote(AuctionsV0, "n1"), cluster.remote(Auctions, "n1")])
+      assert.deepStrictEqual(
+        yield* Effect.flip(client.Bid(bid("bob", 1), options)),
+        new TooLow({ atLeast: 6 })
+      )
+    assert.instanceOf(yield* Effect.flip(auctions.Bid(bid("bob", 9))), Banned)
+  })
+)
+
+it.effect("nodes with and without the old class have the same state after every command", () =>
+  Effect.gen(function* () {
+    const config = { consistencyCheckInterval: "1 second" } as const
+    const cluster = yield* RaftTest.make(Auctions, { startWith: AuctionsV0, config })
+    const auctions = cluster.client(Auctions)
+    yield* auctions.Open({ ...lot, runsFor: Duration.seconds(15) })
+    for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, Auctions)
+    yield* auctions.Ban({ user: "bob" })
+    yield* cluster.advance("2 seconds")
+    // The test cluster fails if two nodes differ in a state or a reply.
+    yield* cluster.deploy("n1", AuctionsAlone)
+    yield* auctions.Open({ ...lot, id: LotId.make("lamp") })
+    yield* auctions.Bid(bid("ann", 5))
+    assert.instanceOf(yield* Effect.flip(auctions.Bid(bid("eve", 5))), TooLow)
+    assert.instanceOf(yield* Effect.flip(auctions.Bid(bid("bob", 9))), Banned)
+    yield* cluster.advance("15 seconds")
+    assert.deepStrictEqual(yield* auctions.NextSale(), Option.some({ lot: id, user: "ann", amount: 5 }))
+    yield* auctions.Announced({ id })
+    yield* cluster.advance("2 seconds")
+    for (const nodeId of cluster.nodeIds)
+      assert.deepInclude(yield* cluster.remote(Auctions, nodeId).state(), {
+        unannounced: [],
+        banned: ["bob"]
+      })
+  })
+)
