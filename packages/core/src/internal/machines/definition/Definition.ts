@@ -195,9 +195,13 @@ type KeepsFields<S, P extends Previous> = [S] extends [undefined]
   ? true
   : [S] extends [AnyStruct]
     ? "state" extends keyof P["~types"]["methods"]
-      ? HasFieldsOf<StateOf<S>, P["~types"]["state"]>
+      ? HasFieldsOf<StateOf<S>, WithoutMethods<P["~types"]["state"]>>
       : false
     : false
+
+type WithoutMethods<State> = {
+  [K in keyof State as State[K] extends (...args: never) => unknown ? never : K]: State[K]
+}
 
 type HasFieldsOf<New, Old> = [Old, keyof Old] extends [object, keyof New]
   ? [Pick<New, keyof Old & keyof New>, Old] extends [Old, Pick<New, keyof Old & keyof New>]
