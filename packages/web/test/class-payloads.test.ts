@@ -23,7 +23,9 @@ class People extends SqlMachine.Service<People>()("test/People", {
   ...SqlMachine.implement(contract, {
     Add: {
       allow: (_sql, { full }) => full.length > 1,
-      apply: (sql, { full }) => void sql.run`INSERT INTO people VALUES (${full})`
+      apply: (sql, { full }) => {
+        sql.run`INSERT INTO people VALUES (${full})`
+      }
     },
     Has: {
       allow: () => true,

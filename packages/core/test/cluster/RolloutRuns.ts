@@ -57,13 +57,18 @@ export const run = (
 ) => {
   const seen = { recoveries: 0, snapshotsInstalled: 0, backupsRestored: 0, upgrades: 0 }
   for (const seed of seeds) {
-    const { counters, failure } = Simulation.run(machine, workload as never, drawPlan(seed), {}, (cluster) =>
-      Effect.succeed(
-        Effect.sync(() => {
-          seen.upgrades += Math.max(...cluster.nodeIds.map((id) => cluster.hosted(id).replica.version()))
-          return undefined
-        })
-      )
+    const { counters, failure } = Simulation.run(
+      machine as typeof Sum,
+      workload as never,
+      drawPlan(seed),
+      {},
+      (cluster) =>
+        Effect.succeed(
+          Effect.sync(() => {
+            seen.upgrades += Math.max(...cluster.nodeIds.map((id) => cluster.hosted(id).replica.version()))
+            return undefined
+          })
+        )
     )
     assert.isUndefined(failure?.message, `seed ${seed}`)
     for (const name of ["recoveries", "snapshotsInstalled", "backupsRestored"] as const)

@@ -26,7 +26,7 @@ class Amount extends Schema.Class<Amount>("Amount")(
 
 const allow = (_state: unknown, amount: Amount) => amount.cents < 1000
 
-const Till = define(name, {
+class Till extends StateMachine.Service<Till>()(name, {
   state: Schema.Int,
   initial: 0,
   jobs: { Mail: { payload: Amount } },
@@ -45,7 +45,7 @@ const Till = define(name, {
   queries: {
     Plus: { payload: Amount, success: Schema.Int, allow, read: (total, { cents }) => total + cents }
   }
-})
+}) {}
 
 it.effect("callers pass an instance or its fields, and handlers and rules get an instance", () =>
   Effect.gen(function* () {

@@ -72,7 +72,7 @@ describe.each([
     Effect.gen(function* () {
       const cluster = yield* start
       const callers = [cluster.remote(V0, "n1"), cluster.remote(V1, "n1"), cluster.at(V1, "n1")]
-      for (const [at, caller] of (callers as Array<(typeof V1)["Service"]>).entries()) {
+      for (const [at, caller] of callers.entries()) {
         const best = 13 + at
         yield* as("ann")(caller.Bid({ amount: best, note: undefined }))
         assert.deepStrictEqual(

@@ -54,7 +54,7 @@ describe("a mistake in a definition or a call", () => {
       ["error of the previous handler", /the command declares no error: add its Schema as error/],
       ["payload of the previous handler", /Property 'by' is missing/],
       ["no previous handler", /^'previous' is of type 'unknown'/],
-      ["field with a service", /Type 'Bank' is not assignable to type 'never'/],
+      ["field with a service", /^Type '\{ withService: .* is not assignable/],
       ["error in one branch", /\n +Property '"the command declares no error: add its Schema as error"'/],
       ["NodeRaft.launch", /^Argument .*use Layer.provideMerge for the node, not Layer.provide/],
       ["bank.Withdraw", /^Property 'Withdraw' does not exist/],

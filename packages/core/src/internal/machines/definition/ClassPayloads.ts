@@ -15,8 +15,8 @@ const adaptMethod = <Method extends AnySchemas>(method: Method, tag: string): Me
     if (typeof adapted[key] !== "function") continue
     const handler = synchronous(`the ${key} of ${tag}`, adapted[key] as Handler)
     // A copy, because the next version may pass an instance of its own class to the previous handler.
-    adapted[key] = ((state, payload, ...rest) =>
-      handler(state, construct({ ...payload }), ...rest)) as Handler
+    adapted[key] = (state: unknown, payload: object, ...rest: Array<unknown>) =>
+      handler(state, construct({ ...payload }), ...rest)
   }
   const codec = method.codecs?.payload
   if (codec !== undefined) {
