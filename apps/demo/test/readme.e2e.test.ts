@@ -73,7 +73,7 @@ it.live.each(["memory", "tcp"])("the counter that is composed as layers prints 2
       encoding: "utf8"
     })
     assert.match(printed, /^2\n(.* INFO .*\n)*$/)
-    assert.strictEqual(printed.includes("Lost the connection"), transport === "tcp")
+    assert.notInclude(printed, "Lost the connection")
   }).pipe(Effect.scoped, Effect.provide(NodeServices.layer))
 )
 

@@ -1,5 +1,6 @@
 /**
- * The connections of remote clients to nodes. `layerMemory` connects clients and nodes of one process; the package
+ * The connections of remote clients to nodes. `layerMemory` and `layerMemoryServer` connect clients and nodes of one
+ * process; the package
  * `@effect-raft/transport-tcp` uses TCP. An implementation has to pass
  * `RaftClientTransportContract` of `@effect-raft/testing`.
  *
@@ -22,4 +23,8 @@ export {
   type Capacity,
   type ServerHandshake
 } from "./internal/service/ports/RaftClientTransport.ts"
-export { layer as layerMemory } from "./internal/service/ports/MemoryClientTransport.ts"
+export {
+  layer as layerMemory,
+  layerServer as layerMemoryServer,
+  MemoryClients
+} from "./internal/service/ports/MemoryClientTransport.ts"

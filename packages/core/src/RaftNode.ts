@@ -197,8 +197,8 @@ export class RaftNode extends Context.Service<
     readonly status: Effect.Effect<RaftStatus>
 
     /**
-     * The status now, after every change of role, term, leader or membership, and when a leadership transfer begins or
-     * ends. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
+     * The status now, after every change of role, term, leader or membership, when a leadership transfer begins or
+     * ends, and on the leader when one of its `peers` becomes reachable or unreachable. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
      * ends, or fails like `failure`.
      */
     readonly statusChanges: Stream.Stream<RaftStatus, RaftError>

@@ -55,6 +55,14 @@ type Each<A extends { readonly _tag: string }> = Readonly<Record<A["_tag"], A>> 
 const requests: Each<ClientRequest> = {
   Propose: { _tag: "Propose", id: 1, command: bytes },
   "Propose with a span": { _tag: "Propose", id: 1, command: bytes, traceParent },
+  "Propose that fails fast": { _tag: "Propose", id: 1, command: bytes, failFast: true },
+  "Session with a span that fails fast": {
+    _tag: "Session",
+    id: 5,
+    record: bytes,
+    failFast: true,
+    traceParent
+  },
   Query: { _tag: "Query", id: 2, consistency: "linearizable", query: bytes },
   "stale Query": { _tag: "Query", id: 3, consistency: "stale", query: bytes },
   OpenSession: { _tag: "OpenSession", id: 4 },

@@ -135,7 +135,8 @@ clusterTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      const node = cluster.node(cluster.nodeIds[0]!)
+      // The first node has begun its election before anybody can subscribe.
+      const node = cluster.node(cluster.nodeIds[1]!)
       const seen: Array<string> = []
       yield* Effect.forkScoped(
         Stream.runForEach(node.statusChanges, ({ role, term, leader }) =>

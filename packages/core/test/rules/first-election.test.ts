@@ -3,6 +3,7 @@
  * sent a message (`raft/consensus/FirstElection`).
  */
 import { describe, expect, it } from "vitest"
+import type { ClusterId } from "../../src/internal/raft/model/ClusterIdentity.ts"
 import * as Build from "./Build.ts"
 import { follower } from "./Harness.ts"
 import type { Given } from "./Harness.ts"
@@ -173,5 +174,49 @@ describe("a node waits for its ordinary election timeout after its start", () =>
     expect(node.happens({ _tag: "PeersFound", peers: [Build.id("n2")] }).electionDeadlineMillis).toBe(
       timeoutMillis
     )
+  })
+})
+
+describe("a member that has just created its cluster", () => {
+  const creates = (given: Partial<Given>, found: ReadonlyArray<string>) => {
+    const node = follower({ term: 0, ...given })
+    const { membership } = node.state
+    const cluster = { id: "0".repeat(32) as ClusterId, isCreated: true, membership }
+    return node
+      .happens({ _tag: "ClusterCreated", cluster })
+      .happens({ _tag: "PeersFound", peers: found.map((peer) => Build.id(peer)) })
+  }
+  const leases = { config: { leaseReads: true } }
+
+  it("does not wait if it is the first voter, and then holds an ordinary election", () => {
+    const node = creates({}, ["n2"]).happens({ _tag: "ElectionDue" })
+    expect([node.role, node.state.currentTerm]).toEqual(["PreCandidate", 0])
+  })
+
+  it("waits for a majority that has created the cluster too", () =>
+    expect(creates({}, []).electionDeadlineMillis).toBeGreaterThanOrEqual(timeoutMillis))
+
+  it("waits if another voter is the first, even if that one is not connected yet", () =>
+    expect(creates({ membership: threeOf(["n0", "n1", "n2"]) }, ["n2"]).electionDeadlineMillis).toBe(
+      delayMillis
+    ))
+
+  it("waits if it begins in a later term, as after a restore", () =>
+    expect(creates({ term: 3 }, ["n2"]).electionDeadlineMillis).toBe(delayMillis))
+
+  it("has made no promise not to vote", () => expect(creates(leases, ["n2"]).electionDeadlineMillis).toBe(0))
+
+  it("keeps the promise that it makes to its first leader (thesis, section 6.4.1)", () => {
+    const node = creates(leases, ["n2"]).receives("n2", Build.appendEntries({ term: 1, prev: Build.start }))
+    expect(node.happens({ _tag: "PeerLost", peer: Build.id("n2") }).role).toBe("Follower")
+  })
+
+  it("waits, and keeps its promise, after a restart in term 0", () => {
+    const restart = (given: Partial<Given>) =>
+      creates(given, [])
+        .crashesAndRestarts()
+        .happens({ _tag: "PeersFound", peers: [Build.id("n2")] }).electionDeadlineMillis
+    expect(restart({})).toBe(delayMillis)
+    expect(restart(leases)).toBeGreaterThanOrEqual(timeoutMillis)
   })
 })

@@ -161,3 +161,17 @@ describe("a leader that removes itself", () => {
     expect(node.sent.map(([, message]) => message)).toEqual([{ _tag: "TimeoutNow", term: 4 }])
   })
 })
+
+describe("when a connection breaks during a transfer", () => {
+  const loses = (peer: string) =>
+    transfer(leading(), "n3").happens({ _tag: "PeerLost", peer: Build.id(peer) })
+
+  it("the leader accepts commands again at once if it was that of the target", () => {
+    const node = loses("n3")
+    expect(node.actionsOf("TransferAbandoned")).toMatchObject([{ requestId: 1, to: "n3" }])
+    expect(node.proposes("a").actionsOf("ProposalsAppended")).toHaveLength(1)
+  })
+
+  it("the transfer goes on if it was that of another peer", () =>
+    expect(loses("n2").actionsOf("TransferAbandoned")).toEqual([]))
+})

@@ -116,7 +116,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
     watch: (range, options) => WatchStreams.watch(machine, range, options),
     follow: (range, options) => WatchStreams.follow(machine, range, options),
     entries: (range) => WatchStreams.entries(machine, range),
-    lease: (ttl) => LeaseHolder.hold(leases, ttl),
+    lease: (ttl) => LeaseHolder.hold(LeaseHolder.operations(machine, { failFast: true }), ttl),
     leases
   }
 }

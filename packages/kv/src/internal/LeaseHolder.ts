@@ -1,5 +1,6 @@
 /** The client's side of leases: their commands, and the fiber that renews one. */
 import * as Monotonic from "@effect-raft/core/Monotonic"
+import type * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -26,12 +27,20 @@ const renewalPart = 0.25
 
 /**
  * How long the end of the Scope waits for the lease to be revoked: long enough for the election of a new leader, or a second if the lease is lost.
- * Without an answer, the lease expires by itself.
+ * Without an answer, or if the cluster is gone, the lease expires by itself.
  */
 const revokeTimeoutMillis = 5000
 
 /** A call without an answer is interrupted after this time, so that a client over HTTP asks another node. */
 const attemptTimeoutMillis = 1000
+
+/** The first retries are immediate: they either reach the next leader, or find that the cluster is gone. */
+const revokePauses = Schedule.concat(Schedule.recurs(3), Schedule.spaced("100 millis"))
+
+const isWorthAnotherRevoke = (error: KvError.KvError | Cause.TimeoutError): boolean =>
+  error._tag === "TimeoutError" ||
+  error.reason._tag === "OutcomeUnknown" ||
+  (error.reason._tag === "Unavailable" && error.reason.raft?._tag === "Overloaded")
 
 /** `NaN` if it is not a duration. The type allows texts that `Duration` refuses, and `Duration` takes `NaN` as 0. */
 const millisOf = (ttl: Duration.Input): number =>
@@ -39,7 +48,8 @@ const millisOf = (ttl: Duration.Input): number =>
     ? ttl
     : Option.match(Duration.fromInput(ttl), { onNone: () => NaN, onSome: Duration.toMillis })
 
-export const operations = (machine: KvMachine["Service"]): LeaseOperations => {
+/** With `failFast`, `revoke` suits a finalizer: it does not wait for a cluster that is gone. */
+export const operations = (machine: KvMachine["Service"], { failFast = false } = {}): LeaseOperations => {
   const withId =
     <A>(command: (payload: { readonly lease: bigint }) => Parameters<typeof Errors.write<A>>[0]) =>
     (lease: bigint) =>
@@ -54,7 +64,7 @@ export const operations = (machine: KvMachine["Service"]): LeaseOperations => {
     },
     // In a session, it would wait behind commands with large replies, and the lease would be lost meanwhile.
     renew: withId((payload) => machine.LeaseKeepAlive(payload, { exactlyOnce: false })),
-    revoke: withId(machine.LeaseRevoke),
+    revoke: withId((payload) => machine.LeaseRevoke(payload, { failFast })),
     get: withId(machine.LeaseGet),
     list: Effect.mapError(machine.Leases(), Errors.ofRead)
   }
@@ -82,10 +92,7 @@ export const hold = Effect.fnUntraced(function* (
   const id = yield* Effect.acquireRelease(Effect.interruptible(granted), (id) =>
     revoke(id).pipe(
       Effect.timeout(attemptTimeoutMillis),
-      Effect.retry({
-        while: (error) => error._tag === "TimeoutError" || error.isRetryable,
-        schedule: Schedule.spaced("100 millis")
-      }),
+      Effect.retry({ while: isWorthAnotherRevoke, schedule: revokePauses }),
       Effect.timeoutOption(
         Math.min(revokeTimeoutMillis, Math.max(attemptTimeoutMillis, reliedUntilMillis - nowMillis()))
       ),

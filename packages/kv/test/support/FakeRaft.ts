@@ -71,6 +71,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       clusterId: ClusterId.make(fake.clusterId),
       missingBootstrapMembers: [],
       refusals: [],
+      peers: [],
       groupId: defaultGroup,
       nodeId,
       role: fake.leader === nodeId ? "Leader" : "Follower",

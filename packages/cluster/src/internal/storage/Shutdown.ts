@@ -18,6 +18,7 @@ import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
 import type * as Rpc from "effect/rpc/Rpc"
 import { CurrentAttempt } from "effect/workflow/Activity"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
@@ -74,6 +75,8 @@ export interface CallOptions<A> {
 export class Shutdown {
   /** `Sharding.isShutdown`. The storages are built before `Sharding`, so it is set later. */
   hasBegun: Effect.Effect<boolean> = Effect.succeed(false)
+  /** Completes when the node of this process, if it has one, is not connected to a quorum. */
+  quorumLost: Effect.Effect<void> = Effect.never
   private hasGivenUp = false
   /** Abandons the callers that wait for a reply from this process. */
   private abandonWaiting: Effect.Effect<void> = Effect.void
@@ -107,12 +110,20 @@ export class Shutdown {
     })
   )
 
+  /** Waits for the next check, and says whether an answer has become impossible. */
+  private readonly awaitCheck = Effect.flatMap(
+    Effect.suspend(() => this.hasBegun),
+    (hasBegun) =>
+      hasBegun
+        ? Effect.map(Effect.timeoutOption(this.quorumLost, checkMillis), Option.isSome)
+        : Effect.as(Effect.sleep(checkMillis), false)
+  )
+
   /** Fails when the runner gives up. */
   private readonly silence = Effect.flatMap(Monotonic.currentMillis, (sentMillis) =>
-    Effect.sleep(checkMillis).pipe(
-      Effect.andThen(Monotonic.currentMillis),
-      Effect.flatMap((nowMillis) =>
-        nowMillis - Math.max(sentMillis, this.answeredMillis) >= silenceMillis
+    Effect.zip(this.awaitCheck, Monotonic.currentMillis).pipe(
+      Effect.flatMap(([isHopeless, nowMillis]) =>
+        isHopeless || nowMillis - Math.max(sentMillis, this.answeredMillis) >= silenceMillis
           ? this.giveUpIfBegun
           : Effect.void
       ),

@@ -64,7 +64,9 @@ export const Status = Schema.Struct({
   releases: RaftNode.RaftStatus.fields.releases,
   /** Present if the node runs with an archive. */
   archive: RaftNode.RaftStatus.fields.archive,
-  members: Schema.Array(Member)
+  members: Schema.Array(Member),
+  /** On the leader: whether each other member is reachable. Empty on all other nodes. */
+  peers: RaftNode.RaftStatus.fields.peers
 }).annotate({ identifier: "Status" })
 export type Status = typeof Status.Type
 

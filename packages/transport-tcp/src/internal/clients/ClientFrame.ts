@@ -85,7 +85,15 @@ const withTraceParent = 128
 /** The length of a W3C `traceparent` header. */
 const traceParentBytes = 55
 
-const proposalItem = (kind: number, { id, traceParent }: ProposalRequest, bytes: Uint8Array): FrameItem => {
+/** Added to the kind of a request with `failFast`. */
+const withFailFast = 64
+
+const proposalItem = (
+  plainKind: number,
+  { failFast, id, traceParent }: ProposalRequest,
+  bytes: Uint8Array
+): FrameItem => {
+  const kind = failFast === true ? plainKind + withFailFast : plainKind
   if (traceParent === undefined) return { id, kind, bytes }
   const traced = new Uint8Array(traceParentBytes + bytes.byteLength)
   utf8.encodeInto(traceParent, traced)
@@ -114,6 +122,10 @@ export const toRequest = (id: number, kind: number, bytes: Uint8Array): ClientRe
     const request = toRequest(id, kind - withTraceParent, bytes.subarray(traceParentBytes))
     if (isProposalRequest(request))
       return { ...request, traceParent: fromUtf8.decode(bytes.subarray(0, traceParentBytes)) }
+  }
+  if (kind > withFailFast && kind < withTraceParent) {
+    const request = toRequest(id, kind - withFailFast, bytes)
+    if (isProposalRequest(request)) return { ...request, failFast: true }
   }
   switch (kind) {
     case requestKinds.Propose:

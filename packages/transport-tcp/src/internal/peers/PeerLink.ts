@@ -32,6 +32,7 @@ export interface PeerLinkOptions extends DiallerOptions {
   readonly handler: TransportHandler
   /** What this node tells the peer about itself now. */
   readonly introduce: () => About
+  readonly logLoss: (message: string) => Effect.Effect<void>
 }
 
 /** One of the connections of a link: at most one opened by this node and one opened by the peer. */
@@ -183,6 +184,6 @@ export class PeerLink implements DialledLink {
     if (this.isClosed) return Effect.void
     this.handler?.onPeerLost(this.peer)
     if (this.isConnected) this.handler?.onPeerFound?.(this.peer)
-    return Effect.logInfo(`Lost the connection with ${this.name}: ${ErrorText.escape(lost.message)}`)
+    return this.options.logLoss(`Lost the connection with ${this.name}: ${ErrorText.escape(lost.message)}`)
   }
 }

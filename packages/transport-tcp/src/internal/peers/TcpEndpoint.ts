@@ -26,6 +26,9 @@ export interface TcpEndpoint extends Endpoint {
   readonly accept: (peer: NodeId) => Effect.Effect<PeerLink, never, Scope.Scope>
 }
 
+/** A lost connection is logged only if this node still runs this much later, so nodes that stop together say nothing about each other. */
+const lossLogDelayMillis = 1_000
+
 /** Connects to the peers of a node. Its links close with the scope. */
 export const make: (
   endpoint: EndpointOptions,
@@ -37,11 +40,24 @@ export const make: (
     const dialling = yield* FiberMap.make<NodeId>()
     const reconciling = yield* Semaphore.make(1)
 
+    const scope = yield* Effect.scope
+    const logLoss = (message: string) =>
+      Effect.logInfo(message).pipe(Effect.delay(lossLogDelayMillis), Effect.forkIn(scope), Effect.asVoid)
+
     const linkTo = (peer: NodeId): PeerLink => {
       const known = links.get(peer)
       if (known !== undefined) return known
       const introduce = () => ({ attributes, introduction: handler.introduce?.(peer) ?? "" })
-      const link = new PeerLink({ ...options, clusterName, groupId, self: nodeId, peer, handler, introduce })
+      const link = new PeerLink({
+        ...options,
+        clusterName,
+        groupId,
+        self: nodeId,
+        peer,
+        handler,
+        introduce,
+        logLoss
+      })
       links.set(peer, link)
       return link
     }

@@ -566,6 +566,13 @@ export interface CommandOptions {
    */
   readonly exactlyOnce?: boolean | undefined
   /**
+   * For a command in a finalizer, which must not wait for a cluster that is gone. The call fails as soon as its node is not connected
+   * to a majority of the voters, or a remote client has tried all its endpoints: with `NoLeader` or `Unreachable`, or with
+   * `OutcomeUnknown` if the command was under way. It still waits for an election. The command is sent once, without a session, so
+   * this option excludes a `token` and `exactlyOnce: true`. Default: false.
+   */
+  readonly failFast?: boolean | undefined
+  /**
    * For ten minutes, a call by the same caller with this key gets the first one's success or error, and is not applied.
    * 1 to 255 printable ASCII characters; an anonymous caller's must be a random UUID. Fails with `IdempotencyKeyReused`
    * for another command or payload, and with `Overloaded` if the caller has too many keys.

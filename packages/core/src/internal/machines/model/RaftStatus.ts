@@ -6,7 +6,7 @@ import { ClusterId } from "../../raft/model/ClusterIdentity.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { Membership } from "../../raft/model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "../../raft/model/NodeId.ts"
-import { Health, Refusals, Role } from "../../raft/model/NodeStatus.ts"
+import { Health, PeerStatuses, Refusals, Role } from "../../raft/model/NodeStatus.ts"
 import { Engine, Paused } from "../../raft/model/Snapshot.ts"
 import { Term } from "../../raft/model/Term.ts"
 
@@ -166,6 +166,8 @@ export const RaftStatus = Schema.Struct({
   archive: Schema.optionalKey(ArchiveStatus),
   /** The latest membership in the log, which is in effect whether it is committed or not. */
   membership: Membership,
+  /** On the leader: whether each other member is reachable. Empty on all other nodes, which send no heartbeats. */
+  peers: PeerStatuses,
   /** The target of a leadership transfer, while this leader performs one. */
   transferTo: Schema.NullOr(NodeId)
 })

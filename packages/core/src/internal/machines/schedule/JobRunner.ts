@@ -40,8 +40,6 @@ export interface Options {
   /** For each name. */
   readonly concurrency: number
   readonly gracePeriodMillis: number
-  /** Whether running jobs get the grace period also when their layer closes. */
-  readonly drainsOnClose: boolean
 }
 
 interface Job extends JobPolicy.JobPolicy {

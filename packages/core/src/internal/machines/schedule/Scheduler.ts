@@ -31,6 +31,8 @@ export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNod
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
   /** Fails when the node has stopped. */
   readonly ended: Effect.Effect<never, unknown>
+  readonly reachability: { readonly quorumLost: Effect.Effect<void> }
+  readonly isVolatile: boolean
   readonly replicas: { readonly clock: { readonly termStartMillis: number } }
 }
 
@@ -250,10 +252,12 @@ export const make = (
     runJobs: Effect.fnUntraced(function* (options: JobRunner.Options) {
       const runner = yield* JobRunner.make(node, replica, attempts, isolation, options)
       drainJobs = runner.drain
-      // A fiber of its own, so that the runs go on during the drain. A node that has stopped cannot record their ends.
+      // A fiber of its own, so that the runs go on during the drain.
       const leading = yield* Effect.forkScoped(whileLeading(runner.lead), { startImmediately: true })
-      if (options.drainsOnClose)
-        yield* Effect.addFinalizer(() => Effect.raceFirst(Effect.ignore(node.ended), runner.drain))
+      // A node that has stopped, or has no quorum, cannot record their ends.
+      const isInVain = Effect.raceFirst(Effect.ignore(node.ended), node.reachability.quorumLost)
+      // Nobody advances a `TestClock` while a test ends, so there a grace period would never be over.
+      if (!node.isVolatile) yield* Effect.addFinalizer(() => Effect.raceFirst(isInVain, runner.drain))
       yield* Fiber.join(leading)
     }, Effect.scoped),
     drainJobs: Effect.suspend(() => drainJobs ?? Effect.void)

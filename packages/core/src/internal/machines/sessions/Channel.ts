@@ -61,10 +61,11 @@ export interface Channel {
   readonly attributes?: (() => Readonly<Record<string, string>>) | undefined
 }
 
-/** Both are for the session; see `CommandOptions`. */
+/** See `CommandOptions`. */
 export interface ProposeOptions {
   readonly token?: number | undefined
   readonly exactlyOnce?: boolean | undefined
+  readonly failFast?: boolean | undefined
 }
 
 export interface ReadOptions {

@@ -41,7 +41,7 @@ import type { Request, SessionAnswer } from "./SessionRecord.ts"
 export interface NodeChannel extends Channel {
   /**
    * Proposes a record once. A remote client ends the attempt at `deadline`, if that is before its own timeout.
-   * `error.outcome` only concerns this attempt.
+   * `error.outcome` only concerns this attempt. A `Close` fails fast (see `CommandOptions`).
    */
   readonly proposeRecord: (record: Request, deadline?: Deadline) => Effect.Effect<SessionAnswer, RaftError>
 }
@@ -315,9 +315,9 @@ export const make = (
       ...channel,
       // Commands with a token always use the session, because only its records contain a token.
       propose: (command, options) =>
-        (options?.exactlyOnce ?? exactlyOnce) || options?.token !== undefined
+        (options?.failFast !== true && (options?.exactlyOnce ?? exactlyOnce)) || options?.token !== undefined
           ? Effect.suspend(() => propose(new Deadline(clock, timeoutMillis), command, options))
-          : channel.propose(command)
+          : channel.propose(command, options)
     }
   })
 
@@ -503,6 +503,6 @@ const hasExpired = (cause: Cause.Cause<RaftError>): boolean =>
 /** The timeout for closing the session when its Scope closes. */
 const closeTimeoutMillis = 1_000
 
-/** Closes the session, if possible. Otherwise it expires. */
+/** Closes the session, unless the cluster is gone or does not answer. Then the session expires. */
 const close = (channel: Records, session: SessionId) =>
   send(channel, { _tag: "Close", session }).pipe(Effect.timeoutOption(closeTimeoutMillis), Effect.ignore)

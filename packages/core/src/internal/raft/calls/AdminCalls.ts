@@ -22,6 +22,7 @@ import type { EntryId } from "../model/LogEntry.ts"
 import type { Membership, MembershipChange, MembershipRejection } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
+import type { Reachability } from "../peers/Reachability.ts"
 import type { Term } from "../model/Term.ts"
 
 export interface AdminCalls {
@@ -44,10 +45,11 @@ export interface Options {
   readonly endpoint: Endpoint
   /** The peers whose handshakes fail. */
   readonly refusals: () => Refusals
+  readonly reachability: Pick<Reachability, "hasQuorum" | "isConnected">
 }
 
 export const make = (options: Options): AdminCalls => {
-  const { endpoint } = options
+  const { endpoint, reachability } = options
   /** By the index and term at which they are in this leader's log. */
   const changes = new PendingRequests<EntryId, Membership>(options)
   /** By their target and the term in which they began. */
@@ -84,12 +86,24 @@ export const make = (options: Options): AdminCalls => {
           )
     )
 
-  /** Ends the transfers that began in an earlier term than the current leader's. */
+  /** Why a transfer to `to` that has begun can no longer succeed, if that is known. */
+  const findObstacle = (to: NodeId, wasConnected: boolean): string | undefined => {
+    if (wasConnected && !reachability.isConnected(to)) return `the connection to ${to} was lost`
+    return reachability.hasQuorum() ? undefined : "this node is not connected to a majority of the voters"
+  }
+
+  /** Ends the transfers that began in an earlier term than the current leader's, and those that cannot succeed. */
   const settleTransfers = (state: NodeState): void => {
-    const leader = transfers.isEmpty ? null : leaderOf(state)
-    if (leader === null) return
+    if (transfers.isEmpty) return
+    const leader = leaderOf(state)
     transfers.endWhere((begun) => {
-      if (begun === undefined || state.currentTerm <= begun.term) return undefined
+      if (begun === undefined) return undefined
+      if (leader === null || state.currentTerm <= begun.term) {
+        const detail = findObstacle(begun.to, begun.wasConnected)
+        return detail === undefined
+          ? undefined
+          : Effect.fail(new TransferFailed({ to: begun.to, detail, hasBegun: true }))
+      }
       const detail = `${leader} was elected instead`
       return leader === begun.to
         ? Effect.succeed(leader)
@@ -108,7 +122,11 @@ export const make = (options: Options): AdminCalls => {
             : undefined
         )
       case "TransferBegun":
-        return transfers.begin(action.requestId, { to: action.to, term: state.currentTerm })
+        return transfers.begin(action.requestId, {
+          to: action.to,
+          term: state.currentTerm,
+          wasConnected: reachability.isConnected(action.to)
+        })
       case "TransferRefused":
         if (action.reason === "AlreadyLeader")
           return transfers.end(action.requestId, Effect.succeed(state.self))
@@ -125,7 +143,9 @@ export const make = (options: Options): AdminCalls => {
           )
         )
       case "TransferAbandoned": {
-        const detail = `${action.to} did not take over within an election timeout`
+        const detail = reachability.isConnected(action.to)
+          ? `${action.to} did not take over within an election timeout`
+          : `${action.to} did not take over, because it is not connected`
         return transfers.end(
           action.requestId,
           Effect.fail(new TransferFailed({ to: action.to, detail, hasBegun: true }))
@@ -192,6 +212,8 @@ const transferFailures: Readonly<Record<Exclude<TransferRefusal, "NotLeader" | "
 interface TransferBegun {
   readonly to: NodeId
   readonly term: Term
+  /** A target that was not connected gets an election timeout to come back. */
+  readonly wasConnected: boolean
 }
 
 /** A call that waits for the outcome of a request. `begun` is known when the request is in effect. */

@@ -236,7 +236,12 @@ export const hasLedSince = (state: NodeState, { round, term }: Meeting): boolean
 export const onClusterCreated = (state: NodeState, cluster: StoredCluster, emit: Emit): NodeState => {
   const configurations = Configurations.beginWith(state.configurations, cluster.membership)
   return withCluster(
-    { ...state, configurations, membership: Configurations.latest(configurations).membership },
+    {
+      ...state,
+      configurations,
+      membership: Configurations.latest(configurations).membership,
+      isClusterNew: cluster.joined === undefined && state.currentTerm === 0
+    },
     cluster,
     emit
   )

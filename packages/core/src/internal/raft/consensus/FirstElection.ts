@@ -8,27 +8,32 @@
  * nodes start together, they elect a leader as soon as a majority is connected. A single-voter cluster elects itself
  * immediately.
  *
- * This applies only with `preVote` and `checkQuorum`. With leases the node may have promised before its restart not to
+ * Members that have just created their cluster know more: all of them are running, and there has never been a leader. So
+ * the first of them in `Succession` does not wait at all, and the cluster works while a `TestClock` stands still. The
+ * others wait as after any start, in case that one fails. The election itself is an ordinary one.
+ *
+ * This applies only with `preVote` and `checkQuorum`. With leases a node may have promised before its restart not to
  * vote, so it waits for the normal timeout. It also applies only once: a node that has received a message of a leader,
  * voted, or been a candidate since its start uses the normal timeouts.
  */
-import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
 import * as ElectionTimeout from "./ElectionTimeout.ts"
-import type { NodeState, Readings } from "./NodeState.ts"
+import { type NodeState, otherVoters, type Readings } from "./NodeState.ts"
 import * as Quorum from "./Quorum.ts"
 import * as Lease from "./Lease.ts"
+import * as Succession from "./Succession.ts"
 
 /**
  * A node that is the only voter of a committed configuration starts an election immediately. If the configuration is
  * not committed, a leader may exist that is adding or replacing this node (thesis, section 4.2.2). If nothing is
- * committed, the storage may have been lost; then members that were added later get time to make contact.
+ * committed, the storage may have been lost; then members that were added later get time to make contact, unless the
+ * cluster is known to be new.
  */
 export const atStart = (state: NodeState, context: Readings): NodeState =>
-  isQuorum(state, new Set([state.self])) &&
-  (state.commitIndex > 0 || state.config.campaignAtStart) &&
+  Quorum.isQuorum(state.membership, (voter) => voter === state.self) &&
+  (state.commitIndex > 0 || state.isClusterNew) &&
   state.commitIndex >= Configurations.latest(state.configurations).index &&
   !Lease.hasPromisedNotToVote(state, context)
     ? startsElectionBy(state, context.nowMillis)
@@ -44,15 +49,18 @@ export const onPeersFound = (
   context: Readings
 ): NodeState => {
   const found = new Set([state.self, ...peers])
-  return isNew(state) && mayStartEarly(state, context) && isQuorum(state, found)
-    ? startsElectionBy(
-        state,
-        context.nowMillis +
-          ElectionTimeout.heartbeatDelay(state.config) +
-          ElectionTimeout.delayAmong(state, found)
-      )
-    : state
+  const hasQuorum = Quorum.isQuorum(state.membership, (voter) => found.has(voter))
+  if (!isNew(state) || !mayStartEarly(state, context) || !hasQuorum) return state
+  const delayMillis =
+    state.isClusterNew && isFirstVoter(state)
+      ? 0
+      : ElectionTimeout.heartbeatDelay(state.config) + ElectionTimeout.delayAmong(state, found)
+  return startsElectionBy(state, context.nowMillis + delayMillis)
 }
+
+/** Among all voters, not only the connected ones, so that two nodes never both take themselves for the first. */
+const isFirstVoter = (state: NodeState): boolean =>
+  otherVoters(state).every((voter) => Succession.precedes(state.succession, state.self, voter))
 
 /** Makes the election deadline earlier: `millis`, unless it is already before that. */
 const startsElectionBy = (state: NodeState, millis: number): NodeState => {
@@ -74,6 +82,3 @@ const mayStartEarly = (state: NodeState, context: Readings): boolean =>
   state.config.checkQuorum &&
   !Lease.hasPromisedNotToVote(state, context) &&
   Election.mayCampaign(state)
-
-const isQuorum = ({ membership }: NodeState, found: ReadonlySet<NodeId>): boolean =>
-  Quorum.reachedByMajority(Membership.votingSets(membership), (voter) => (found.has(voter) ? 1 : 0)) === 1

@@ -3,8 +3,8 @@
  *
  * The leader stops accepting commands and replicates its whole log to the target. When everything is committed, it
  * sends `TimeoutNow`, and the target starts an election at once. Voters do not protect the old leader in this election,
- * because it asked for it. If the transfer does not complete within an election timeout, the leader aborts it and
- * accepts commands again.
+ * because it asked for it. If the transfer does not complete within an election timeout, or the connection to the target
+ * breaks, the leader aborts it and accepts commands again.
  */
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -138,12 +138,20 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
   return isLast ? abort(state, role, role.transfer, context.emit) : state
 }
 
+/** Aborts the transfer when the connection to its target breaks, so that commands do not wait for a node that is gone. */
+export const onPeerLost = (state: NodeState, peer: NodeId, emit: Emit): NodeState => {
+  const { role } = state
+  return role._tag === "Leader" && role.transfer?.to === peer
+    ? abort(state, role, role.transfer, emit)
+    : state
+}
+
 const abort = (state: NodeState, role: Leader, { requestId, to }: Transfer, emit: Emit): NodeState => {
   emit({ _tag: "TransferAbandoned", requestId, to })
   return { ...state, role: { ...role, transfer: undefined } }
 }
 
-/** The leader asks this node to take over. It starts an election at once and without pre-votes. */
+/** The leader asks this node to take over. It starts an election at once and without pre-votes, unless it is stopping. */
 export const onTimeoutNow = (
   state: NodeState,
   from: NodeId,
@@ -152,6 +160,7 @@ export const onTimeoutNow = (
 ): NodeState => {
   const { role } = state
   if (role._tag !== "Follower" || role.leader !== from || !Election.mayCampaign(state)) return state
+  if (context.isStopping === true) return state
   return Election.becomeCandidate(state, { leadershipTransfer: true }, context)
 }
 

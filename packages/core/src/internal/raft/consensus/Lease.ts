@@ -18,8 +18,10 @@ import * as Quorum from "./Quorum.ts"
  */
 export const hasPromisedNotToVote = (state: NodeState, context: Readings): boolean =>
   state.config.leaseReads &&
-  context.nowMillis - Math.max(state.lastLeaderContactMillis, state.startMillis) <
-    state.config.electionTimeoutMillis
+  context.nowMillis - latestPromiseMillis(state) < state.config.electionTimeoutMillis
+
+const latestPromiseMillis = ({ isClusterNew, lastLeaderContactMillis, startMillis }: NodeState): number =>
+  isClusterNew ? lastLeaderContactMillis : Math.max(lastLeaderContactMillis, startMillis)
 
 /** Whether this leader can confirm a read without a round. */
 export const isValid = (state: NodeState, role: Leader, context: Readings): boolean => {

@@ -185,6 +185,11 @@ export interface NodeState {
    */
   readonly hasCluster: boolean
   /**
+   * Whether this run of the node has created the cluster, in term 0. No earlier run can then have heard of a leader. A sole member
+   * knows that only with storage in memory: an empty directory may be that of a lost disk.
+   */
+  readonly isClusterNew: boolean
+  /**
    * The index of the leader's last committed configuration when this node joined; 0 for a bootstrap member. The node may
    * have been a voter before it lost its data. So it neither votes nor starts elections before its log reaches this index:
    * see `hasReachedJoinedIndex` in Election.
@@ -230,6 +235,8 @@ export interface StepContext extends Readings {
   readonly appliedIndex: LogIndex.LogIndex
   /** The application has not checked its state yet (see `Node.checked`). */
   readonly isUnchecked?: boolean
+  /** The node is about to stop, and does not take over from a leader any more. */
+  readonly isStopping?: boolean
   /**
    * Adds an action. The actor carries out the actions of all events at the end of the turn, one kind after the other (see
    * node/Actor).
@@ -268,6 +275,7 @@ export const initial = (options: {
     succession: options.succession ?? Succession.byId,
     handBacks: { attempts: 0, lastMillis: Number.NEGATIVE_INFINITY },
     hasCluster: options.hasCluster ?? true,
+    isClusterNew: false,
     joinedIndex: LogIndex.zero,
     membership: Configurations.latest(configurations).membership,
     configurations,

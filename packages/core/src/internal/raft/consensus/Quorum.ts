@@ -27,6 +27,10 @@ export const reachedByMajority = (sets: VotingSets, valueOf: (voter: NodeId) => 
   return reached
 }
 
+/** Whether the voters for which `counts` holds are a majority of every set. */
+export const isQuorum = (membership: Membership.Membership, counts: (voter: NodeId) => boolean): boolean =>
+  reachedByMajority(Membership.votingSets(membership), (voter) => (counts(voter) ? 1 : 0)) === 1
+
 /** Equal values are compared first, because `Infinity - Infinity` is `NaN`. */
 const sortedDown = (set: ReadonlyArray<NodeId>, valueOf: (voter: NodeId) => number): ReadonlyArray<number> =>
   set.map(valueOf).sort((a, b) => (a === b ? 0 : b - a))

@@ -64,11 +64,7 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
     case "ClusterCreated":
       return ClusterCreation.onClusterCreated(state, event.cluster, context.emit)
     case "PeerLost":
-      return PreferredLeader.onPeerLost(
-        Replication.onPeerLost(Election.onPeerLost(state, event.peer, context), event.peer),
-        event.peer,
-        context
-      )
+      return onPeerLost(state, event.peer, context)
     case "PeersFound":
       return Replication.onPeersFound(FirstElection.onPeersFound(state, event.peers, context))
     case "SnapshotTaken":
@@ -84,6 +80,11 @@ const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const next = ReadIndex.dropOverdue(Reconfiguration.onHeartbeatDue(transferring, context), context)
   const measured = ClockSkew.onHeartbeatDue(next, context)
   return PreferredLeader.onHeartbeatDue(Replay.onHeartbeatDue(measured, context), context)
+}
+
+const onPeerLost = (state: NodeState, peer: NodeId, context: StepContext): NodeState => {
+  const probing = Replication.onPeerLost(Election.onPeerLost(state, peer, context), peer)
+  return LeadershipTransfer.onPeerLost(PreferredLeader.onPeerLost(probing, peer, context), peer, context.emit)
 }
 
 const onPersisted = (state: NodeState, event: Persisted, context: StepContext): NodeState => {

@@ -71,6 +71,7 @@ const toLogStore = (store: Store): RaftStorage.LogStore => {
         )
   )
   return {
+    isVolatile: true,
     recovered: {
       hardState: store.state.hardState,
       base: store.state.base,

@@ -49,6 +49,8 @@ export interface Delivery {
   readonly carry: (from: MemoryPeer, to: NodeId, message: RaftMessage) => boolean
   /** A node was opened. It is already in its group. */
   readonly opened: (peer: MemoryPeer) => void
+  /** A node has a different set of peers. */
+  readonly peersChanged?: (peer: MemoryPeer) => void
   /** A node was closed. It is no longer in its group. */
   readonly closed: (peer: MemoryPeer) => void
 }
@@ -83,10 +85,10 @@ const reportPeerLost = (peer: MemoryPeer): void => {
   }
 }
 
-/** Reports a new connection to a node and to all nodes that are linked to it. */
+/** Connects a node to all nodes that are linked to it, and reports each new connection at both ends. */
 const reportPeerFound = (peer: MemoryPeer): void => {
   for (const other of peer.group.nodes.values()) {
-    if (!linked(other, peer) || !connect(other, peer)) continue
+    if (!linked(other, peer) || peer.connected.has(other) || !connect(other, peer)) continue
     other.handler.onPeerFound?.(peer.nodeId)
     peer.handler.onPeerFound?.(other.nodeId)
   }
@@ -100,6 +102,7 @@ const immediate: Delivery = {
     return true
   },
   opened: reportPeerFound,
+  peersChanged: reportPeerFound,
   closed: reportPeerLost
 }
 
@@ -148,6 +151,7 @@ const endpoint = (peer: MemoryPeer, delivery: Delivery): Endpoint => ({
   setPeers: (peers) =>
     Effect.sync(() => {
       peer.peers = peers
+      if (peer.isOpen) delivery.peersChanged?.(peer)
     }),
   validateAddress: (address) => (address === "" ? "it is empty" : undefined),
   attributesOf: (id) => peer.group.attributes.get(id) ?? {},

@@ -99,6 +99,16 @@ export const describeClock = ({ clockSkewSeconds, logAheadSeconds }: Health): st
 export const Refusals = Schema.Array(Schema.Struct({ nodeId: NodeId, reason: Schema.String }))
 export type Refusals = typeof Refusals.Type
 
+/** The other members, as a leader sees them. */
+export const PeerStatuses = Schema.Array(
+  Schema.Struct({
+    nodeId: NodeId,
+    /** Whether it is connected to the leader, and has answered within the last election timeout. It may still lag behind. */
+    isReachable: Schema.Boolean
+  })
+)
+export type PeerStatuses = typeof PeerStatuses.Type
+
 /** The part of the status whose changes a node announces. */
 export interface AnnouncedStatus {
   readonly role: Role

@@ -28,8 +28,6 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
      * (thesis, 9.6).
      */
     preVote: enabled,
-    /** Whether the only voter of a new cluster starts its election at once. Only safe if no member is ever added. */
-    campaignAtStart: Schema.Boolean.pipe(Schema.withConstructorDefault(Effect.succeed(false))),
     /**
      * Whether a leader without contact to a quorum steps down after an election timeout (thesis, 6.2), and voters
      * ignore candidates while they hear from a leader (4.2.3).

@@ -82,7 +82,8 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     config,
     enqueue,
     endpoint: peers.endpoint,
-    refusals: peers.handshakes.refusals
+    refusals: peers.handshakes.refusals,
+    reachability: peers.reachability
   })
   const forwarder = Forwarding.make({
     nowMillis,

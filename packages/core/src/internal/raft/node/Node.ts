@@ -127,6 +127,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     applied,
     /** Opens when the application has checked its state, if it does that. Until then the node saves no state. */
     checked,
+    /** Set when the node is about to stop; see `StepContext`. */
+    isStopping: MutableRef.make(false),
     health: new HealthMonitor({
       state: () => MutableRef.get(stateRef),
       appliedIndex: () => SubscriptionRef.getUnsafe(applied),

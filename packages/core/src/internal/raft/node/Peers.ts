@@ -19,8 +19,9 @@ import {
 import * as CatchUpLog from "../peers/CatchUpLog.ts"
 import * as DroppedMessages from "../peers/DroppedMessages.ts"
 import * as Handshakes from "../peers/Handshakes.ts"
-import type { Node } from "./Node.ts"
+import { announce, type Node } from "./Node.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
+import * as Reachability from "../peers/Reachability.ts"
 import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
@@ -41,7 +42,11 @@ export interface Peers {
   /** Forwarded commands, their replies and the application's messages, in order with the losses of connections. */
   readonly inbox: Queue.Dequeue<Received | PeerLost>
   readonly connected: ReadonlySet<NodeId>
-  /** Follows changes of the membership, and logs what the rules have found wrong with a peer or with this log. */
+  readonly reachability: Reachability.Reachability
+  /**
+   * Follows changes of the membership, announces that a leader reaches different peers, and logs what the rules have found wrong
+   * with a peer or with this log.
+   */
   readonly onTurn: (turn: Turn) => Effect.Effect<void>
 }
 
@@ -63,7 +68,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
    */
   const reportPeers = (): void => {
     if (isRestored(SubscriptionRef.getUnsafe(node.applied)))
-      mailbox.post({ _tag: "PeersFound", peers: Array.from(connected) })
+      mailbox.post({ _tag: "PeersFound", peers: Array.from(connected).filter(handshakes.hasCluster) })
   }
 
   const handshakes = Handshakes.make({
@@ -84,9 +89,18 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     }
   })
 
+  const reachability = Reachability.make(node.state, handshakes.isConnected)
+  let haveConnectionsChanged = false
+
   const handler: TransportHandler = {
     introduce: handshakes.introduce,
-    onIntroduced: handshakes.onIntroduced,
+    onIntroduced: (peer, introduction, isAlsoConnected) => {
+      const hadCluster = handshakes.hasCluster(peer)
+      const refusal = handshakes.onIntroduced(peer, introduction, isAlsoConnected)
+      // The peer takes messages from now on, so a vote request or an append need not wait for its retry.
+      if (!hadCluster && handshakes.hasCluster(peer) && connected.has(peer)) reportPeers()
+      return refusal
+    },
     onRefused: handshakes.onRefused,
     onMessage: (from, message) => {
       if (supervisor.stopped() !== undefined || !handshakes.acceptsMessagesFrom(from)) return
@@ -98,11 +112,14 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       connected.delete(peer)
       handshakes.onPeerLost(peer)
       Queue.offerUnsafe(inbox, { _tag: "PeerLost", peer })
+      haveConnectionsChanged = true
       mailbox.post({ _tag: "PeerLost", peer })
+      reachability.onPeerLost()
     },
     onPeerFound: (peer) => {
       connected.add(peer)
       handshakes.onPeerFound(peer)
+      haveConnectionsChanged = true
       reportPeers()
     }
   }
@@ -128,13 +145,21 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     handshakes,
     inbox,
     connected,
+    reachability,
     send: (to, message) => {
       tracer.onSend?.(to, message)
       return endpoint.send(to, message)
     },
     onTurn: (turn) => {
-      directory.onTurn(turn.before, turn.after)
-      return logActions(turn, dropped, catchUpLog)
+      const { after, before } = turn
+      directory.onTurn(before, after)
+      const logs = logActions(turn, dropped, catchUpLog)
+      if (after.role._tag !== "Leader") return logs
+      const isHeartbeat =
+        before.role._tag !== "Leader" || before.role.heartbeatCount !== after.role.heartbeatCount
+      if (!isHeartbeat && !haveConnectionsChanged) return logs
+      haveConnectionsChanged = false
+      return reachability.havePeersChanged() ? Effect.andThen(logs, announce(node)) : logs
     }
   }
   return peers

@@ -132,7 +132,9 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   const emit = (action: Action) => void actions.push(action)
   const found = identity.cluster ? ClusterCreation.withCluster(initial, identity.cluster, emit) : initial
   const reconciled = Snapshotting.reconcile(found, emit)
-  const state = FirstElection.atStart(reconciled, readings)
+  // A sole member has created its cluster in `loadIdentity`. All others do that later, with their peers.
+  const isClusterNew = store.isVolatile === true && store.recovered.identity === undefined && found.hasCluster
+  const state = FirstElection.atStart({ ...reconciled, isClusterNew }, readings)
   if (state.hasCluster) yield* warnIfMembersDiffer(membership, state)
   return { state, actions, identity, bootstrapMembers }
 })

@@ -28,6 +28,7 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
     ...node.takeReadings(),
     appliedIndex: SubscriptionRef.getUnsafe(node.applied),
     isUnchecked: !node.checked.isOpen(),
+    isStopping: node.isStopping.current,
     emit: (action: Action) => void actions.push(action)
   }
   const before = node.state()

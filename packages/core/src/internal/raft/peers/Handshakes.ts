@@ -39,6 +39,10 @@ export interface Handshakes {
    * show that the cluster was created; this node then stores that.
    */
   readonly acceptsMessagesFrom: (peer: NodeId) => boolean
+  /** Whether a peer has introduced itself, and its connection was not reported as lost since. */
+  readonly isConnected: (peer: NodeId) => boolean
+  /** Whether a peer has said that its cluster is created. Before that, it drops all messages. */
+  readonly hasCluster: (peer: NodeId) => boolean
   /** Peers that are not connected because one of the two nodes refuses the other. */
   readonly refusals: () => Refusals
   readonly identity: () => StoredIdentity
@@ -151,6 +155,8 @@ export const make = (options: Options): Handshakes => {
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
     acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
+    isConnected: (peer) => known.introductions.has(peer) && !known.disconnected.has(peer),
+    hasCluster: (peer) => known.introductions.get(peer)?.cluster?.isCreated === true,
     refusals: known.refusals.all,
     identity: () => known.identity,
     clusterId: () => known.identity.cluster?.id ?? null,
@@ -280,12 +286,11 @@ const createCluster = Effect.fnUntraced(function* (
       yield* known.changed.await
       continue
     }
-    const isFirst = known.identity.cluster === null
     const identity = { ...known.identity, cluster }
     yield* options.store.saveIdentity(identity)
     known.identity = identity
     if (cluster.isCreated) options.onCreated(cluster)
-    if (isFirst) yield* endpoint.reintroduce
+    yield* endpoint.reintroduce
   }
   yield* Effect.logDebug(`Belongs to cluster ${known.identity.cluster.id} from now on`)
 })
@@ -302,11 +307,14 @@ const reportMissing = Effect.fnUntraced(function* (options: Options, known: Hand
 })
 
 /**
- * Of two introductions by one run of a peer, the one with a cluster was sent later. They can arrive in the other order if both
+ * Of two introductions by one run of a peer, the one that is further in the creation of its cluster was sent later. They can arrive in the other order if both
  * nodes dialled at the same time, because a hello may be under way while the cluster is created over the other connection.
  */
 const newerOf = (known: Introduction | undefined, received: Introduction): Introduction =>
-  known?.runId === received.runId && known.cluster !== null && received.cluster === null ? known : received
+  known?.runId === received.runId && creationStepOf(known) > creationStepOf(received) ? known : received
+
+const creationStepOf = ({ cluster }: Introduction): number =>
+  cluster === null ? 0 : cluster.isCreated ? 2 : 1
 
 const lastCommittedAndLater = ({ commitIndex, configurations }: NodeState) =>
   Configurations.lastCommittedAndLater(configurations, commitIndex)

@@ -105,6 +105,11 @@ export interface LogStore {
   /** Where a SQL machine has its files. Without it, its database is kept in memory. */
   readonly directory?: string | undefined
   /**
+   * Whether the store ends with its process, as in tests. Its node then avoids two waits that would never end under `TestClock`: a sole
+   * member leads at once, and running jobs get no grace period when their layer closes. Default: false.
+   */
+  readonly isVolatile?: boolean | undefined
+  /**
    * Succeeds when the whole batch is durable. Dies if the batch does not match the log (see {@link
    * validateBatch}). After a write that fails or is interrupted, all later writes fail with `IoFailed`, and the
    * next `open` may or may not find the batch.

@@ -4,6 +4,7 @@
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as MutableRef from "effect/MutableRef"
 import * as Random from "effect/Random"
 import {
@@ -40,13 +41,27 @@ export const make = (settings: Settings) => {
   const { clusterName, connectTimeoutMillis, groupId, machineName, transport } = settings
   const endpoints = new Endpoints(settings.endpoints)
 
+  const pauseMillis = () => endpoints.pauseMillis(settings.initialBackoffMillis, settings.maxBackoffMillis)
+  /** Closed during a pause. */
+  const mayDial = Latch.makeUnsafe(true)
+
   /** Pauses if all nodes have failed, and returns the endpoint to try next. */
   const nextEndpoint = Effect.gen(function* () {
-    const millis = endpoints.pauseMillis(settings.initialBackoffMillis, settings.maxBackoffMillis)
-    // Random, so that clients that failed together do not retry together.
-    if (millis > 0) yield* Effect.sleep(yield* Random.nextBetween(millis / 2, millis))
+    const millis = pauseMillis()
+    if (millis > 0) {
+      mayDial.closeUnsafe()
+      // Random, so that clients that failed together do not retry together.
+      yield* Effect.timeoutOption(mayDial.await, yield* Random.nextBetween(millis / 2, millis))
+      mayDial.openUnsafe()
+    }
     return endpoints.next()
   })
+
+  /** Ends a pause, and tries all endpoints before the next one. */
+  const beginRound = (): void => {
+    endpoints.forgetFailures()
+    mayDial.openUnsafe()
+  }
 
   /** The node has checked the cluster, unless it has none yet or another connection has set the client's meanwhile. */
   const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
@@ -91,5 +106,12 @@ export const make = (settings: Settings) => {
     return connection
   })
 
-  return { endpoints, nextEndpoint, connect }
+  return {
+    endpoints,
+    nextEndpoint,
+    beginRound,
+    mustPause: () => pauseMillis() > 0,
+    isPausing: () => !mayDial.isOpen(),
+    connect
+  }
 }

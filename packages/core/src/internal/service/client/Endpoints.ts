@@ -61,11 +61,16 @@ export class Endpoints {
 
   /**
    * The pause before the next connection: none while there are nodes that were not tried in this round, and twice as
-   * long after each round.
+   * long after each round. A redirect at the end of the first round is still a part of it.
    */
   pauseMillis(firstMillis: number, maxMillis: number): number {
     const rounds = this.failures / this.configured.length
+    if (rounds === 1 && this.hint !== undefined) return 0
     return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
+  }
+
+  forgetFailures(): void {
+    this.failures = 0
   }
 
   /** A node has redirected the client to `endpoint`. Returns whether the redirect will be followed. */
@@ -107,12 +112,11 @@ export class Endpoints {
   /** The client has left a node. If that had served it, earlier failures are forgotten. */
   left(endpoint: string, { problem, state }: Departure, hasServed: boolean): void {
     if (hasServed) {
-      this.failures = 0
       this.leaderless = this.leaderProblem = undefined
       this.ignoredUntil.delete(endpoint)
       if (this.configured.includes(endpoint)) this.at = this.configured.indexOf(endpoint) + 1
     }
-    this.failures += 1
+    this.failures = hasServed ? 0 : this.failures + 1
     this.refusals = 0
     this.lastProblem = problem
     if (state === "Leaderless") this.leaderless = endpoint

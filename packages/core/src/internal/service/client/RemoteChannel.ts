@@ -60,7 +60,10 @@ export const make = Effect.fnUntraced(function* (
   const leader = yield* Router.make(settings, "leader", anyNode)
   const reader = options.queryAt === "any" ? anyNode : leader
   return {
-    propose: (command) => leader.call((id) => ({ _tag: "Propose", id, command }), false),
+    propose: (command, options) =>
+      options?.failFast === true
+        ? leader.callFailingFast((id) => ({ _tag: "Propose", id, command, failFast: true }))
+        : leader.call((id) => ({ _tag: "Propose", id, command }), false),
     // A record whose answer is lost is retried by `Session`, which knows whether an earlier attempt may have been applied.
     proposeRecord: (proposed, deadline) => {
       const { decode } = SessionRecord.answerCodec
@@ -71,7 +74,9 @@ export const make = Effect.fnUntraced(function* (
         )
       const record = SessionRecord.encode(proposed)
       return Effect.map(
-        leader.call((id) => ({ _tag: "Session", id, record }), false, deadline),
+        proposed._tag === "Close"
+          ? leader.callFailingFast((id) => ({ _tag: "Session", id, record, failFast: true }))
+          : leader.call((id) => ({ _tag: "Session", id, record }), false, deadline),
         decode
       )
     },

@@ -30,6 +30,8 @@ import * as StalledLeaderProbe from "./StalledLeaderProbe.ts"
 
 interface RoutedCall extends Call {
   readonly sinceMillis: number
+  /** Whether it fails when all endpoints were tried, instead of waiting for the next round. */
+  readonly failFast: boolean
   /** Its id in `Router.calls`; -1 if it was not admitted. */
   id: number
   /** Set when the router ends the call, which may happen between two attempts. */
@@ -71,6 +73,7 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
 
   const connect = Effect.gen(function* () {
     yield* router.hasBacklog.await
+    if (dialer.mustPause()) router.onRoundFailed()
     const connection = new Connection(yield* dialer.nextEndpoint, !seeksLeader)
     const { leaderAt } = yield* connection.open(dialer)
     if (follow(leaderAt))
@@ -133,13 +136,15 @@ export class Router {
   call(
     request: Call["request"],
     isQuery: boolean,
-    deadline?: Pick<Deadline, "remainingAt">
+    deadline?: Pick<Deadline, "remainingAt">,
+    failFast = false
   ): Effect.Effect<Uint8Array, RaftError> {
     return Effect.suspend(() => {
       const traceParent = isQuery ? undefined : Spans.toTraceParent(Spans.current())
       const call: RoutedCall = {
         request: traceParent === undefined ? request : (id) => ({ ...request(id), traceParent }),
         isQuery,
+        failFast,
         answer: Deferred.makeUnsafe(),
         isSent: false,
         sinceMillis: this.nowMillis(),
@@ -167,6 +172,14 @@ export class Router {
     })
   }
 
+  /** Sends a command that gets one round of the endpoints, which begins now. */
+  callFailingFast(request: Call["request"]): Effect.Effect<Uint8Array, RaftError> {
+    return Effect.suspend(() => {
+      this.dialer.beginRound()
+      return this.call(request, false, undefined, true)
+    })
+  }
+
   /** Registers the call, or returns its refusal. */
   private admit(call: RoutedCall): Effect.Effect<never, RaftErrorReason> | undefined {
     const limit = this.settings.maxCalls
@@ -178,6 +191,7 @@ export class Router {
 
   private attempt(call: RoutedCall): Effect.Effect<Uint8Array, RaftErrorReason> {
     if (call.aborted !== undefined) return Effect.failCause(call.aborted)
+    if (call.failFast && this.dialer.isPausing()) return Effect.fail(this.describeRound())
     if (this.backlog.size > 0 || this.current?.send(call) !== true) {
       this.backlog.add(call)
       this.hasBacklog.openUnsafe()
@@ -263,6 +277,17 @@ export class Router {
   /** All nodes refuse this client, so waiting does not help. */
   refuseBacklog(detail: string): void {
     this.abort([...this.backlog], detail, Cause.fail(new Unreachable({ waitedMillis: 0, detail })))
+  }
+
+  /** All endpoints were tried, and a pause begins. */
+  onRoundFailed(): void {
+    const calls = [...this.backlog].filter(({ failFast }) => failFast)
+    const reason = this.describeRound()
+    this.abort(calls, reason.detail, Cause.fail(reason))
+  }
+
+  private describeRound(): Unreachable {
+    return new Unreachable({ waitedMillis: 0, detail: this.dialer.endpoints.explain() })
   }
 
   /** Sends waiting calls in order, whenever the connection has room. */

@@ -10,7 +10,7 @@ import {
 } from "../ports/RaftClientTransport.ts"
 import * as LocalChannel from "../server/LocalChannel.ts"
 import * as RaftOptions from "./RaftOptions.ts"
-import * as LeadershipTransfer from "../../raft/consensus/LeadershipTransfer.ts"
+import * as TransferOnShutdown from "../node/TransferOnShutdown.ts"
 import * as Wiring from "../node/Wiring.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
@@ -50,7 +50,7 @@ export const start = Effect.fnUntraced(function* (
   const clientService = ClientService.make(running, streams)
   yield* listener.serve(clientService)
   // Finalizers run in reverse order, so here the node still works and its clients are still connected.
-  yield* Effect.addFinalizer((exit) => transferOnShutdown(running, exit))
+  yield* Effect.addFinalizer((exit) => (Exit.hasDies(exit) ? Effect.void : TransferOnShutdown.run(running)))
   const node: LocalNode = {
     running,
     channels: new Map(
@@ -65,22 +65,3 @@ export const start = Effect.fnUntraced(function* (
   }
   return node
 })
-
-/**
- * Transfers leadership when the application closes the node, so that the other nodes do not wait for an election timeout
- * (thesis, section 3.10). Takes at most one election timeout. Not after a defect.
- */
-const transferOnShutdown = (node: RunningNode, exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> => {
-  const state = node.state()
-  // The choice of a successor depends only on the monotonic clock.
-  const successor = LeadershipTransfer.bestSuccessor(state, {
-    nowMillis: node.nowMillis(),
-    wallMillis: 0,
-    jitter: 0
-  })
-  return node.stopped() !== undefined || Exit.hasDies(exit) || successor === undefined
-    ? Effect.void
-    : node
-        .transferLeadership(null)
-        .pipe(Effect.timeoutOption(state.config.electionTimeoutMillis), Effect.ignore)
-}

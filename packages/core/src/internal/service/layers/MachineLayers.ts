@@ -146,7 +146,7 @@ const defaultConcurrency = 16
 export interface JobsOptions {
   /** How many jobs of each name run at a time. Default: 16. */
   readonly concurrency?: number | undefined
-  /** How long running jobs may take to finish at SIGTERM, or when the layer closes (except on `layerMemory`). Default: 5 seconds. */
+  /** How long running jobs may take to finish at SIGTERM, or when the layer closes (except with storage in memory). Default: 5 seconds. */
   readonly gracePeriod?: Duration.Input | undefined
 }
 
@@ -182,7 +182,7 @@ const layerJobs = (
         () => Effect.sync(() => withJobs.delete(node))
       )
       return yield* Effect.forkScoped(
-        node["~runJobs"]({ handlers: handlers ?? {}, concurrency, gracePeriodMillis, drainsOnClose: true }),
+        node["~runJobs"]({ handlers: handlers ?? {}, concurrency, gracePeriodMillis }),
         {
           startImmediately: true
         }

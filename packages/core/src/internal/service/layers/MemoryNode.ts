@@ -20,7 +20,6 @@ import * as Versions from "../../machines/definition/Versions.ts"
 const dayMillis = 86_400_000
 
 const config = {
-  campaignAtStart: true,
   electionTimeoutMillis: 2 * dayMillis,
   heartbeatIntervalMillis: dayMillis,
   requestTimeoutMillis: dayMillis,
@@ -36,13 +35,33 @@ const maxMicrotasksPerTurn = 10_000
 /**
  * `TestClock.adjust` waits only one turn of the event loop for work that was pending before it, but a new timer or job passes
  * several fibers. In microtasks they all run within that turn, so the clock does not move past them.
+ *
+ * The tasks still pass through the `parent`. That is how `TestClock` follows what a timer has caused, and so waits for the
+ * subscribers of a live query too.
  */
-const inMicrotasks = (): Scheduler.Scheduler => {
+const inMicrotasks = (parent: Scheduler.Scheduler): Scheduler.Scheduler => {
   let inThisTurn = 0
-  return new Scheduler.MixedScheduler("async", (task) => {
-    if (inThisTurn++ === 0) nextTurn(() => (inThisTurn = 0))
-    return inThisTurn > maxMicrotasksPerTurn ? nextTurn(task) : nextMicrotask(task)
-  })
+  let batch: Scheduler.SchedulerDispatcher | undefined
+  const flush = (): void => {
+    const due = batch
+    batch = undefined
+    due?.flush()
+  }
+  const dispatcher: Scheduler.SchedulerDispatcher = {
+    flush,
+    scheduleTask: (task, priority) => {
+      if (inThisTurn++ === 0) nextTurn(() => (inThisTurn = 0))
+      if (inThisTurn > maxMicrotasksPerTurn) return parent.makeDispatcher().scheduleTask(task, priority)
+      if (batch === undefined) nextMicrotask(flush)
+      batch ??= parent.makeDispatcher()
+      return batch.scheduleTask(task, priority)
+    }
+  }
+  return {
+    executionMode: parent.executionMode,
+    shouldYield: (fiber) => parent.shouldYield(fiber),
+    makeDispatcher: () => dispatcher
+  }
 }
 
 /** Returns when all machines run their newest version, or have their migrations. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
@@ -60,7 +79,7 @@ export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machin
   const current = yield* Scheduler.Scheduler
   const withScheduler = Effect.provideService(
     Scheduler.Scheduler,
-    current.executionMode === "async" ? inMicrotasks() : current
+    current.executionMode === "async" ? inMicrotasks(current) : current
   )
   const ports = yield* Layer.build(Layer.fresh(Layer.merge(MemoryStorage.layer, MemoryTransport.layer)))
   const node = yield* LocalNode.start(checked, {
@@ -107,11 +126,7 @@ export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machin
   })
   const schedulerOf: typeof running.schedulerOf = (replica) => {
     const scheduler = running.schedulerOf(replica)
-    // Nobody advances a `TestClock` while a test ends, so a grace period would never be over.
-    return {
-      ...scheduler,
-      runJobs: (options) => withScheduler(scheduler.runJobs({ ...options, drainsOnClose: false }))
-    }
+    return { ...scheduler, runJobs: (options) => withScheduler(scheduler.runJobs(options)) }
   }
   return { node: { ...node, running: { ...running, schedulerOf } }, wrap }
 })

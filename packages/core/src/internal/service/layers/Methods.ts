@@ -7,7 +7,6 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
-import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../Caller.ts"
 import { fromReason, InvalidReply, messageOf, RaftError, ApiMismatch } from "../../../RaftError.ts"
@@ -52,13 +51,10 @@ export const makeBuiltIns = (machine: Machine, channel: Channel): Record<string,
 }
 
 const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
-  const { decodeReply, variants } = machine
+  const { decodeReply } = machine
   const makePayload = machine.payloadMaker(tag)
-  const { additions, since } = variants.command.get(tag)!
-  const toPropose = ({ propose }: Pick<Channel, "propose">) =>
-    since === 0 && additions.length === 0 ? propose : retryUntilActive(propose)
-  const withCaller = toPropose(channel)
-  const withoutCaller = toPropose(channel.withoutCaller ?? channel)
+  const withCaller = channel.propose
+  const withoutCaller = (channel.withoutCaller ?? channel).propose
   const span = Spans.nameOf(machine.name, tag)
   const toResult = (reply: Uint8Array): Effect.Effect<unknown, unknown> => {
     try {
@@ -97,19 +93,6 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
       return commandSpan(fiber, span, channel.attributes, Effect.matchCauseEffect(sent, handlers))
     })
 }
-
-/** A new cluster switches to the newest version right after its first election, so a command waits briefly for that. */
-const retryUntilActive =
-  (propose: Channel["propose"]): Channel["propose"] =>
-  (command, options) =>
-    Effect.retry(
-      Effect.suspend(() => propose(command, options)),
-      {
-        while: ({ reason }) => reason._tag === "VersionNotActive",
-        schedule: Schedule.spaced("100 millis"),
-        times: 20
-      }
-    )
 
 const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
   const { decodeAnswer } = machine

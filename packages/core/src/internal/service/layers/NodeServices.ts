@@ -82,6 +82,7 @@ export const toRaftNode = (
     clusterId: node.clusterId(),
     missingBootstrapMembers: node.missingBootstrapMembers(),
     refusals: node.refusals(),
+    peers: announced.role === "Leader" ? node.reachability.describePeers() : [],
     ...node.releases.status(),
     ...archiveStatus(),
     commitIndex: node.state().commitIndex,

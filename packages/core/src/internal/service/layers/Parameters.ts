@@ -31,11 +31,18 @@ const command = Schema.Struct({
     // Not 0: a session record encodes "no token" as 0, so the command would be applied in any term.
     token: Schema.optional(Schema.Int.check(Schema.isGreaterThan(0))),
     exactlyOnce: Schema.optional(Schema.Boolean),
+    failFast: Schema.optional(Schema.Boolean),
     idempotencyKey: Schema.optional(
       Schema.String.check(Schema.isPattern(keyPattern, { expected: expectedKey }))
     )
   })
-})
+}).check(
+  Schema.makeFilter(({ options }) =>
+    options?.failFast === true && (options.token !== undefined || options.exactlyOnce === true)
+      ? "failFast sends a command without a session, which a token and exactlyOnce need: leave out one of them"
+      : undefined
+  )
+)
 
 const Caller = Schema.Struct({
   kind: Schema.Literals(["web", "client"]),

@@ -18,6 +18,7 @@ import type { Applier } from "../../raft/node/Applier.ts"
 import type { ArchiveSource } from "../../machines/host/ArchiveSource.ts"
 import type { Calls } from "../../raft/node/Calls.ts"
 import type { Handshakes } from "../../raft/peers/Handshakes.ts"
+import type { Reachability } from "../../raft/peers/Reachability.ts"
 import type { Releases } from "../../machines/database/Releases.ts"
 import type { HealthMonitor } from "../../raft/trace/Health.ts"
 import type { Host } from "../../machines/host/Host.ts"
@@ -57,6 +58,11 @@ export interface RunningNode
     Pick<Endpoint, "attributesOf">,
     Pick<Supervisor, "ended" | "failure" | "fork" | "runFork"> {
   readonly admission: Admission
+  readonly reachability: Reachability
+  /** The node is about to stop: from now on it ignores a leader that asks it to take over. */
+  readonly declineLeadership: () => void
+  /** See `LogStore.isVolatile`. */
+  readonly isVolatile: boolean
   readonly archive: ArchiveSource
   readonly releases: Releases
   readonly migrationGate: MigrationGate

@@ -21,6 +21,7 @@
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
+import * as MutableRef from "effect/MutableRef"
 import * as Scope from "effect/Scope"
 import { fromReason } from "../../../RaftError.ts"
 import type { StartError } from "../../../RaftNode.ts"
@@ -93,6 +94,9 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   const running: RunningNode = {
     replicas,
     admission,
+    reachability: peers.reachability,
+    declineLeadership: () => void MutableRef.set(node.isStopping, true),
+    isVolatile: node.store.isVolatile === true,
     releases,
     migrationGate,
     quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),

@@ -18,6 +18,7 @@ import {
   ConnectFailed,
   type ConnectionHandler,
   type ConnectOptions,
+  RaftClientListener,
   RaftClientTransport,
   checkHello
 } from "./RaftClientTransport.ts"
@@ -117,13 +118,18 @@ const deliverBatches = <A>(queue: Queue.Queue<A>, deliver: (batch: ReadonlyArray
     Effect.forkScoped
   )
 
-/** The network as a service, for tests. */
+/**
+ * The network of `layerMemory`, on which `layerMemoryServer` listens. A test can use it to cut connections.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class MemoryClients extends Context.Service<MemoryClients, MemoryClientTransport>()(
   "@effect-raft/core/MemoryClientTransport"
 ) {}
 
 /**
- * The transport and its network.
+ * A network for the clients and nodes of one process. Provide it once, to `layerClient` and to each `layerMemoryServer`.
  *
  * @category layers
  * @since 0.1.0
@@ -133,3 +139,18 @@ export const layer: Layer.Layer<MemoryClients | RaftClientTransport> = Layer.eff
     Context.make(MemoryClients, network).pipe(Context.add(RaftClientTransport, network.transport))
   )
 )
+
+/**
+ * Provide it to a node, so that the clients of `layerMemory` reach that node at `listen`, which may be any name.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerServer = (options: { readonly listen: string }): Layer.Layer<never, never, MemoryClients> =>
+  Layer.effect(
+    RaftClientListener,
+    MemoryClients.useSync(({ listen }) => ({
+      address: options.listen,
+      serve: (clientService) => listen(options.listen, clientService)
+    }))
+  )

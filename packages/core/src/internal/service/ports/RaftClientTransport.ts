@@ -246,13 +246,15 @@ export const RaftClientListener = Context.Reference<ClientListener>("@effect-raf
 /** How recent the state must be that a query sees; see `Raft.Consistency`. */
 export type QueryConsistency = "linearizable" | "stale"
 
-interface WithTraceParent {
+interface ProposalOptions {
   /** The caller's span, if there is a trace. */
   readonly traceParent?: TraceParent
+  /** The node answers as soon as it is not connected to a quorum, instead of waiting for one. */
+  readonly failFast?: true
 }
 
 /** Replicate a command, and answer with the state machine's reply. */
-export interface ProposeRequest extends WithTraceParent {
+export interface ProposeRequest extends ProposalOptions {
   readonly _tag: "Propose"
   readonly id: number
   readonly command: Uint8Array
@@ -267,13 +269,13 @@ export interface QueryRequest {
 }
 
 /** Open a session with the limits of the node's configuration. The answer is a `SessionAnswer`. */
-export interface OpenSessionRequest extends WithTraceParent {
+export interface OpenSessionRequest extends ProposalOptions {
   readonly _tag: "OpenSession"
   readonly id: number
 }
 
 /** Apply a session record other than `Open`. The answer is a `SessionAnswer`. */
-export interface SessionRequest extends WithTraceParent {
+export interface SessionRequest extends ProposalOptions {
   readonly _tag: "Session"
   readonly id: number
   /** An encoded `SessionRecord`. */

@@ -52,6 +52,7 @@ import { encodeApplied } from "../../machines/replica/Replies.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
 import * as AwaitLeader from "./AwaitLeader.ts"
+import { awaitVersion } from "./AwaitVersion.ts"
 import * as ClientGuard from "./ClientGuard.ts"
 import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
 import * as DefectLog from "./DefectLog.ts"
@@ -240,33 +241,60 @@ class ServedConnection implements AcceptedConnection {
 
   // --- commands ---------------------------------------------------------------------------------------
 
-  /** Adds a valid request to `batch`, unless it needs a fiber of its own: for its span, or to confirm a denial. */
+  /** Adds a valid request to `batch`, unless it needs a fiber of its own: for its span, to fail fast, or to confirm a denial. */
   private admit(request: ProposalRequest, batch: Array<CheckedRequest>): void {
     const { node } = this
-    const { id, traceParent } = request
+    const { failFast, id, traceParent } = request
     const signed = this.sender === undefined ? request : ClientGuard.withCaller(request, this.sender)
     const proposal = this.batchRefusal ?? toProposal(signed, node, this.replica, this.sender)
-    if ("_tag" in proposal) return this.failed(id, proposal)
+    if ("_tag" in proposal)
+      return proposal._tag === "VersionNotActive"
+        ? this.admitAfterSwitch(request, proposal)
+        : this.failed(id, proposal)
     const needsCheck =
       this.caller !== undefined ||
       (ClientGuard.parseCommand(request)?.caller !== undefined && Sender.isChecked(this.identity))
     const authorized = needsCheck
       ? ClientGuard.checkProposal(node, this.replica, this.identity, request)
       : undefined
-    if (authorized === undefined && traceParent === undefined) return void batch.push({ id, proposal })
+    if (authorized === undefined && traceParent === undefined && failFast !== true)
+      return void batch.push({ id, proposal })
 
     // Earlier commands first, so that the log has them in the order of their arrival.
     this.proposeAll(batch.splice(0))
     const proposed = node.propose(proposal, Spans.fromTraceParent(traceParent))
     this.awaitOne(
       { id, proposal },
-      authorized === undefined ? proposed : Effect.andThen(authorized, proposed)
+      authorized === undefined ? proposed : Effect.andThen(authorized, proposed),
+      failFast
     )
   }
 
-  private awaitOne(command: CheckedRequest, proposed: Effect.Effect<Applied, RaftErrorReason>): void {
+  private admitAfterSwitch(request: ProposalRequest, refusal: RaftErrorReason): void {
     this.fork(
-      Effect.match(this.shared.awaitLeader(proposed, command.proposal.payload.byteLength), {
+      Effect.match(awaitVersion(this.node, this.replica, refusal), {
+        onSuccess: () => {
+          const batch: Array<CheckedRequest> = []
+          this.admit(request, batch)
+          this.proposeAll(batch)
+        },
+        onFailure: (reason) => this.failed(request.id, reason)
+      })
+    )
+  }
+
+  private awaitOne(
+    command: CheckedRequest,
+    proposed: Effect.Effect<Applied, RaftErrorReason>,
+    failFast = false
+  ): void {
+    const { node, shared } = this
+    const bytes = command.proposal.payload.byteLength
+    const answered = failFast
+      ? node.reachability.failFast(shared.awaitLeader(afterTransfer(node, proposed), bytes))
+      : shared.awaitLeader(proposed, bytes)
+    this.fork(
+      Effect.match(answered, {
         onSuccess: (applied) => this.reply(command, applied),
         onFailure: (reason) => this.failed(command.id, reason)
       })
@@ -449,6 +477,16 @@ class ServedConnection implements AcceptedConnection {
 }
 
 const utf8 = new TextEncoder()
+
+/** A client that fails fast tries each node only once, so a leader holds its command while the next leader is not known yet. */
+const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied, RaftErrorReason>) =>
+  Effect.retry(
+    Effect.andThen(
+      until(node.status, ({ transferTo }) => transferTo === null),
+      proposed
+    ),
+    { while: (reason) => reason._tag === "NotLeader" && reason.isTransferring === true }
+  )
 
 /** After this error a session sends the command again, and gets the reply that the group has kept. */
 const replyDropped = ({ index, term }: Applied) =>

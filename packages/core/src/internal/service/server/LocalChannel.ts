@@ -25,6 +25,7 @@ import { creditOf } from "../ports/RaftClientTransport.ts"
 import { fromReason, type RaftError, type RaftErrorReason } from "../../../RaftError.ts"
 import type { NodeChannel } from "../../machines/sessions/Session.ts"
 import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
+import { awaitVersion } from "./AwaitVersion.ts"
 import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
 import * as LocalSubscribers from "./LocalSubscribers.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
@@ -61,17 +62,15 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     apisDiffer: node.releases.apisDiffer
   }
   const channel: LocalChannel = {
-    propose: (command) => Effect.map(proposeCommand(node, machine, command), ({ reply }) => reply),
-    proposeRecord: (record) =>
-      Effect.mapBoth(
-        propose(
-          node,
-          machine,
-          "Session",
-          SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
-        ),
-        { onFailure: fromReason, onSuccess: toSessionAnswer }
-      ),
+    propose: (command, options) =>
+      Effect.map(proposeCommand(node, machine, command, options?.failFast), ({ reply }) => reply),
+    proposeRecord: (record) => {
+      const payload = SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
+      return Effect.mapBoth(propose(node, machine, "Session", payload, record._tag === "Close"), {
+        onFailure: fromReason,
+        onSuccess: toSessionAnswer
+      })
+    },
     query: makeQuery(machine, local, node),
     subscribe: ({ request }) =>
       Stream.unwrap(
@@ -104,13 +103,18 @@ const propose = (
   node: RunningNode,
   machine: Machine,
   kind: ProposalKind,
-  payload: Uint8Array
+  payload: Uint8Array,
+  failFast = false
 ): Effect.Effect<Proposals.Applied, RaftErrorReason> =>
   Effect.suspend(() => {
+    if (failFast && node.stopped() === undefined)
+      return node.reachability.failFast(propose(node, machine, kind, payload))
     const { pending, wait } = node.migrationGate
     if (pending?.machine.id === machine.id) return Effect.andThen(wait, propose(node, machine, kind, payload))
     const checked = node.check({ kind, machine: machine.id, payload })
-    return "_tag" in checked ? Effect.fail(checked) : Proposals.propose(node, checked)
+    if (!("_tag" in checked)) return Proposals.propose(node, checked)
+    const switched = awaitVersion(node, node.replicas.get(machine.id)!, checked)
+    return Effect.andThen(switched, propose(node, machine, kind, payload))
   })
 
 /**
@@ -120,9 +124,10 @@ const propose = (
 export const proposeCommand = (
   node: RunningNode,
   machine: Machine,
-  command: Uint8Array
+  command: Uint8Array,
+  failFast?: boolean
 ): Effect.Effect<{ readonly index: LogIndex; readonly reply: Uint8Array }, RaftError> =>
-  Effect.matchEffect(propose(node, machine, "Command", command), {
+  Effect.matchEffect(propose(node, machine, "Command", command, failFast), {
     onFailure: (reason) => Effect.fail(fromReason(reason)),
     onSuccess: (applied) => {
       const reply = encodeApplied(machine, applied)

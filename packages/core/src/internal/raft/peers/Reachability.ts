@@ -1,0 +1,74 @@
+/**
+ * Which peers a node can reach.
+ *
+ * A closed connection is known at once, so calls that must not wait in vain ask whether a quorum is still *connected*. A silent peer
+ * is known only after an election timeout, and only to the leader, whose status says which peers are *reachable*.
+ *
+ * The rules of Raft use neither: a connection may be back a moment later.
+ */
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import { NoLeader, OutcomeUnknown } from "../../../RaftError.ts"
+import { type NodeState, peersOf } from "../consensus/NodeState.ts"
+import * as Quorum from "../consensus/Quorum.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { PeerStatuses } from "../model/NodeStatus.ts"
+
+export type Reachability = ReturnType<typeof make>
+
+export const make = (state: () => NodeState, isConnected: (peer: NodeId) => boolean) => {
+  const peerLost = Latch.makeUnsafe(false)
+  let announced = ""
+
+  /** Whether this node and the peers to which it is connected are a quorum. */
+  const hasQuorum = (): boolean => {
+    const { membership, self } = state()
+    return Quorum.isQuorum(membership, (voter) => voter === self || isConnected(voter))
+  }
+
+  /** Completes when no quorum is connected. */
+  const quorumLost: Effect.Effect<void> = Effect.suspend(() => {
+    if (!hasQuorum()) return Effect.void
+    peerLost.closeUnsafe()
+    // A transport that has lost one of two connections reports the peer as lost, and right after that as found.
+    return peerLost.await.pipe(Effect.andThen(Effect.yieldNow), Effect.andThen(quorumLost))
+  })
+
+  const describePeers = (): PeerStatuses => {
+    const { config, role } = state()
+    if (role._tag !== "Leader") return []
+    // As of the last heartbeat, which has taken the pauses of this process out of the contact times.
+    const sinceMillis = role.heartbeatMillis - config.electionTimeoutMillis
+    return peersOf(state()).map((nodeId) => ({
+      nodeId,
+      isReachable:
+        isConnected(nodeId) && (role.progress.get(nodeId)?.contactMillis ?? -Infinity) > sinceMillis
+    }))
+  }
+
+  return {
+    isConnected,
+    hasQuorum,
+    quorumLost,
+    describePeers,
+    onPeerLost: (): void => void peerLost.openUnsafe(),
+    /** Whether `describePeers` says something different than at the last call of this function. */
+    havePeersChanged: (): boolean => {
+      const previous = announced
+      announced = describePeers()
+        .flatMap(({ isReachable, nodeId }) => (isReachable ? [] : [nodeId]))
+        .join()
+      return announced !== previous
+    },
+    /** Ends a proposal as soon as no quorum is connected, instead of waiting for one until the request timeout. */
+    failFast: <A, E>(proposal: Effect.Effect<A, E>): Effect.Effect<A, E | NoLeader | OutcomeUnknown> =>
+      Effect.suspend((): Effect.Effect<A, E | NoLeader | OutcomeUnknown> => {
+        if (!hasQuorum()) return Effect.fail(new NoLeader({ waitedMillis: 0 }))
+        const detail = "the node has lost its connections to a majority of the voters"
+        return Effect.raceFirst(
+          proposal,
+          Effect.flatMap(quorumLost, () => Effect.fail(new OutcomeUnknown({ detail })))
+        )
+      })
+  }
+}
