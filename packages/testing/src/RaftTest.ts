@@ -6,10 +6,10 @@
  *
  * @since 0.1.0
  */
-import type { RaftConfig } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions, type RaftConfig } from "@effect-raft/core/RaftConfig"
 import type { MachineNode, RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
-import { RaftOptions } from "@effect-raft/core/unstable"
+import { RaftOptions, ResolvedConfig } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -60,6 +60,12 @@ export interface Options<M extends Machines, A = never, E = never, R = never> {
   readonly seed?: string | undefined
   /** The `config` of every node. */
   readonly config?: RaftConfig | undefined
+  /**
+   * Makes the cluster's own timeouts this many times longer, for a test that advances hours or days. Every heartbeat costs CPU time, and
+   * an hour has 36,000 of them; with 100 it has 360. It multiplies `heartbeatInterval`, `electionTimeout`, `requestTimeout`,
+   * `sessionTimeout` and the default of `within`, but not the timers of your machines. A whole number up to 100,000. Default: 1.
+   */
+  readonly timeoutScale?: number | undefined
   /** The initial settings of all links. Default: `Faults.reliable`. */
   readonly network?: LinkSettings | undefined
   /** The disks of the nodes. Default: `Faults.makeMemoryDisk()`. */
@@ -205,9 +211,26 @@ export const invariant = <M extends Any>(
 })
 
 interface Within {
-  /** The call fails with `NotReached` after this much virtual time. Default: 10 seconds. */
+  /** The call fails with `NotReached` after this much virtual time. Default: 10 seconds, times `timeoutScale`. */
   readonly within?: Duration.Input
 }
+
+const scaleTimeouts = Effect.fnUntraced(function* (config: RaftOptions.Options["config"], scale: number) {
+  if (scale === 1) return config
+  if (!Number.isInteger(scale) || scale < 1 || scale > 100_000)
+    return yield* new InvalidOptions({
+      option: "timeoutScale",
+      detail: `expected a whole number from 1 to 100,000, got ${scale}`
+    })
+  const defaults = new ResolvedConfig({})
+  return {
+    ...config,
+    heartbeatIntervalMillis: scale * (config?.heartbeatIntervalMillis ?? defaults.heartbeatIntervalMillis),
+    electionTimeoutMillis: scale * (config?.electionTimeoutMillis ?? defaults.electionTimeoutMillis),
+    requestTimeoutMillis: scale * (config?.requestTimeoutMillis ?? defaults.requestTimeoutMillis),
+    sessionTimeoutMillis: scale * (config?.sessionTimeoutMillis ?? defaults.sessionTimeoutMillis)
+  }
+})
 
 /**
  * Starts a cluster with one machine or a list of them, which runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. The current call
@@ -248,7 +271,8 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
   Effect.gen(function* () {
     const { disk, invariants, seed = "1", size = 3, spares = 0, startWith = machines, trace = true } = options
     const deployed = new Map<string, Machines>()
-    const config = yield* RaftOptions.toConfig(options.config)
+    const { timeoutScale = 1 } = options
+    const config = yield* scaleTimeouts(yield* RaftOptions.toConfig(options.config), timeoutScale)
     const settings = {
       app: options.app as TestCluster.Options["app"],
       checks: { invariants, mustNotThrow: false },
@@ -257,6 +281,7 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
       seed,
       trace,
       config,
+      timeoutScale,
       network: LinkFaults.resolve(options.network ?? {})
     }
     const cluster = yield* TestCluster.make(

@@ -51,6 +51,42 @@ it.effect("a deposit survives a crash of the leader", () =>
 )
 // guide: end
 
+// guide: days
+it.effect("a deposit is still there after a day and a crash", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Bank, { timeoutScale: 3600 })
+    yield* cluster.client(Bank).Deposit({ to: "ann", amount: 10 })
+    yield* cluster.advance("1 day")
+    yield* cluster.kill(yield* cluster.awaitLeader())
+    assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 10 })
+  })
+)
+// guide: end
+
+// guide: client
+import * as RaftClientTransport from "@effect-raft/core/RaftClientTransport"
+import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import * as RaftTransport from "@effect-raft/core/RaftTransport"
+import * as Layer from "effect/Layer"
+
+const members = { n1: "memory:1", n2: "memory:2", n3: "memory:3" }
+const node = (nodeId: string) =>
+  Layer.provide(Bank.layer({ nodeId, members }), RaftClientTransport.layerMemoryServer({ listen: nodeId }))
+
+const client = Bank.layerClient({ endpoints: ["n1", "n2", "n3"] }).pipe(
+  Layer.provide([node("n1"), node("n2"), node("n3")]),
+  Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, RaftClientTransport.layerMemory])
+)
+
+it.effect("a remote client makes a deposit", () =>
+  Effect.gen(function* () {
+    const bank = yield* Bank
+    yield* bank.Deposit({ to: "ann", amount: 10 })
+    assert.deepStrictEqual(yield* bank.state(), { ann: 10 })
+  }).pipe(Effect.provide(client))
+)
+// guide: end
+
 // guide: partition
 it.effect("an isolated leader commits no deposit", () =>
   Effect.gen(function* () {

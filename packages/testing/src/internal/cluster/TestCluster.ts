@@ -64,6 +64,8 @@ export interface Options {
   /** The source of all randomness: the same seed gives the same trace. */
   readonly seed: string
   readonly config?: RaftOptions.Options["config"]
+  /** Multiplies how long `until` and `drive` wait by default, for a `config` with long timeouts. Default: 1. */
+  readonly timeoutScale?: number
   /** Settings of one node that differ, read at each of its starts. */
   readonly configOf?: (nodeId: NodeId) => RaftOptions.Options["config"]
   /** Options of one node that differ, read at each of its starts, such as other members or another address. */
@@ -146,6 +148,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     const listed = toList<Any>(machines).map(({ internals }) => internals)
     const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
 
+    const { timeoutScale = 1 } = options
     const count = options.size + (options.spares ?? 0)
     const nodeIds = Array.from({ length: count }, (_, i) => NodeId.make(`n${i + 1}`))
     const bootstrapMembers = nodeIds.slice(0, options.size)
@@ -258,11 +261,13 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     const until: Nodes["until"] = (what, holds, waiting) =>
       Effect.gen(function* () {
-        const withinMillis = Duration.toMillis(waiting?.within ?? "10 seconds")
-        const deadlineMillis = nowMillis() + withinMillis
+        const withinMillis = Duration.toMillis(waiting?.within ?? 10_000 * timeoutScale)
+        const beganMillis = nowMillis()
+        const deadlineMillis = beganMillis + withinMillis
         while (!holds()) {
           if (nowMillis() >= deadlineMillis) return yield* new NotReached({ what, withinMillis })
-          yield* advance(stepMillis)
+          // Most calls need no timer, and should not move the clock by a scaled step.
+          yield* advance(nowMillis() - beganMillis < 20 * stepMillis ? stepMillis : stepMillis * timeoutScale)
           yield* check
         }
       })
@@ -288,7 +293,9 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       const members = () => up().filter((nodeId) => Membership.isMember(state(nodeId).membership, nodeId))
       const hasEnded = () => findFailed() !== undefined || !hasMajority() || members().every(builtOf)
       if (!hasEnded()) yield* advance(0)
-      yield* Effect.orDie(until("the app is built on every member", hasEnded, { within: "1 minute" }))
+      yield* Effect.orDie(
+        until("the app is built on every member", hasEnded, { within: 60_000 * timeoutScale })
+      )
       const failed = findFailed()
       if (failed !== undefined) yield* Effect.ensuring(builtOf(failed)!, stop(failed))
     })
