@@ -54,7 +54,7 @@ it.effect("a deposit survives a crash of the leader", () =>
 // guide: days
 it.effect("a deposit is still there after a day and a crash", () =>
   Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Bank, { timeoutScale: 3600 })
+    const cluster = yield* RaftTest.make(Bank, { timeoutScale: 2400 })
     yield* cluster.client(Bank).Deposit({ to: "ann", amount: 10 })
     yield* cluster.advance("1 day")
     yield* cluster.kill(yield* cluster.awaitLeader())

@@ -18,7 +18,7 @@ export const report = Effect.gen(function* () {
   const counter = yield* Counter
   yield* node.catchUp
   // This read, and any number of further ones, needs no other node.
-  return yield* counter.Total({}, { consistency: "stale" })
+  return yield* counter.Total(undefined, { consistency: "stale" })
 })
 
 /** Runs `work` while this node is up to date, and again when it has caught up after an outage. */

@@ -65,7 +65,12 @@ const layerNode = (nodeId: string, size: number, config?: RaftConfig.RaftConfig)
 const start = Effect.fnUntraced(function* <A, E, R>(layer: Layer.Layer<A | CounterV1, E, R>) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const context = yield* Layer.buildWithScope(layer, scope)
-  return { context, counter: Context.get(context, CounterV1), close: Scope.close(scope, Exit.void) }
+  return {
+    context,
+    counter: Context.get(context, CounterV1),
+    close: Scope.close(scope, Exit.void),
+    crash: Scope.close(scope, Exit.die("a failed assertion"))
+  }
 })
 
 const startNodes = (size: number, config?: RaftConfig.RaftConfig) =>
@@ -91,7 +96,8 @@ describe("the first call", () => {
           const nodes = yield* startNodes(size, { leaseReads })
           for (const { counter } of nodes.toReversed()) yield* counter.Increment()
           for (const { counter } of nodes) assert.strictEqual(yield* counter.Total(), size)
-          assert.deepInclude(yield* nodes[0]!.node.status, { role: "Leader", term: 1 })
+          const { role, term } = yield* nodes[0]!.node.status
+          assert.deepStrictEqual([role, term], ["Leader", 1])
         }))
 
   for (const endpoints of [["n1"], ["n3"], ["n3", "n2", "n1"]])
@@ -127,8 +133,8 @@ describe("the first call", () => {
 
 describe("closing", () => {
   /** Each has a session, which it tries to close. */
-  const startUsed = Effect.fnUntraced(function* (size: number) {
-    const all = [...(yield* startNodes(size)), yield* startClient(idsOf(size))]
+  const startUsed = Effect.fnUntraced(function* (size: number, config?: RaftConfig.RaftConfig) {
+    const all = [...(yield* startNodes(size, config)), yield* startClient(idsOf(size))]
     for (const { counter } of all) yield* counter.Increment()
     return all
   })
@@ -164,6 +170,17 @@ describe("closing", () => {
         }
         yield* all[5]!.close
       }))
+
+  for (const [size, leaseReads] of [
+    [3, true],
+    [5, false]
+  ] as const)
+    for (const order of sample(permutations([0, 1, 2, 3])))
+      test(`ends after a failed assertion, with ${size} nodes and leaseReads: ${leaseReads}, in the order ${order.join()}`, () =>
+        Effect.gen(function* () {
+          const all = yield* startUsed(size, { leaseReads })
+          for (const { crash } of [...order.map((at) => all[at]!), ...all.toReversed()]) yield* crash
+        }))
 
   test("a leader alone hands over, and the others and the client continue", () =>
     Effect.gen(function* () {
@@ -235,6 +252,17 @@ describe("a command with failFast", () => {
       assert.include(local.message, "not connected to a majority")
       const remote = yield* Effect.flip(client.counter.Increment({}, failFast))
       assert.deepStrictEqual([remote.reason._tag, remote.outcome], ["Unreachable", "none"])
+    }))
+
+  test("has an unknown outcome if the majority goes while the command is under way", () =>
+    Effect.gen(function* () {
+      const [leader, ...followers] = yield* startNodes(3)
+      yield* leader!.counter.Total()
+      const call = yield* Effect.forkChild(leader!.counter.Increment({}, failFast), {
+        startImmediately: true
+      })
+      for (const { crash } of followers) yield* crash
+      assert.strictEqual((yield* Effect.flip(Fiber.join(call))).outcome, "unknown")
     }))
 
   test("is refused together with a token", () =>

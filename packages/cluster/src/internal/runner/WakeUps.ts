@@ -32,7 +32,7 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
     const local = yield* LocalRunner
     local.shutdown.hasBegun = sharding.isShutdown
     const hosted = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))?.["~machines"][0]
-    if (hosted !== undefined) local.shutdown.quorumLost = hosted.node.reachability.quorumLost
+    if (hosted !== undefined) local.shutdown.unavailable = hosted.node.reachability.unavailable
 
     const wakeForNew = (runner: string) =>
       cluster.LastPosition.changes({ runner }).pipe(

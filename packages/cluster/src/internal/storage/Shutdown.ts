@@ -76,7 +76,7 @@ export class Shutdown {
   /** `Sharding.isShutdown`. The storages are built before `Sharding`, so it is set later. */
   hasBegun: Effect.Effect<boolean> = Effect.succeed(false)
   /** Completes when the node of this process, if it has one, is not connected to a quorum. */
-  quorumLost: Effect.Effect<void> = Effect.never
+  unavailable: Effect.Effect<void> = Effect.never
   private hasGivenUp = false
   /** Abandons the callers that wait for a reply from this process. */
   private abandonWaiting: Effect.Effect<void> = Effect.void
@@ -115,7 +115,7 @@ export class Shutdown {
     Effect.suspend(() => this.hasBegun),
     (hasBegun) =>
       hasBegun
-        ? Effect.map(Effect.timeoutOption(this.quorumLost, checkMillis), Option.isSome)
+        ? Effect.map(Effect.timeoutOption(this.unavailable, checkMillis), Option.isSome)
         : Effect.as(Effect.sleep(checkMillis), false)
   )
 

@@ -568,7 +568,7 @@ export interface CommandOptions {
   /**
    * For a command in a finalizer, which must not wait for a cluster that is gone. The call fails as soon as its node is not connected
    * to a majority of the voters, or a remote client has tried all its endpoints: with `NoLeader` or `Unreachable`, or with
-   * `OutcomeUnknown` if the command was under way. It still waits for an election. The command is sent once, without a session, so
+   * `OutcomeUnknown` if the command was under way. It waits for a failover, except with storage in memory. The command is sent once, without a session, so
    * this option excludes a `token` and `exactlyOnce: true`. Default: false.
    */
   readonly failFast?: boolean | undefined

@@ -36,11 +36,12 @@ export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Re
   const { lifecycle, machine, version } = replica
   const supported = SupportedVersion.highest(machine, node.config)
   const current = () => (node.admission.isWaiting(replica) ? -1 : version())
-  // Peers get an election timeout to connect before the log names them.
+  // Peers get an election timeout to connect before the log names them. Those that a new cluster lacks are named by `Handshakes`.
   const quietUntilMillis = node.nowMillis() + node.config.electionTimeoutMillis
   let loggedWait: string | undefined
   while (lifecycle() !== "Removed" && current() < supported) {
-    const wait = node.nowMillis() < quietUntilMillis ? undefined : describeWait(node, replica)
+    const isQuiet = node.nowMillis() < quietUntilMillis || !node.state().hasCluster
+    const wait = isQuiet ? undefined : describeWait(node, replica)
     if (wait !== undefined && wait !== loggedWait) yield* Effect.logInfo(wait)
     loggedWait = wait
     // With a timeout, because a peer may restart with a newer binary, which changes nothing in the status.

@@ -31,7 +31,7 @@ export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNod
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
   /** Fails when the node has stopped. */
   readonly ended: Effect.Effect<never, unknown>
-  readonly reachability: { readonly quorumLost: Effect.Effect<void> }
+  readonly reachability: { readonly unavailable: Effect.Effect<void> }
   readonly isVolatile: boolean
   readonly replicas: { readonly clock: { readonly termStartMillis: number } }
 }
@@ -255,7 +255,7 @@ export const make = (
       // A fiber of its own, so that the runs go on during the drain.
       const leading = yield* Effect.forkScoped(whileLeading(runner.lead), { startImmediately: true })
       // A node that has stopped, or has no quorum, cannot record their ends.
-      const isInVain = Effect.raceFirst(Effect.ignore(node.ended), node.reachability.quorumLost)
+      const isInVain = Effect.raceFirst(Effect.ignore(node.ended), node.reachability.unavailable)
       // Nobody advances a `TestClock` while a test ends, so there a grace period would never be over.
       if (!node.isVolatile) yield* Effect.addFinalizer(() => Effect.raceFirst(isInVain, runner.drain))
       yield* Fiber.join(leading)

@@ -44,7 +44,7 @@ export class NoLeader extends Schema.TaggedError<NoLeader>()("NoLeader", {
 }) {
   override get message() {
     return this.waitedMillis === 0
-      ? "No leader can accept the call, because this node is not connected to a majority of the voters"
+      ? "No leader can accept the call now: this node has lost its leader, or is not connected to a majority of the voters"
       : `No leader accepted the call within ${this.waitedMillis} ms; is a majority of the members up and connected?`
   }
 
@@ -89,7 +89,7 @@ export class Lagging extends Schema.TaggedError<Lagging>()("Lagging", {
  * @since 0.1.0
  */
 export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
-  /** 0 if the nodes refuse the client or its request, so that a retry does not help, and for a call with `failFast`. */
+  /** 0 if the nodes refuse the client or its request, so that a retry does not help. */
   waitedMillis: Schema.Finite,
   /** The last problem. */
   detail: Schema.String

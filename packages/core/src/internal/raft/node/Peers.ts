@@ -89,7 +89,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     }
   })
 
-  const reachability = Reachability.make(node.state, handshakes.isConnected)
+  const reachability = Reachability.make(node.state, handshakes.isConnected, node.store.isVolatile === true)
   let haveConnectionsChanged = false
 
   const handler: TransportHandler = {
@@ -114,7 +114,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       Queue.offerUnsafe(inbox, { _tag: "PeerLost", peer })
       haveConnectionsChanged = true
       mailbox.post({ _tag: "PeerLost", peer })
-      reachability.onPeerLost()
+      reachability.onPeerLost(peer)
     },
     onPeerFound: (peer) => {
       connected.add(peer)

@@ -9,16 +9,18 @@
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import { NoLeader, OutcomeUnknown } from "../../../RaftError.ts"
-import { type NodeState, peersOf } from "../consensus/NodeState.ts"
+import { leaderOf, type NodeState, peersOf } from "../consensus/NodeState.ts"
 import * as Quorum from "../consensus/Quorum.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { PeerStatuses } from "../model/NodeStatus.ts"
 
 export type Reachability = ReturnType<typeof make>
 
-export const make = (state: () => NodeState, isConnected: (peer: NodeId) => boolean) => {
+export const make = (state: () => NodeState, isConnected: (peer: NodeId) => boolean, isVolatile: boolean) => {
   const peerLost = Latch.makeUnsafe(false)
   let announced = ""
+  /** The last term in which the connection to the leader broke. */
+  let lostLeaderTerm = Number.NEGATIVE_INFINITY
 
   /** Whether this node and the peers to which it is connected are a quorum. */
   const hasQuorum = (): boolean => {
@@ -26,12 +28,25 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
     return Quorum.isQuorum(membership, (voter) => voter === self || isConnected(voter))
   }
 
-  /** Completes when no quorum is connected. */
-  const quorumLost: Effect.Effect<void> = Effect.suspend(() => {
-    if (!hasQuorum()) return Effect.void
+  /** Whether the leader has gone without a transfer, and has no successor yet. */
+  const isFailingOver = (): boolean => {
+    const { currentTerm, self } = state()
+    const leader = leaderOf(state())
+    return currentTerm <= lostLeaderTerm + 1 && leader !== self && (leader === null || !isConnected(leader))
+  }
+
+  /**
+   * Whether a finalizer should wait for the cluster. A failover may need a timer, so with storage in memory it does not wait for one:
+   * a test whose assertion fails closes its nodes with a defect, which stops them like a crash, and nobody advances its `TestClock`.
+   */
+  const isWorthWaiting = (): boolean => hasQuorum() && !(isVolatile && isFailingOver())
+
+  /** Completes when waiting for the cluster is in vain. */
+  const unavailable: Effect.Effect<void> = Effect.suspend(() => {
+    if (!isWorthWaiting()) return Effect.void
     peerLost.closeUnsafe()
     // A transport that has lost one of two connections reports the peer as lost, and right after that as found.
-    return peerLost.await.pipe(Effect.andThen(Effect.yieldNow), Effect.andThen(quorumLost))
+    return peerLost.await.pipe(Effect.andThen(Effect.yieldNow), Effect.andThen(unavailable))
   })
 
   const describePeers = (): PeerStatuses => {
@@ -49,9 +64,12 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   return {
     isConnected,
     hasQuorum,
-    quorumLost,
+    unavailable,
     describePeers,
-    onPeerLost: (): void => void peerLost.openUnsafe(),
+    onPeerLost: (peer: NodeId): void => {
+      if (leaderOf(state()) === peer) lostLeaderTerm = state().currentTerm
+      peerLost.openUnsafe()
+    },
     /** Whether `describePeers` says something different than at the last call of this function. */
     havePeersChanged: (): boolean => {
       const previous = announced
@@ -60,14 +78,14 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
         .join()
       return announced !== previous
     },
-    /** Ends a proposal as soon as no quorum is connected, instead of waiting for one until the request timeout. */
+    /** Ends a proposal as soon as the cluster is `unavailable`, instead of waiting until the request timeout. */
     failFast: <A, E>(proposal: Effect.Effect<A, E>): Effect.Effect<A, E | NoLeader | OutcomeUnknown> =>
       Effect.suspend((): Effect.Effect<A, E | NoLeader | OutcomeUnknown> => {
-        if (!hasQuorum()) return Effect.fail(new NoLeader({ waitedMillis: 0 }))
-        const detail = "the node has lost its connections to a majority of the voters"
+        if (!isWorthWaiting()) return Effect.fail(new NoLeader({ waitedMillis: 0 }))
+        const detail = "the node has lost its leader, or its connections to a majority of the voters"
         return Effect.raceFirst(
           proposal,
-          Effect.flatMap(quorumLost, () => Effect.fail(new OutcomeUnknown({ detail })))
+          Effect.flatMap(unavailable, () => Effect.fail(new OutcomeUnknown({ detail })))
         )
       })
   }

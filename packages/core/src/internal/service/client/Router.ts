@@ -191,7 +191,7 @@ export class Router {
 
   private attempt(call: RoutedCall): Effect.Effect<Uint8Array, RaftErrorReason> {
     if (call.aborted !== undefined) return Effect.failCause(call.aborted)
-    if (call.failFast && this.dialer.isPausing()) return Effect.fail(this.describeRound())
+    if (call.failFast && this.dialer.isPausing()) return Effect.fail(this.describeRound(call))
     if (this.backlog.size > 0 || this.current?.send(call) !== true) {
       this.backlog.add(call)
       this.hasBacklog.openUnsafe()
@@ -281,13 +281,16 @@ export class Router {
 
   /** All endpoints were tried, and a pause begins. */
   onRoundFailed(): void {
-    const calls = [...this.backlog].filter(({ failFast }) => failFast)
-    const reason = this.describeRound()
-    this.abort(calls, reason.detail, Cause.fail(reason))
+    for (const call of [...this.backlog].filter(({ failFast }) => failFast)) {
+      const reason = this.describeRound(call)
+      this.abort([call], reason.detail, Cause.fail(reason))
+    }
   }
 
-  private describeRound(): Unreachable {
-    return new Unreachable({ waitedMillis: 0, detail: this.dialer.endpoints.explain() })
+  private describeRound({ sinceMillis }: RoutedCall): Unreachable {
+    // 0 would say that a retry does not help.
+    const waitedMillis = Math.max(1, Math.round(this.nowMillis() - sinceMillis))
+    return new Unreachable({ waitedMillis, detail: this.dialer.endpoints.explain() })
   }
 
   /** Sends waiting calls in order, whenever the connection has room. */

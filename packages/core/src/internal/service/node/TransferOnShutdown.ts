@@ -24,7 +24,7 @@ export const run = (node: RunningNode): Effect.Effect<void> =>
       yield* Effect.ignore(step)
     }
   }).pipe(
-    Effect.raceFirst(node.reachability.quorumLost),
+    Effect.raceFirst(node.reachability.unavailable),
     Effect.timeoutOption(node.config.electionTimeoutMillis),
     Effect.asVoid
   )

@@ -17,7 +17,9 @@ export const awaitVersion = (
   replica: Replica,
   refusal: RaftErrorReason
 ): Effect.Effect<void, RaftErrorReason> => {
-  if (refusal._tag !== "VersionNotActive" || refusal.needed <= replica.version()) return Effect.fail(refusal)
+  if (refusal._tag !== "VersionNotActive") return Effect.fail(refusal)
+  if (refusal.needed <= replica.version() || refusal.needed > replica.machine.version)
+    return Effect.fail(refusal)
   const dueMillis = node.nowMillis() + node.config.requestTimeoutMillis
   // A node without a leader may not have heard from its peers yet.
   const maySwitch = () =>

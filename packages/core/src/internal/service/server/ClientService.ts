@@ -93,6 +93,8 @@ interface Shared {
   readonly streams: ClientStreams
   readonly logDefect: DefectLog.DefectLog
   queryBytes: number
+  /** The commands that wait for a new version. They take at most `maxUncommittedBytes`. */
+  bytesAwaitingSwitch: number
 }
 
 /** A request that has passed the checks, and its entry. */
@@ -127,7 +129,8 @@ export const make = (node: RunningNode, streams: ClientStreams): RaftClientServi
     awaitLeader: AwaitLeader.make(node),
     streams,
     logDefect: DefectLog.make(node),
-    queryBytes: 0
+    queryBytes: 0,
+    bytesAwaitingSwitch: 0
   }
   return {
     handshake: () => ({
@@ -271,8 +274,17 @@ class ServedConnection implements AcceptedConnection {
   }
 
   private admitAfterSwitch(request: ProposalRequest, refusal: RaftErrorReason): void {
+    const { node, shared } = this
+    const bytes = sizeOf(request)
+    if (shared.bytesAwaitingSwitch + bytes > node.config.maxUncommittedBytes)
+      return this.failed(request.id, refusal)
+    shared.bytesAwaitingSwitch += bytes
+    const switched = Effect.ensuring(
+      awaitVersion(node, this.replica, refusal),
+      Effect.sync(() => (shared.bytesAwaitingSwitch -= bytes))
+    )
     this.fork(
-      Effect.match(awaitVersion(this.node, this.replica, refusal), {
+      Effect.match(request.failFast === true ? node.reachability.failFast(switched) : switched, {
         onSuccess: () => {
           const batch: Array<CheckedRequest> = []
           this.admit(request, batch)
@@ -477,6 +489,13 @@ class ServedConnection implements AcceptedConnection {
 }
 
 const utf8 = new TextEncoder()
+
+const sizeOf = (request: ProposalRequest): number =>
+  request._tag === "Propose"
+    ? request.command.byteLength
+    : request._tag === "Session"
+      ? request.record.byteLength
+      : 0
 
 /** A client that fails fast tries each node only once, so a leader holds its command while the next leader is not known yet. */
 const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied, RaftErrorReason>) =>
