@@ -6,6 +6,7 @@ import * as Result from "effect/Result"
 import { RaftClientListener, RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import { clientAttribute } from "../../src/internal/service/server/ClientService.ts"
 import * as MemoryClientTransport from "../../src/internal/service/ports/MemoryClientTransport.ts"
+import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../cluster/ClusterTest.ts"
@@ -14,7 +15,13 @@ import { Tally } from "./Tally.ts"
 
 const seed = "a leader that is stopped"
 
-it.effect("the commands of remote clients succeed while the leader is stopped", () =>
+type Cluster = TestCluster.ClusterOf<typeof Tally>
+
+/** A client sends a command every millisecond, and halfway through `disturb` happens to the leader. */
+const expectNoFailure = (
+  disturb: (cluster: Cluster, leader: NodeId) => Effect.Effect<unknown, unknown>,
+  options?: { readonly failFast: true }
+) =>
   virtually(
     seed,
     Effect.gen(function* () {
@@ -38,10 +45,11 @@ it.effect("the commands of remote clients succeed while the leader is stopped", 
       }).pipe(Effect.provideService(RaftClientTransport, transport))
       const calls = yield* Effect.forEach(
         Array.from({ length: 100 }, (_, place) => place),
-        (place) => Effect.forkChild(Effect.delay(Effect.result(client.Append({ text: `${place}` })), place))
+        (place) =>
+          Effect.forkChild(Effect.delay(Effect.result(client.Append({ text: `${place}` }, options)), place))
       )
       yield* cluster.advance(50)
-      yield* cluster.stop(leader)
+      yield* disturb(cluster, leader)
       const results = yield* cluster.drive(Effect.forEach(calls, (call) => Fiber.join(call)))
       assert.deepStrictEqual(
         results.filter(Result.isFailure).map(({ failure }) => failure.message),
@@ -49,4 +57,13 @@ it.effect("the commands of remote clients succeed while the leader is stopped", 
       )
     })
   )
+
+it.effect("the commands of remote clients succeed while the leader is stopped", () =>
+  expectNoFailure((cluster, leader) => cluster.stop(leader))
+)
+
+it.effect("commands with failFast outlast a transfer of the leadership", () =>
+  expectNoFailure((cluster, leader) => cluster.drive(cluster.raftNode(leader).transferLeadership()), {
+    failFast: true
+  })
 )

@@ -190,15 +190,27 @@ describe("closing", () => {
       assert.strictEqual(yield* others[0]!.counter.Total(), 7)
     }))
 
-  for (const turns of [0, 1, 2, 3, 4, 5, 6, 8, 10, 12, 15, 20])
-    test(`a leader and, ${turns} turns later, its successor leaves the other three with a leader`, () =>
+  /** Like one with sockets, it takes a while to close. Meanwhile its node still gets messages. */
+  const slowListener = Layer.succeed(RaftClientTransport.RaftClientListener, {
+    address: null,
+    serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
+  })
+
+  for (let turns = 0; turns < 12; turns++)
+    test(`a leader and, ${turns} turns later, its successor leave the other three with a leader`, () =>
       Effect.gen(function* () {
-        const all = yield* startUsed(5)
-        const leaving = yield* Effect.forkChild(all[0]!.close)
+        // Without sessions, whose closing would wait for the end of the transfer.
+        const members = Object.fromEntries(idsOf(5).map((id) => [id, id]))
+        const all = yield* Effect.forEach(idsOf(5), (nodeId) =>
+          start(Layer.provide(CounterV1.layer({ nodeId, members }), slowListener))
+        )
+        yield* all[2]!.counter.Total()
+        yield* TestClock.adjust("1 second")
+        const leaving = yield* Effect.forkChild(all[0]!.close, { startImmediately: true })
         yield* Effect.replicateEffect(Effect.yieldNow, turns)
         yield* all[1]!.close
         yield* Fiber.join(leaving)
-        assert.strictEqual(yield* all[2]!.counter.Increment(), 7)
+        assert.strictEqual(yield* all[2]!.counter.Increment(), 1)
       }))
 
   test("a client that pauses between two attempts to connect ends", () =>
