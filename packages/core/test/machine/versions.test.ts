@@ -223,7 +223,7 @@ describe("after the switch", () => {
       const cluster = yield* RaftTest.make(V2)
       yield* cluster.advance("5 seconds")
       assert.lengthOf(
-        lines.filter((line) => line.includes("has switched to version 2")),
+        lines.filter((line) => line.endsWith("has switched to version 2")),
         3
       )
     }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))

@@ -59,7 +59,7 @@ export const make = (
     reportedUpgrades = replicas.upgrades
     return Effect.forEach(
       reported.filter((state, at) => state !== before[at] && state !== undefined),
-      (state) => Effect.logInfo(`${state} (applied index ${replicas.clock.index})`),
+      (state) => Effect.logInfo(state),
       { discard: true }
     )
   })
