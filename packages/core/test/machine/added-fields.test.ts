@@ -1,6 +1,7 @@
 /** A version whose state only gains top-level fields, and a handler that calls the one that it replaces. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
+import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Caller from "../../src/Caller.ts"
@@ -130,6 +131,34 @@ it.effect("if the states are classes, each handler gets an instance of its own",
     Effect.provide(Next.layerMemory)
   )
 })
+
+type Mutable = { total: number; note?: string }
+
+it.effect.each<readonly [string, (state: Mutable) => object]>([
+  ["sets a field", (state) => (state.total++, { state })],
+  ["deletes a field", (state) => (delete state.note, { state })],
+  ["sets a field and fails", (state) => (state.total++, { error: new Negative() })]
+])("an inherited or previous handler that %s in place is reported", ([, mutate]) =>
+  Effect.gen(function* () {
+    const apply = (state: Mutable) => mutate(state) as { readonly state: Mutable }
+    const previous = define(name, {
+      state: Schema.Struct(fields),
+      initial: { total: 0, note: "first" },
+      commands: { Inherited: { error: Negative, apply }, Replaced: { error: Negative, apply } }
+    })
+    const Next = define(name, {
+      previous,
+      state: Schema.Struct({ ...fields, calls: Schema.Int }),
+      migrate: (state) => ({ ...state, calls: 0 }),
+      commands: { Replaced: { error: Negative, apply: (state, none, meta, old) => old(state, none, meta) } }
+    })
+    for (const tag of ["Inherited", "Replaced"] as const) {
+      const call = Next.use((machine) => machine[tag]()).pipe(Effect.provide(Next.layerMemory))
+      const cause = yield* Effect.flip(Effect.sandbox(call))
+      assert.include(Cause.pretty(cause), `the handler of ${tag} changed its state in place`)
+    }
+  })
+)
 
 const makeItem = () => Schema.Class<object>("Item")({ id: Schema.Int }) as Schema.Top
 const Item = makeItem()

@@ -6,7 +6,6 @@
  * new field, and one that leaves out an optional field still removes it.
  */
 import * as Record from "effect/Record"
-import type * as AST from "effect/SchemaAST"
 import * as Signature from "../../raft/model/Signature.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Classes from "./Classes.ts"
@@ -21,11 +20,7 @@ export const findOtherChange = (earlier: State, later: State): string | undefine
   if (!Classes.hasFields(earlier) || !Classes.hasFields(later))
     return "the old or the new state is no Schema.Struct or Schema.Class"
   // Old handlers create instances of the old classes. A node that restores a snapshot would have those of the new ones.
-  const classes: Array<unknown> = []
-  const nameClass = ({ run }: AST.Declaration) => {
-    if (!classes.includes(run)) classes.push(run)
-    return `Class ${classes.indexOf(run)}`
-  }
+  const nameClass = Classes.makeNamer()
   const toSignature = (state: AnyStruct): Signature.Signature => ({
     ...SchemaSignature.of(
       Record.mapKeys(pick(state.fields, Object.keys(earlier.fields)), (field) => `state.${field}`),
@@ -62,6 +57,17 @@ export const adapt = (before: AnyDefinition, later: State): AnyDefinition => {
     (state: unknown, ...args: Args): A =>
       run(toOldState(state), ...args)
 
+  /**
+   * A handler must not change its state in place, but here it would change only a copy. Passing the change on keeps the effect that it
+   * has in its own version, and in a binary without that version. It also lets the test layers report the mistake.
+   */
+  const passOnMutations = (oldState: Fields, before: Fields, state: Record<string, unknown>): void => {
+    for (const field of oldFields)
+      if (!Object.hasOwn(oldState, field)) {
+        if (Object.hasOwn(before, field)) delete state[field]
+      } else if (!Object.is(oldState[field], before[field])) state[field] = oldState[field]
+  }
+
   const adaptCommand = (command: AnyDefinition["commands"][string], tag: string): typeof command => {
     const { apply, checkOutcome } = Results.prepareHandler(tag, command, earlier)
     return {
@@ -69,7 +75,13 @@ export const adapt = (before: AnyDefinition, later: State): AnyDefinition => {
       ...(command.allow && { allow: onOldState(command.allow) }),
       apply: (state, payload, meta) => {
         const oldState = toOldState(state)
-        const outcome = checkOutcome(oldState, apply(oldState, payload, meta))
+        const before = { ...oldState }
+        let outcome: ReturnType<typeof apply>
+        try {
+          outcome = checkOutcome(oldState, apply(oldState, payload, meta))
+        } finally {
+          passOnMutations(oldState as Fields, before, state as Fields)
+        }
         if (outcome.error !== undefined) return { error: outcome.error }
         // An unchanged state keeps its identity, so that live queries do not run again.
         if (outcome.state === oldState) return { ...outcome, state }

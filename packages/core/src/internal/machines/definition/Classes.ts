@@ -36,3 +36,22 @@ const compileConstructor = memoize(({ ast }: AnyStruct): ((fields: object) => ob
   const decode = Schema.decodeSync(schemaOf(withEncoding(ast, [fromFields])))
   return (fields) => decode(fields) as object
 })
+
+/** How the AST of a class makes an instance from its Struct, also on the type side. `undefined` for any other AST. */
+export const findLink = (ast: AST.AST): AST.Link | undefined => {
+  if (!AST.isDeclaration(ast)) return undefined
+  // Effect marks its classes with this annotation, and has no public function to recognize them.
+  const describe = ast.annotations?.["~constructor"] as DescribeConstructor | undefined
+  return describe?.(ast.typeParameters).link
+}
+
+type DescribeConstructor = (typeParameters: ReadonlyArray<AST.AST>) => { readonly link: AST.Link }
+
+/** Returns a function that gives each class its own name, for signatures that must tell classes with the same fields apart. */
+export const makeNamer = (): ((ast: AST.Declaration) => string) => {
+  const classes: Array<unknown> = []
+  return ({ run }) => {
+    if (!classes.includes(run)) classes.push(run)
+    return `Class ${classes.indexOf(run)}`
+  }
+}

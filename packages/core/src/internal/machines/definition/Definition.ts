@@ -440,6 +440,7 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
      *
      * A command that a version defines again can call `previous(state, payload, meta)`, the handler that it replaces, if the state has
      * at most gained top-level fields. That handler sees only the old fields, and its result keeps the new ones as they were passed.
+     * It also sees only the fields of its own payload. If the payload has changed, the call throws for one that the old Schema refuses.
      */
     readonly apply: (
       state: State,

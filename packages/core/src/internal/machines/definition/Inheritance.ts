@@ -5,6 +5,7 @@ import { cronsKey } from "../model/CronsKey.ts"
 import * as AddedFields from "./AddedFields.ts"
 import { withInstances } from "./ClassPayloads.ts"
 import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
+import * as PreviousPayload from "./PreviousPayload.ts"
 import { synchronous } from "./Results.ts"
 
 type Command = AnyDefinition["commands"][string]
@@ -30,7 +31,11 @@ const joinCrons = (
 /** Passes a command that is defined again the handler that it replaces, as its fourth argument. */
 const withPrevious = (tag: string, command: Command, replaced: Command): Command => {
   const apply = synchronous(`the handler of ${tag}`, command.apply)
-  const previous = synchronous(`the previous handler of ${tag}`, replaced.apply)
+  const applyReplaced = synchronous(`the previous handler of ${tag}`, replaced.apply)
+  // Made at first use, when `checkDefinition` has accepted the Schemas.
+  let convert: ((payload: object) => object) | undefined
+  const previous: Command["apply"] = (state, payload, meta) =>
+    applyReplaced(state, (convert ??= PreviousPayload.makeConverter(tag, replaced, command))(payload), meta)
   return { ...command, apply: (state, payload, meta) => apply(state, payload, meta, previous) }
 }
 
