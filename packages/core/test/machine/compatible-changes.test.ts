@@ -2,6 +2,7 @@
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../src/Caller.ts"
@@ -113,7 +114,8 @@ it.effect("after the switch, the new handlers serve old and new callers", () =>
     assert.deepStrictEqual(yield* Effect.flip(old.Bid({ amount: 1 })), new TooLow({ atLeast: 6 }))
     const unknown = yield* Effect.flip(old.Bid({ amount: 13 }))
     assert.deepNestedInclude(unknown, { "reason._tag": "InvalidReply", outcome: "none" })
-    assert.include(unknown.message, "none of the errors that the method declares")
+    assert.include(unknown.message, "the node's release declares an error that this client does not know")
+    assert.notInclude(unknown.message, "field")
   })
 )
 
@@ -185,8 +187,117 @@ it.each<
     payload: { value: wrap(Schema.Struct(fields as { amount: typeof amount })) }
   }))
   assert.strictEqual(findVersion(history, { value: toValue({ amount: 1 }) }), 0)
+  assert.strictEqual(findVersion(history, { value: toValue({ amount: 1, note: undefined }) }), 0)
   assert.strictEqual(findVersion(history, { value: toValue({ amount: 1, note: "" }) }), 1)
 })
+
+it("a new field that is null is set", () => {
+  const history = [{}, { payload: { note: Schema.optional(Schema.NullOr(Schema.String)) } }]
+  assert.strictEqual(findVersion(history, { note: null }), 1)
+})
+
+const withDefault = Schema.String.pipe(Schema.withDecodingDefaultKey(Effect.succeed("none")))
+const inJson = (fields: Schema.Struct.Fields) => ({ bid: Schema.fromJsonString(Schema.Struct(fields)) })
+const inArray = (fields: Schema.Struct.Fields) => ({ bids: Schema.Array(Schema.Struct(fields)) })
+
+describe.each([
+  ["old", 0],
+  ["new", 1]
+])("before the switch, the %s binary serves calls that set no new field", (_, binary) => {
+  it.effect.each([
+    {
+      change: "a field with a decoding default",
+      payloads: [{ amount }, { amount, note: withDefault }],
+      unset: [{ amount: 1 }, { amount: 1, note: "none" }],
+      set: { amount: 1, note: "" }
+    },
+    {
+      change: "a JSON string with reordered fields",
+      payloads: [inJson({ amount, lot: amount }), inJson({ lot: amount, amount, note })],
+      unset: [{ bid: { amount: 1, lot: 2 } }, { bid: { amount: 1, lot: 2 } }],
+      set: { bid: { amount: 1, lot: 2, note: "" } }
+    },
+    {
+      change: "a nested field that is undefined",
+      payloads: [inArray({ amount }), inArray({ amount, note })],
+      unset: [{ bids: [{ amount: 1 }] }, { bids: [1, 2].map((by) => ({ amount: by, note: undefined })) }],
+      set: { bids: [{ amount: 1, note: "" }] }
+    }
+  ])("$change", ({ payloads, set, unset }) =>
+    Effect.gen(function* () {
+      const commandsWith = (payload: unknown) => ({
+        Bid: { payload: payload as {}, apply: (count: number) => ({ state: count + 1 }) }
+      })
+      const Old = define(name, { state: Schema.Int, initial: 0, commands: commandsWith(payloads[0]) })
+      const New = define(name, { previous: Old, commands: commandsWith(payloads[1]) })
+      const startWith = binary === 0 ? Old : New
+      const cluster = yield* RaftTest.make(New, { size: 1, config: { maxMachineVersion: 0 }, startWith })
+      yield* cluster.remote(Old, "n1").Bid(unset[0])
+      yield* cluster.remote(New, "n1").Bid(unset[1])
+      assert.strictEqual(yield* errorOf(cluster.remote(New, "n1").Bid(set)), "VersionNotActive")
+      assert.strictEqual(yield* cluster.remote(Old, "n1").state(), 2)
+    })
+  )
+})
+
+it.each([29, 30, 31])(
+  "rows with %i fields gain one: the change is compatible if old bytes can be read",
+  (count) => {
+    const names = Array.from({ length: count }, (_, at) => `field${at}`)
+    const fields = Object.fromEntries(names.map((field) => [field, amount]))
+    const row = Object.fromEntries(names.map((field) => [field, 1]))
+    const [before, after] = [fields, { ...fields, note }].map((each) =>
+      Schema.Struct({ bids: Schema.Array(Schema.Struct(each as Record<string, Schema.Codec<unknown>>)) })
+    )
+    const exit = { isError: false, value: { bids: [row, row] } }
+    const bytes = Codecs.ofExit({ success: before! }, Codecs.binary).encode(exit)
+    const read = Result.try(() => Codecs.ofExit({ success: after! }, Codecs.binary).decode(bytes))
+    const isReadable = Result.isSuccess(read)
+    assert.strictEqual(isReadable, count !== 30)
+    assert.strictEqual(
+      findVersion([{ payload: before! }, { payload: after! }], exit.value),
+      isReadable ? 0 : 1
+    )
+    assert.strictEqual(findVersion([{ success: before! }, { success: after! }], {}), isReadable ? 0 : 1)
+    assert.strictEqual(Variants.hasCompatibleSuccess({ success: before! }, { success: after! }), isReadable)
+  }
+)
+
+const Defect = Schema.Defect()
+type Errors = ReadonlyArray<Schema.Codec<unknown, unknown>>
+
+it.each<readonly [string, version: number, before: Errors, after: Errors]>([
+  ["a Defect before a tagged error", 1, [Banned], [Defect, Banned]],
+  ["a string beside any value", 1, [Schema.Unknown], [Schema.Unknown, Schema.String]],
+  ["a Struct with a field of a tagged error", 1, [TooLow], [Schema.Struct({ atLeast: amount }), TooLow]],
+  [
+    "a tagged error beside a Record",
+    1,
+    [Schema.Record(Schema.String, Schema.String)],
+    [Banned, Schema.Record(Schema.String, Schema.String)]
+  ],
+  ["another encoding of a number", 1, [amount], [Schema.FiniteFromString, amount]],
+  [
+    "a string beside a number in a string",
+    1,
+    [Schema.FiniteFromString],
+    [Schema.String, Schema.FiniteFromString]
+  ],
+  ["overlapping errors in another order", 1, [Banned, Defect], [Defect, Banned]],
+  ["the same overlapping errors", 0, [Banned, Defect], [Banned, Defect]],
+  ["tagged errors in another order", 0, [Banned, TooLow], [TooLow, Banned]],
+  ["an error that is listed twice", 0, [Banned], [Banned, Schema.Union([TooLow, Banned])]],
+  ["a tagged error beside a string", 0, [Schema.String], [Banned, Schema.String]],
+  ["a tagged error beside a Struct", 0, [Schema.Struct({ amount })], [Banned, Schema.Struct({ amount })]]
+])("with %s, a method needs version %i", (_, version, before, after) =>
+  assert.strictEqual(
+    findVersion(
+      [before, after].map((errors) => ({ error: Schema.Union(errors) })),
+      {}
+    ),
+    version
+  )
+)
 
 const codec = { encode: () => new Uint8Array(), decode: () => ({}) }
 const success = Schema.Struct({ amount })

@@ -29,6 +29,7 @@ import { evaluatedMarker, type Exit, type Tagged } from "../model/Handler.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"
 import * as Classes from "./Classes.ts"
 import type { PlainSchema } from "./Definition.ts"
+import * as JsonFormat from "./JsonFormat.ts"
 import * as PayloadLimits from "./PayloadLimits.ts"
 import { schemaOf } from "../state/StateShape.ts"
 import * as Varints from "./Varints.ts"
@@ -87,6 +88,9 @@ export const binary: Format = { ofPayload, ofBorrowedValue, ofError }
 const notBytes = (part: string, value: unknown) =>
   new Error(`codecs.${part}.encode returned ${describe(value)}. Return a Uint8Array`)
 
+/** The binary format has only a hash of the error's tag, so the message cannot name it. */
+const unknownError = "the node's release declares an error that this client does not know"
+
 const denial = BinaryCodec.fromSchema(AccessDenied)
 const quotaExceeded = BinaryCodec.fromSchema(QuotaExceeded)
 const keyError = BinaryCodec.fromSchema(Schema.Union([IdempotencyKeyReused, Overloaded, CommandFailed]))
@@ -124,11 +128,11 @@ export const ofExit = (schemas: AnySchemas, format: Format): BinaryCodec.BinaryC
       if (bytes[0] === 4) return { isError: true, value: fromReason(keyError.decode(bytes.subarray(1))) }
       const body = mayReturnViews ? bytes.slice(1) : bytes.subarray(1)
       if (bytes[0] !== 1) return { isError: false, value: success.decode(body) }
-      if (error === noValue) throw new Error("it is an error, but the method declares none")
+      if (error === noValue) throw new Error(unknownError)
       try {
         return { isError: true, value: error.decode(body) }
       } catch (cause) {
-        throw new Error(`it is none of the errors that the method declares (${messageOf(cause)})`, { cause })
+        throw new Error(`${unknownError} (the decoder says: ${messageOf(cause)})`, { cause })
       }
     }
   }
@@ -275,20 +279,24 @@ const namesById = memoize(
 )
 
 /**
- * Returns a test whether the Schemas `before` keep all of a call that `codec` encodes. Their codec skips the fields that it does not
- * know, at any depth, so such a field is missing when it encodes the payload again.
+ * Returns a test whether a call means the same to the Schemas `later` after it has passed through the codec of `earlier`. That codec
+ * skips the fields that it does not know, at any depth. So each new field must be absent, `undefined`, or have its decoding default.
  */
-const makeIsKept = (before: AnySchemas, codec: BinaryCodec.BinaryCodec<object>, format: Format) => {
-  const schema = payloadOf(before)
-  const { decode, encode } = format.ofPayload(schema)
+const makeIsKept = (earlier: AnySchemas, later: AnySchemas, format: Format) => {
+  const old = format.ofPayload(payloadOf(earlier))
+  const { decode, encode } = format.ofPayload(payloadOf(later))
+  const json = JsonFormat.lenient.ofPayload(payloadOf(later))
   return (call: Tagged): boolean => {
-    // A new field that is `undefined` is not set.
-    const fields = Object.entries(call).filter(
-      ([field, value]) => value !== undefined || Object.hasOwn(schema.fields, field)
-    )
-    const bytes = codec.encode(Object.fromEntries(fields)).slice()
-    const kept = Result.try(() => encode(decode(bytes)))
-    return Result.isSuccess(kept) && Bytes.Equivalence(kept.success, bytes)
+    const bytes = encode(call).slice()
+    const isKept = Result.try(() => {
+      const kept = decode(old.encode(old.decode(bytes)).slice())
+      // Unlike the binary format, JSON leaves out an optional field that is `undefined`.
+      return (
+        Bytes.Equivalence(encode(kept), bytes) ||
+        Bytes.Equivalence(json.encode(kept).slice(), json.encode(decode(bytes)))
+      )
+    })
+    return Result.isSuccess(isKept) && isKept.success
   }
 }
 
@@ -316,7 +324,7 @@ export const ofMethods = (
       additions: additions.map(({ before, version }) => ({
         since: version,
         header: headerOf(name, version),
-        isKeptBefore: makeIsKept(before, codec, format)
+        isKeptBefore: makeIsKept(before, schemas, format)
       }))
     }
   })

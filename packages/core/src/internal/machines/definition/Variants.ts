@@ -9,6 +9,7 @@ import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as Signature from "../../raft/model/Signature.ts"
 import { isBareAnswer, payloadOf } from "./Codecs.ts"
+import * as ErrorOverlap from "./ErrorOverlap.ts"
 import type { AnySchemas, MethodKind, Variant, Variants } from "./Machine.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import { schemaOf } from "../state/StateShape.ts"
@@ -100,12 +101,23 @@ const isCompatible = (kind: MethodKind, earlier: AnySchemas, later: AnySchemas):
   )
 }
 
-/** Each error is encoded with its own tag (`Codecs.binary`), so the other members of its union do not matter. */
+/**
+ * Each error is encoded with its own tag (`Codecs.binary`), so only those members of its union matter that may match it. They
+ * include its own Schema, and must stay the same, in the same order.
+ */
 const keepsErrors = (earlier: AnySchemas, later: AnySchemas): boolean => {
-  const listErrors = ({ error }: AnySchemas) =>
-    listMembers((error ?? Schema.Union([])).ast).map((ast) => SchemaSignature.of({ error: schemaOf(ast) }))
-  const errors = listErrors(later)
-  return listErrors(earlier).every((before) => errors.some((after) => onlyGainsOptionalFields(before, after)))
+  const listErrors = ({ error }: AnySchemas) => [...new Set(listMembers((error ?? Schema.Union([])).ast))]
+  return listErrors(earlier).every((error) => {
+    const listMatching = (schemas: AnySchemas) =>
+      listErrors(schemas)
+        .filter((other) => ErrorOverlap.mayTake(other, error))
+        .map((ast) => SchemaSignature.of({ error: schemaOf(ast) }))
+    const before = listMatching(earlier)
+    const after = listMatching(later)
+    return (
+      before.length === after.length && before.every((each, at) => onlyGainsOptionalFields(each, after[at]!))
+    )
+  })
 }
 
 const listMembers = (ast: AST.AST): ReadonlyArray<AST.AST> =>
@@ -122,12 +134,33 @@ const findOtherChange = (before: Signature.Signature, after: Signature.Signature
   const isAdded = (path: string) =>
     added.some((field) => path.startsWith(field) && /^($|[.[(])/.test(path.slice(field.length)))
   const kept = Object.entries(after).filter(([path]) => path in before || !isAdded(path))
-  return Signature.difference(before, Object.fromEntries(kept))?.path
+  return Signature.difference(before, Object.fromEntries(kept))?.path ?? findRowChange(before, after)
 }
+
+/** `SchemaBinary` writes the Structs of an array in one way up to this number of fields, and in another way above it. */
+const maxRowFields = 30
+
+/** The path of a Struct whose number of fields crosses that limit. Any Struct counts, because a recursive one may be in an array. */
+const findRowChange = (before: Signature.Signature, after: Signature.Signature): string | undefined => {
+  const [oldCounts, newCounts] = [countFields(before), countFields(after)]
+  const isWide = (count = 0) => count > maxRowFields
+  return Object.keys(before).find(
+    (path) => path in after && isWide(oldCounts.get(path)) !== isWide(newCounts.get(path))
+  )
+}
+
+const countFields = (signature: Signature.Signature): ReadonlyMap<string | undefined, number> => {
+  const counts = new Map<string | undefined, number>()
+  for (const parent of Object.keys(signature).map(parentOf)) counts.set(parent, (counts.get(parent) ?? 0) + 1)
+  return counts
+}
+
+/** The path of the Struct that has this field; `undefined` if the path names no field. */
+const parentOf = (path: string): string | undefined => /^(.*)\.[^.[(]*$/.exec(path)?.[1]
 
 /** Whether the bytes may lack this field. In a Struct with a Record, they may already have its name as a key. */
 const isOptionalField = (signature: Signature.Signature, path: string): boolean => {
-  const parent = /^(.*)\.[^.[(]*$/.exec(path)?.[1]
+  const parent = parentOf(path)
   const encodedType = signature[path]!.split("encoded as ").at(-1)!
   return (
     parent !== undefined &&
@@ -148,7 +181,10 @@ export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): bo
   if (earlier.success === undefined) return true
   const before = toSuccessSignature(earlier)
   const after = toSuccessSignature(later)
-  return Object.entries(before).every(
-    ([path, type]) => (after[path] ?? (type.startsWith("optional") ? type : "")) === type
+  return (
+    findRowChange(before, after) === undefined &&
+    Object.entries(before).every(
+      ([path, type]) => (after[path] ?? (type.startsWith("optional") ? type : "")) === type
+    )
   )
 }

@@ -84,8 +84,9 @@ export class InvalidReply extends Schema.TaggedError<InvalidReply>()("InvalidRep
   detail: Schema.String
 }) {
   override get message() {
-    const what = this.isApplied ? "took effect, but its reply" : "had no effect, and its error"
-    return `The command ${this.command} ${what} does not match this caller's Schema: ${this.detail}. Run the same release on the caller as on the leader. When you add a field to a reply, keep it optional for one release`
+    if (!this.isApplied)
+      return `The command ${this.command} failed and had no effect: ${this.detail}. Run the same release on the caller as on the leader`
+    return `The command ${this.command} took effect, but its reply does not match this caller's Schema: ${this.detail}. Run the same release on the caller as on the leader. When you add a field to a reply, keep it optional for one release`
   }
 
   get outcome(): Outcome {
