@@ -6,7 +6,13 @@ import * as SqlMachine from "../src/SqlMachine.ts"
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY)"],
-  commands: { Add: { apply: (sql) => void sql.run`INSERT INTO notes DEFAULT VALUES` } },
+  commands: {
+    Add: {
+      apply: (sql) => {
+        sql.run`INSERT INTO notes DEFAULT VALUES`
+      }
+    }
+  },
   queries: { Count: { success: Schema.Int, read: (sql) => sql.all`SELECT id FROM notes`.length } }
 }) {}
 

@@ -22,7 +22,6 @@ import type { EntryId } from "../model/LogEntry.ts"
 import type { Membership, MembershipChange, MembershipRejection } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
-import type { Reachability } from "../peers/Reachability.ts"
 import type { Term } from "../model/Term.ts"
 
 export interface AdminCalls {
@@ -45,7 +44,10 @@ export interface Options {
   readonly endpoint: Endpoint
   /** The peers whose handshakes fail. */
   readonly refusals: () => Refusals
-  readonly reachability: Pick<Reachability, "hasQuorum" | "isConnected">
+  readonly reachability: {
+    readonly hasQuorum: () => boolean
+    readonly isConnected: (peer: NodeId) => boolean
+  }
 }
 
 export const make = (options: Options): AdminCalls => {
