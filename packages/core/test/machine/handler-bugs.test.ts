@@ -131,3 +131,22 @@ it.effect("a job that dies is logged with its stack trace and the escaped text",
     expect(place).toMatch(frame)
   })
 )
+
+it.effect("a client's request that cannot be decoded is logged without a stack trace", () => {
+  const entries: Array<string> = []
+  return Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Till)
+    yield* cluster.client(Till).state()
+    const { clientService } = cluster.node(cluster.nodeIds[0]!)
+    const query = Uint8Array.of(1, 2)
+    const request = RemoteStreams.request.encode({ _tag: "Answers", query })
+    clientService.accept({ machineName: Till.key, answer: () => {} }).take([
+      { _tag: "Query", id: 1, consistency: "stale", query },
+      { _tag: "Subscribe", id: 2, creditBytes: 1000, request },
+      { _tag: "Subscribe", id: 3, creditBytes: 1000, request: query }
+    ])
+    yield* cluster.advance("1 second")
+    const logged = entries.filter((entry) => entry.includes("A client's call"))
+    expect(logged).toEqual(Array(3).fill(expect.not.stringContaining("\n")))
+  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void entries.push(String(message)))])))
+})

@@ -172,6 +172,6 @@ describe("when a connection breaks during a transfer", () => {
     expect(node.proposes("a").actionsOf("ProposalsAppended")).toHaveLength(1)
   })
 
-  it("the transfer goes on if it was that of another peer", () =>
+  it("the transfer continues if it was that of another peer", () =>
     expect(loses("n2").actionsOf("TransferAbandoned")).toEqual([]))
 })

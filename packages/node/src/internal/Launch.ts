@@ -6,7 +6,7 @@ import { IncompatibleSchema, RaftError } from "@effect-raft/core/RaftError"
 import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
-import { isStopReason } from "@effect-raft/core/unstable"
+import { ErrorText, isStopReason } from "@effect-raft/core/unstable"
 import * as Config from "effect/Config"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
@@ -55,7 +55,7 @@ export const handOver = <A, E>(
 /** `runMain` prints an error with its stack. For a wrong option, binary, directory or port, that would only show the library's checks. */
 export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
   Effect.sync(() => {
-    if (error instanceof Config.ConfigError) return dropStack(error.cause)
+    if (error instanceof Config.ConfigError) ErrorText.withoutStack(error.cause)
     if (!(error instanceof Error)) return
     const reason = error instanceof RaftError ? error.reason : error
     if (
@@ -66,12 +66,8 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
       // An unknown outcome means a bug in a handler or in the library, whose stack helps.
       (isStopReason(reason) && reason.outcome === "none")
     )
-      dropStack(error)
+      ErrorText.withoutStack(error)
   })
-
-const dropStack = (error: Error): void => {
-  error.stack = `${error.name}: ${error.message}`
-}
 
 /**
  * Runs after an interruption, when the layers are released. Fails if the node has failed meanwhile.

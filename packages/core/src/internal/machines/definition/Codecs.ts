@@ -12,6 +12,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import { withoutStack } from "../../raft/model/ErrorText.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import {
   AccessDenied,
@@ -373,7 +374,14 @@ export const ofMethods = (
       body.set(payload, header.byteLength)
       return caller === undefined ? body : Envelope.encode({ caller, body })
     },
-    decode: (bytes) => decodeBody(kind === "command" ? Envelope.parse(bytes) : { body: bytes }),
+    decode: (bytes) => {
+      if (kind === "command") return decodeBody(Envelope.parse(bytes))
+      try {
+        return decodeBody({ body: bytes })
+      } catch (cause) {
+        throw kind === "job" ? cause : withoutStack(cause)
+      }
+    },
     decodeBody,
     findFirstVersion: (call) => selectVersion(byTag.get(call._tag)!, call).since
   }

@@ -12,6 +12,7 @@ import * as Hex from "effect/encoding/Hex"
 import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Result from "effect/Result"
+import { withoutStack } from "../../raft/model/ErrorText.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import type { Subscription, Tagged } from "../model/Handler.ts"
 import * as Authorization from "../definition/Authorization.ts"
@@ -174,7 +175,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     const asked = machine.query.decode(query)
     // The request for a subscription does not carry the role of its caller.
     if (isBuiltIn(asked._tag))
-      throw new Error(`${asked._tag} cannot be a live query; call it as an ordinary query`)
+      throw withoutStack(new Error(`${asked._tag} cannot be a live query; call it as an ordinary query`))
     const key = Hex.encode(query)
     const callerKey = JSON.stringify([key, caller?.kind, caller?.id, caller?.via])
     const admit = (at: StateAt<unknown>) => Authorization.admitOrThrow(machine, at, caller, asked)

@@ -3,6 +3,7 @@
  * to any node.
  */
 import * as Schema from "effect/Schema"
+import { withoutStack } from "../../raft/model/ErrorText.ts"
 import type { Tagged } from "../model/Handler.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import * as Varints from "../definition/Varints.ts"
@@ -21,7 +22,13 @@ const requestCodec = BinaryCodec.fromSchema(Schema.Union([StateRequest, AnswersR
 
 export const request: typeof requestCodec = {
   encode: requestCodec.encode,
-  decode: (bytes) => Varints.decodeBounded(requestCodec.decode, bytes)
+  decode: (bytes) => {
+    try {
+      return Varints.decodeBounded(requestCodec.decode, bytes)
+    } catch (cause) {
+      throw withoutStack(cause)
+    }
+  }
 }
 
 /** The request that subscribes to a stream of a machine's definition. */

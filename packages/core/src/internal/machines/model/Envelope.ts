@@ -41,6 +41,7 @@
  * | … | the key in ASCII |
  */
 import { memoize } from "effect/Function"
+import { withoutStack } from "../../raft/model/ErrorText.ts"
 import { maxIdBytes } from "../../../Caller.ts"
 import { ByteSlab } from "../../raft/model/ByteSlab.ts"
 import type { IdempotencyKey } from "./IdempotencyKey.ts"
@@ -255,8 +256,8 @@ const fromNumbers = (_tag: SessionHeader["_tag"], numbers: ReadonlyArray<number>
 const readCaller = (bytes: Uint8Array): { readonly caller: Sender; readonly rest: Uint8Array } => {
   const field = (bytes[4] ?? 0) | ((bytes[5] ?? 0) << 8)
   const end = idStart + (field % reserveFlag)
-  if (end > bytes.byteLength) throw new Error("the id of the caller is cut off")
-  if (end > idStart + maxIdBytes) throw new Error(idTooLong)
+  if (end > bytes.byteLength) throw withoutStack(new Error("the id of the caller is cut off"))
+  if (end > idStart + maxIdBytes) throw withoutStack(new Error(idTooLong))
   const id = end === idStart ? null : decoder.decode(bytes.subarray(idStart, end))
   const rest = bytes.subarray(end)
   if (field >= webFlag) return { caller: { kind: "web", id }, rest }
@@ -265,7 +266,7 @@ const readCaller = (bytes: Uint8Array): { readonly caller: Sender; readonly rest
 
 const readKey = (bytes: Uint8Array): { readonly key: IdempotencyKey; readonly rest: Uint8Array } => {
   const end = keyStart + (bytes[4] ?? 0)
-  if (end > bytes.byteLength) throw new Error("the idempotency key is cut off")
+  if (end > bytes.byteLength) throw withoutStack(new Error("the idempotency key is cut off"))
   const digest = viewOf(bytes).getFloat64(digestStart, true)
   return { key: { key: decoder.decode(bytes.subarray(keyStart, end)), digest }, rest: bytes.subarray(end) }
 }

@@ -16,6 +16,12 @@ export const listFrames = (thrown: unknown): ReadonlyArray<string> => {
   return lines.filter((line) => line.startsWith("    at "))
 }
 
+/** For a caller's mistake, such as bytes that are no request. Its stack trace would show only the library's checks. */
+export const withoutStack = <E>(error: E): E => {
+  if (error instanceof Error) error.stack = `${error.name}: ${error.message}`
+  return error
+}
+
 /** The escaped `message` on one line, and below it the stack trace of `cause`, if that has one. */
 export const format = ({ cause, message }: { readonly message: string; readonly cause?: unknown }): string =>
   [message, ...listFrames(cause)].map(escape).join("\n")

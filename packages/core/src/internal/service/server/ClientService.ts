@@ -14,6 +14,7 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
+import { withoutStack } from "../../raft/model/ErrorText.ts"
 import { invalidQuery } from "../../machines/sessions/Channel.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import {
@@ -528,7 +529,7 @@ const evaluate = (
 ): Uint8Array => {
   const { body: query, caller: named } = Envelope.parse(bytes)
   const sender = ClientGuard.findSender(client, named)
-  if (sender === undefined) throw new Error(ClientGuard.onlyWebUsers)
+  if (sender === undefined) throw withoutStack(new Error(ClientGuard.onlyWebUsers))
   const caller = sender === client ? checked : sender
   const mismatch = machine.api && releases.checkExact(machine, "query", query)
   if (mismatch !== undefined) throw mismatch
