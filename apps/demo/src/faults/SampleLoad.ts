@@ -35,12 +35,14 @@ export const make = Effect.fnUntraced(function* (cluster: Cluster) {
   const start = Effect.fnUntraced(function* (authorization: string | undefined) {
     const nodes = {
       endpoints: cluster.members.map(({ plan }) => plan.url),
-      timeoutMillis,
       user: authorization === undefined ? undefined : { authorization }
     }
-    // The page shows why the first write fails, for example for lack of a permission.
+    // The page shows why the first write fails, for example for lack of a permission. It has the usual timeout, because it is not repeated.
     yield* Store.run(nodes, put(keys[0], 0))
-    yield* Store.run(nodes, Effect.forEach(keys, keepWriting, { concurrency: "unbounded" })).pipe(
+    yield* Store.run(
+      { ...nodes, timeoutMillis },
+      Effect.forEach(keys, keepWriting, { concurrency: "unbounded" })
+    ).pipe(
       Effect.catch((error) => Effect.logWarning(`The sample load has stopped: ${error.message}`)),
       Effect.annotateLogs({ fiber: "sample load" }),
       FiberHandle.run(clients)
