@@ -24,6 +24,7 @@ const published: typeof fetch = (input) => {
     clusterId: null,
     groupId: "default",
     machines: [],
+    peers: [],
     releases: [
       { nodeId: "n1", apiHash: "0000aaaa", label: null },
       { nodeId: "n2", apiHash: "0000bbbb", label: "v2" }

@@ -24,7 +24,7 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
     Increment: { success: Schema.Int, apply: (total) => ({ state: total + 1, success: total + 1 }) },
     IncrementLater: {
       apply: (total, _, meta) => {
-        meta.schedule("Increment", {}, { after: "1 minute" })
+        meta.schedule("Increment", {}, { after: "2 seconds" })
         return { state: total }
       }
     },
@@ -292,7 +292,7 @@ describe("when adjust returns, a subscriber has seen what a timer has changed", 
     yield* Effect.forkScoped(Stream.runForEach(counter.Total.changes(), record))
     yield* TestClock.adjust("1 second")
     yield* counter.IncrementLater()
-    yield* TestClock.adjust("1 minute")
+    yield* TestClock.adjust("2 seconds")
     assert.deepStrictEqual(seen, [0, 1])
   })
 

@@ -24,6 +24,7 @@ describe("the node", () => {
             logAheadSeconds: 0
           },
           nodeId: "n1",
+          peers: [],
           role: "Leader",
           term: 1,
           leader: "n1",
