@@ -1,4 +1,4 @@
-# The `effect-raft` command on Debian. docs/guides/containers.md has the commands that make build/ and this image.
+# The `effect-raft` command on Debian. docs/guides/store/docker.md has the commands that make build/ and this image.
 ARG BASE=debian:trixie-slim
 FROM $BASE
 RUN apt-get update \

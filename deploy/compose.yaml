@@ -1,5 +1,5 @@
 # Three nodes on this machine, to try the image out. They talk in plain text, in a network of their own.
-# For nodes on several machines, see docs/guides/containers.md.
+# For nodes on several machines, see docs/guides/store/docker.md.
 name: effect-raft
 
 x-node: &node

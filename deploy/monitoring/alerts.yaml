@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. Each cluster is a scrape job of its own, and its name begins with `effect-raft`.
-# docs/guides/monitoring.md says what to do. Their tests: promtool test rules alerts.test.yaml
+# docs/guides/operate/monitoring.md says what to do. Their tests: promtool test rules alerts.test.yaml
 groups:
   - name: effect-raft
     rules:

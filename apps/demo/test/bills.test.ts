@@ -1,4 +1,4 @@
-/** The bills of docs/guides/cluster.md, in one process without a cluster. */
+/** The bills of docs/guides/workflows/run-workflows.md, in one process without a cluster. */
 import { assert, it } from "@effect/vitest"
 import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
 import * as TestRunner from "effect/cluster/TestRunner"

@@ -34,8 +34,8 @@ scenario(
   () =>
     Effect.gen(function* () {
       const { directory, localized, paste } = yield* Shell.open(["cluster/node.ts"])
-      const guide = yield* Shell.page("docs/guides/cluster.md")
-      yield* paste(`${blocksOf("docs/guides/tls.md")[0]!.code}issue node n4 IP:10.0.0.4`)
+      const guide = yield* Shell.page("docs/guides/workflows/run-workflows.md")
+      yield* paste(`${blocksOf("docs/guides/operate/tls.md")[0]!.code}issue node n4 IP:10.0.0.4`)
       const first = guide.next()
       const { started } = yield* paste(["n1", "n2", "n3"].map((id) => first.replace("n1", id)).join(""))
       yield* Effect.raceAll(started.map(({ waitForOutput }) => waitForOutput(/to ann: report \d+: 42 sold/)))
@@ -54,7 +54,7 @@ scenario(
       )
       expect(runners.length).toBeGreaterThan(0)
 
-      const operating = yield* Shell.page("docs/guides/operating-workflows.md")
+      const operating = yield* Shell.page("docs/guides/workflows/operate-workflows.md")
       yield* findAndRetry(operating.next)
 
       yield* Shell.kill(started.slice(0, 1))

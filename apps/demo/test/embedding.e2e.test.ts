@@ -1,4 +1,4 @@
-/** The programs of docs/guides/embedding.md, each as a cluster of one node. */
+/** The programs of docs/guides/machines/embedding.md, each as a cluster of one node. */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"

@@ -1,4 +1,4 @@
-/** The examples of docs/guides/errors.md. */
+/** The examples of docs/guides/web/handle-errors.md. */
 import { RaftError } from "@effect-raft/core"
 import { assert, it } from "@effect/vitest"
 import { Effect, Fiber } from "effect"

@@ -18,7 +18,7 @@ Command.scenario("one command starts a process for each group and node, and the 
     // Six processes instead of nine, because each start takes seconds of CPU time.
     const votes = NodePath.join(directory, "Votes.ts")
     NodeFs.writeFileSync(votes, NodeFs.readFileSync(votes, "utf8").replace("count: 3", "count: 2"))
-    const guide = yield* Shell.page("docs/guides/groups.md")
+    const guide = yield* Shell.page("docs/guides/machines/sharding.md")
     yield* paste(guide.next().replace("apps/demo/examples/groups/", ""))
     for (const n of [1, 2]) yield* untilReady(n)
     const client = yield* start("client.ts")

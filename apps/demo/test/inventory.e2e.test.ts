@@ -24,7 +24,7 @@ Command.scenario(
       expect(yield* outputOf("member", "list")).toMatch(/n1[^]*n2[^]*n3/)
       expect((yield* Http.request("GET", `${url(2)}/`)).text).toContain("<title>")
 
-      const guide = yield* Shell.page("docs/guides/correcting-rows.md")
+      const guide = yield* Shell.page("docs/guides/sql/correcting-rows.md")
       const read = (yield* paste(guide.next())).output
       expect(read).toContain("CREATE TABLE stock")
       expect(read).toMatch(/customer +orders\nn1 +\d/)

@@ -1,4 +1,4 @@
-/** Follows docs/guides/one-server.md with the template. The three servers share a directory, and so does the archive. */
+/** Follows docs/guides/operate/one-server.md with the template. The three servers share a directory, and so does the archive. */
 import * as NodeFs from "node:fs"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -7,12 +7,12 @@ import * as Http from "./Http.ts"
 import * as Shell from "./Shell.ts"
 import { blocksOf, root } from "./ShellBlocks.ts"
 
-const guide = NodeFs.readFileSync(`${root}/docs/guides/one-server.md`, "utf8")
+const guide = NodeFs.readFileSync(`${root}/docs/guides/operate/one-server.md`, "utf8")
 const blockOf = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
 
 Command.scenario("the template starts on one server, and grows to three without a failed request", () =>
   Effect.gen(function* () {
-    const page = yield* Shell.page("docs/guides/one-server.md")
+    const page = yield* Shell.page("docs/guides/operate/one-server.md")
     const { directory, localized, paste } = yield* Shell.open([], [`${root}/node_modules/.bin`])
     // `localized` moves the ports from 7000 on to free ones.
     const web = (n: number) => localized(`http://10.0.0.${n}:7301`)
@@ -22,7 +22,7 @@ Command.scenario("the template starts on one server, and grows to three without 
 
     NodeFs.cpSync(`${root}/apps/demo/examples/shop`, directory, { recursive: true })
     yield* paste(`export NODE_ENV=production\n${page.next()}`)
-    yield* paste(blocksOf("docs/guides/tls.md")[0]!.code)
+    yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
     const settings = blockOf("ini").replace("3000", "7301").replace(/s3:.*/, "file:archive")
     writeSettings(settings)
 

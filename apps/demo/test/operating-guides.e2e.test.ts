@@ -25,7 +25,7 @@ const withOthers = (block: string) =>
 /** Sets up a cluster with TLS, and replaces its n1 as the next two blocks of the guide say. */
 const replaceDeadNode = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
   const { paste } = yield* Shell.open()
-  const tls = yield* Shell.page("docs/guides/tls.md")
+  const tls = yield* Shell.page("docs/guides/operate/tls.md")
   yield* paste(`${tls.next()}issue node n4 IP:10.0.0.4`)
   const { output, started } = yield* paste(withOthers(tls.next()))
   expect(output).toMatch(/value$/)
@@ -35,7 +35,7 @@ const replaceDeadNode = Effect.fnUntraced(function* (guide: { readonly next: () 
 }, Effect.scoped)
 
 const loseAllMachines = Effect.fnUntraced(function* (backups: { readonly next: () => string }) {
-  const guide = yield* Shell.page("docs/guides/restore.md")
+  const guide = yield* Shell.page("docs/guides/operate/restore.md")
   const { paste, untilReady, url } = yield* Shell.open()
   const serve = `effect-raft serve ${Shell.singleNode} --archive file:archive --archive-retention 30`
   const { started } = yield* paste(serve)
@@ -67,7 +67,7 @@ class LaterShop extends SqlMachine.Service<LaterShop>()("test/Shop", {
 }) {}
 
 const bringRowsBackAndDevelop = Effect.gen(function* () {
-  const guide = yield* Shell.page("docs/guides/undo-delete.md")
+  const guide = yield* Shell.page("docs/guides/operate/undo-delete.md")
   const { address, directory, paste, untilReady, url } = yield* Shell.open()
   const http = address(101)
   const options = {
@@ -108,7 +108,7 @@ const bringRowsBackAndDevelop = Effect.gen(function* () {
     yield* paste("effect-raft backup monday.backup")
   }).pipe(Effect.provide(NodeRaft.layer(LaterShop, options)))
 
-  const restore = (yield* Shell.page("docs/guides/develop-with-a-backup.md")).next()
+  const restore = (yield* Shell.page("docs/guides/sql/develop-with-a-backup.md")).next()
   const dev = NodeRaft.layerDev(LaterShop, { directory: `${directory}/.effect-raft-dev`, http })
   yield* paste(restore)
   yield* Effect.provide(write("DELETE FROM orders"), dev)
@@ -122,10 +122,10 @@ const bringRowsBackAndDevelop = Effect.gen(function* () {
 scenario("a reader starts a cluster, changes its members, recovers it and restores a backup", () =>
   Effect.gen(function* () {
     const { paste, untilReady } = yield* Shell.open()
-    const guide = yield* Shell.page("docs/guides/operating.md")
-    const members = yield* Shell.page("docs/guides/members.md")
-    const repairs = yield* Shell.page("docs/guides/repair.md")
-    const backups = yield* Shell.page("docs/guides/backup.md")
+    const guide = yield* Shell.page("docs/guides/operate/run-a-cluster.md")
+    const members = yield* Shell.page("docs/guides/operate/members.md")
+    const repairs = yield* Shell.page("docs/guides/operate/repair.md")
+    const backups = yield* Shell.page("docs/guides/operate/backup.md")
 
     const founded = yield* paste(withOthers(guide.next()))
     const [n2, n3, n1] = founded.started

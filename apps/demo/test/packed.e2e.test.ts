@@ -105,7 +105,9 @@ scenario(
       }
 
       expect(brokenLinks(modules)).toEqual([])
-      expect(NodeFs.readdirSync(NodePath.join(modules, "effect-raft/docs/guides"))).toContain("operating.md")
+      expect(NodeFs.readdirSync(NodePath.join(modules, "effect-raft/docs/guides/operate"))).toContain(
+        "run-a-cluster.md"
+      )
 
       // The programs use ports from 7001 on, which may be taken here.
       const base = yield* Effect.orDie(

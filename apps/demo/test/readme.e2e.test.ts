@@ -23,7 +23,8 @@ const readmes = globSync(
   [
     "README.md",
     "packages/*/README.md",
-    "docs/guides/{cluster,groups,recipes,sqlite,state-machine,testing,transport}.md"
+    "docs/tutorials/write-a-state-machine.md",
+    "docs/guides/*/{run-workflows,sharding,recipes,write-a-sql-machine,testing,write-a-transport}.md"
   ],
   {
     cwd: root

@@ -1,4 +1,4 @@
-/** The programs of docs/guides/recipes.md as three processes, whose leader is killed or suspended. */
+/** The programs of docs/guides/machines/recipes.md as three processes, whose leader is killed or suspended. */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as Context from "effect/Context"

@@ -32,7 +32,7 @@ import * as Serving from "./Serving.ts"
 const seed = Number(process.env["SEED"] ?? 1)
 const rounds = scaled(24)
 
-/** docs/guides/containers.md: three times the data, and 512 MiB. */
+/** docs/guides/store/docker.md: three times the data, and 512 MiB. */
 const maxRssBytes = 3 * Extremes.maxDataBytes + 512 * 1024 * 1024
 
 const Usage = Schema.fromJsonString(

@@ -34,7 +34,7 @@ Command.scenario("the seats as layers, on one process, on three, and restored fr
     )
     const nodes = yield* startAll
     expect(yield* outputOf("client.ts", "a1", "ann")).toContain("a1 is sold to ann")
-    const tutorial = yield* Shell.page("docs/guides/state-machine.md")
+    const tutorial = yield* Shell.page("docs/tutorials/write-a-state-machine.md")
     expect((yield* paste(tutorial.next())).output).toMatch(/n1 +voter[^]*seats\.backup/)
 
     yield* Shell.kill(nodes)

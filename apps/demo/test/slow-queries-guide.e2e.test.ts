@@ -28,7 +28,7 @@ scenario(
   () =>
     Effect.gen(function* () {
       const { address, directory, paste, url } = yield* Shell.open()
-      const guide = yield* Shell.page("docs/guides/finding-slow-queries.md")
+      const guide = yield* Shell.page("docs/guides/sql/finding-slow-queries.md")
       const node = yield* Layer.build(
         NodeRaft.layerDev(Blog, { directory: `${directory}/dev`, http: address(101) })
       )

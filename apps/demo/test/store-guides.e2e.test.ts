@@ -16,7 +16,7 @@ scenario("a reader starts the store, and uses its keys and locks", () =>
 
     const script = "#!/bin/sh\necho token $EFFECT_RAFT_FENCING_TOKEN\n"
     NodeFs.writeFileSync(NodePath.join(directory, "deploy.sh"), script, { mode: 0o755 })
-    const locks = yield* Shell.page("docs/guides/locks.md")
+    const locks = yield* Shell.page("docs/guides/store/locks.md")
     expect((yield* paste(locks.next())).output).toMatch(/^token \d+$/m)
   })
 )
@@ -24,7 +24,7 @@ scenario("a reader starts the store, and uses its keys and locks", () =>
 scenario("a reader starts five nodes, follows the dashboard's events and kills a node", () =>
   Effect.gen(function* () {
     const { paste, untilReady } = yield* Shell.open()
-    const guide = yield* Shell.page("docs/guides/learn.md")
+    const guide = yield* Shell.page("docs/tutorials/see-raft-work.md")
     const up = (yield* paste(guide.next())).started[0]!
     yield* Effect.forEach([1, 2, 3, 4, 5], untilReady)
     const events = (yield* paste(guide.next())).started[0]!

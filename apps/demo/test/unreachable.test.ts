@@ -1,4 +1,4 @@
-/** The example in docs/guides/monitoring.md, and the leader's `peers` behind it. */
+/** The example in docs/guides/operate/monitoring.md, and the leader's `peers` behind it. */
 import { RaftNode } from "@effect-raft/core"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"

@@ -34,7 +34,7 @@ const web = ["web/contract.ts", "web/Shop.ts", "web/server.ts"]
 
 Command.scenario("curl calls a command and a query of the contract, and follows the query", () =>
   Effect.gen(function* () {
-    const guide = yield* Shell.page("docs/guides/http-api.md")
+    const guide = yield* Shell.page("docs/guides/web/http-api.md")
     const { outputOf, paste } = yield* serve(web, guide.next())
     expect(yield* outputOf(guide.next())).toBe('["A1"]')
     expect(yield* outputOf(guide.next())).toBe('{"_tag":"SeatTaken","seat":"A1"}')
@@ -84,7 +84,7 @@ Command.scenario(
   "a user signs up, logs in and books through REST routes, and each mistake has its status",
   () =>
     Effect.gen(function* () {
-      const guide = yield* Shell.page("docs/guides/rest-routes.md")
+      const guide = yield* Shell.page("docs/guides/web/rest-routes.md")
       const files = ["Shop", "route", "Bookings", "Login", "server"].map((name) => `rest/${name}.ts`)
       const { outputOf, url } = yield* serve(files, guide.next())
       const booking = '{"id":1,"seat":"A1"}'

@@ -88,7 +88,7 @@ spec:
           # Until all machines know that the pod stops, clients are still sent there.
           lifecycle: { preStop: { exec: { command: [sleep, "3"] } } }
           resources:
-            # Three times the data and 512 MiB (docs/guides/containers.md#what-a-container-needs), so this is for 512 MiB of data.
+            # Three times the data and 512 MiB (docs/guides/store/docker.md#what-a-container-needs), so this is for 512 MiB of data.
             requests: { cpu: 500m, memory: 2Gi }
             # No limit for the processor: a node that has to pause for it loses its leadership.
             limits: { memory: 2Gi }

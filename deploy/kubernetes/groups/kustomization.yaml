@@ -1,8 +1,8 @@
-# The example of docs/guides/groups.md: three nodes with three groups. It needs:
+# The example of docs/guides/machines/sharding.md: three nodes with three groups. It needs:
 #
 # - an image with the entry point `node`, whose working directory /app has the files of apps/demo/examples/groups and
 #   their node_modules;
-# - the secret votes-tls, made as in docs/guides/kubernetes.md, for the names
+# - the secret votes-tls, made as in docs/guides/store/kubernetes.md, for the names
 #   DNS:n1,DNS:n2,DNS:n3,DNS:*.votes.default.svc.cluster.local (replace `default` by your namespace).
 resources: [nodes.yaml]
 images:

@@ -2,7 +2,7 @@
  * What the owner of a certificate may do.
  *
  * Each node checks it for what it receives at its own ports, before the request reaches the group. What nodes send each other needs the
- * role `node`. A command can name the role that it needs. docs/guides/tls.md has a table of them.
+ * role `node`. A command can name the role that it needs. docs/guides/operate/tls.md has a table of them.
  *
  * @since 0.1.0
  */

@@ -113,7 +113,7 @@ const operations: ReadonlyArray<KvOperation> = [
 ]
 
 describe("the file format", () => {
-  it.effect("has one line for each operation, with the fields of docs/history.md", () =>
+  it.effect("has one line for each operation, with the fields of docs/concepts/linearizability.md", () =>
     Effect.gen(function* () {
       const lines = (yield* KvModel.encode(operations)).split("\n")
       assert.lengthOf(lines, operations.length + 1)

@@ -1,6 +1,6 @@
 /**
  * Users, roles and permissions for key ranges, as in etcd's Auth service. They are part of the replicated state. Once
- * enabled, they hold on every API of the store; see docs/guides/etcd.md.
+ * enabled, they hold on every API of the store; see docs/guides/store/etcd-api.md.
  *
  * The node's own process is trusted: `Kv` and the methods here are checked only while `Caller.Current` is provided.
  *

@@ -6,7 +6,7 @@
  *
  * A process that was suspended believes for a moment that it still holds a lock which another one has got meanwhile. So write to this store in
  * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should refuse a lower one than they have seen. See
- * docs/guides/locks.md.
+ * docs/guides/store/locks.md.
  *
  * @example
  * ```ts

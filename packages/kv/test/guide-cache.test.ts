@@ -1,4 +1,4 @@
-/** The cache of docs/guides/queues.md, which stands in this file word for word. */
+/** The cache of docs/guides/workflows/queues-and-caches.md, which stands in this file word for word. */
 import { assert, it } from "@effect/vitest"
 import { TestClock } from "effect/testing"
 import { readFileSync } from "node:fs"
@@ -38,6 +38,9 @@ it("the guide shows this file", () => {
   const [, code] = /^\/\/ guide: cache\n([^]*?)\/\/ guide: end/m.exec(
     readFileSync(new URL(import.meta.url), "utf8")
   )!
-  const guide = readFileSync(new URL("../../../docs/guides/queues.md", import.meta.url), "utf8")
+  const guide = readFileSync(
+    new URL("../../../docs/guides/workflows/queues-and-caches.md", import.meta.url),
+    "utf8"
+  )
   assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
 })

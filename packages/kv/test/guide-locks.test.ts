@@ -1,4 +1,4 @@
-/** The example of docs/guides/locks.md, which stands in this file word for word. */
+/** The example of docs/guides/store/locks.md, which stands in this file word for word. */
 // guide: program
 import { Kv } from "@effect-raft/kv/Kv"
 import * as Lock from "@effect-raft/kv/Lock"
@@ -41,7 +41,7 @@ it.effect("a release has the lock, and a higher number than the one before", () 
 
 it("the guide shows this file", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
-  const guide = readFileSync(new URL("../../../docs/guides/locks.md", import.meta.url), "utf8")
+  const guide = readFileSync(new URL("../../../docs/guides/store/locks.md", import.meta.url), "utf8")
   const [, code] = /^\/\/ guide: program\n([^]*?)\/\/ guide: end/m.exec(file)!
   assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
 })

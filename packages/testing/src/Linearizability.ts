@@ -1,7 +1,7 @@
 /**
  * Records what clients saw, and checks that it is linearizable: that each operation could have taken effect at one
  * moment between its call and its return (Herlihy and Wing, 1990). It knows nothing of the cluster, so it also works
- * for real processes. See docs/history.md.
+ * for real processes. See docs/concepts/linearizability.md.
  *
  * @since 0.1.0
  */

@@ -1,4 +1,4 @@
-/** The code of docs/guides/timers-and-jobs.md. */
+/** The code of docs/guides/machines/timers-and-jobs.md. */
 import * as RaftTest from "../src/RaftTest.ts"
 
 // guide: machine

@@ -1,5 +1,5 @@
 /**
- * The example of docs/guides/testing.md. The code blocks of the guide are copied from this file, and the last test
+ * The example of docs/guides/machines/testing.md. The code blocks of the guide are copied from this file, and the last test
  * compares them.
  */
 // guide: machine
@@ -156,7 +156,7 @@ import { readFileSync } from "node:fs"
 it("the code blocks of the guide are those of this file", () => {
   const root = new URL("../../../", import.meta.url)
   const file = readFileSync(new URL(import.meta.url), "utf8")
-  const guide = readFileSync(new URL("docs/guides/testing.md", root), "utf8")
+  const guide = readFileSync(new URL("docs/guides/machines/testing.md", root), "utf8")
   const regions = Array.from(
     file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code

@@ -81,7 +81,7 @@ export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport> =
   Layer.succeed(RaftClientTransport, make(options))
 
 /**
- * The transport with certificates on both ends, as between nodes (docs/guides/tls.md).
+ * The transport with certificates on both ends, as between nodes (docs/guides/operate/tls.md).
  *
  * @example
  * ```ts

@@ -1,5 +1,5 @@
 /**
- * Mutual TLS with certificates in files, as the transports use it (docs/guides/tls.md).
+ * Mutual TLS with certificates in files, as the transports use it (docs/guides/operate/tls.md).
  *
  * The files are read again every ten seconds. To renew a certificate, replace the files; new connections use the new one.
  *

@@ -1,4 +1,4 @@
-/** The example of docs/guides/http-api.md that joins the user's own HttpApi, word for word. */
+/** The example of docs/guides/web/http-api.md that joins the user's own HttpApi, word for word. */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"

@@ -1,6 +1,6 @@
 /**
  * Where the real node uses each pattern of `apps/demo/examples/patterns`. The learn page shows this code, read from the
- * source when it is built, and docs/from-go-to-effect.md links it.
+ * source when it is built, and docs/tutorials/from-go-to-effect.md links it.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"

@@ -1,5 +1,5 @@
 /**
- * The learn page and docs/from-go-to-effect.md point into the source of the node. These tests fail when it has moved.
+ * The learn page and docs/tutorials/from-go-to-effect.md point into the source of the node. These tests fail when it has moved.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as fs from "node:fs"
@@ -10,7 +10,7 @@ import { rulesIn, sourceOf } from "../rules.ts"
 
 const root = path.resolve(import.meta.dirname, "../../..")
 const read = (file: string): string => fs.readFileSync(path.join(root, file), "utf8")
-const guide = read("docs/from-go-to-effect.md")
+const guide = read("docs/tutorials/from-go-to-effect.md")
 
 const examples = fs.readdirSync(path.join(root, "apps/demo/examples/patterns"))
 

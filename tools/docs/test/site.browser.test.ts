@@ -58,9 +58,9 @@ describe.each([1440, 390])("the site at %i px", (width) => {
 
   it.each([
     ["p99", "docs/PERFORMANCE.html"],
-    ["fsync", "docs/guides/durability.html"],
-    ["fencing token", "docs/guides/locks.html"],
-    ["migration", "docs/guides/sql-releases.html"]
+    ["fsync", "docs/concepts/durability.html"],
+    ["fencing token", "docs/guides/store/locks.html"],
+    ["migration", "docs/guides/sql/migrations.html"]
   ])("finds %s first in %s", async (words, expected) => {
     await page.getByRole("button", { name: "Search" }).click()
     await page.locator("#localsearch-input").fill(words)
@@ -90,8 +90,10 @@ it.each([
 
 it("leads from the first page of a path to the second", async () => {
   const page = await newPage()
-  await page.goto(`${home}docs/guides/application.html`)
-  expect(await page.locator(".pager-link.next").getAttribute("href")).toBe(`${base}docs/guides/sqlite.html`)
+  await page.goto(`${home}docs/tutorials/start-an-application.html`)
+  expect(await page.locator(".pager-link.next").getAttribute("href")).toBe(
+    `${base}docs/guides/sql/write-a-sql-machine.html`
+  )
   await page.close()
 })
 

@@ -13,7 +13,7 @@ const file = (name: string, description: string) =>
 
 /** `owner` is "This node's" or "This client's". */
 export const flags = (owner: string) => ({
-  certificate: file("tls-cert", `${owner} certificate, in PEM (docs/guides/tls.md)`),
+  certificate: file("tls-cert", `${owner} certificate, in PEM (docs/guides/operate/tls.md)`),
   key: file("tls-key", "The private key of --tls-cert, in PEM, without a passphrase"),
   authority: file("tls-ca", "The certificates of the authorities to trust, in PEM")
 })

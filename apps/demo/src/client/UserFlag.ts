@@ -26,7 +26,7 @@ const parse = (text: string): User => {
 export const flag = Flag.String("user").pipe(
   Flag.withMetavar("NAME[:PASSWORD]"),
   Flag.withDescription(
-    "The user, if authentication is enabled (docs/guides/etcd.md). Defaults to EFFECT_RAFT_USER, with the password in EFFECT_RAFT_PASSWORD"
+    "The user, if authentication is enabled (docs/guides/store/etcd-api.md). Defaults to EFFECT_RAFT_USER, with the password in EFFECT_RAFT_PASSWORD"
   ),
   Flag.withFallbackConfig(Config.String("EFFECT_RAFT_USER")),
   Flag.map(parse),

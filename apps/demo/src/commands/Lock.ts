@@ -87,7 +87,7 @@ const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: 
 
 const commandHelp =
   "The command gets the signals that this process gets, and decides the exit code. EFFECT_RAFT_FENCING_TOKEN has a number that " +
-  "is higher than that of every earlier holder: systems that the command changes should refuse a lower one (docs/guides/locks.md). " +
+  "is higher than that of every earlier holder: systems that the command changes should refuse a lower one (docs/guides/store/locks.md). " +
   "If this process is killed with SIGKILL, the command continues, although others can get the lock. " +
   "In a terminal, signals of this process do not reach what the command has started: it has to stop that itself. "
 

@@ -57,7 +57,7 @@ const flags = {
   ),
   clients: Flags.hostPort("clients").pipe(
     Flag.withDescription(
-      "The address to listen at for native clients (docs/guides/client.md), which include `put`, `get`, `delete`, `watch` and `lock`. " +
+      "The address to listen at for native clients (docs/guides/machines/remote-clients.md), which include `put`, `get`, `delete`, `watch` and `lock`. " +
         "By default any free port on the host of --http"
     ),
     Flag.optional
@@ -69,7 +69,7 @@ const flags = {
   ),
   etcd: Flags.hostPort("etcd").pipe(
     Flag.withDescription(
-      "The address to listen at for etcd's clients, with gRPC and JSON (docs/guides/etcd.md); none by default"
+      "The address to listen at for etcd's clients, with gRPC and JSON (docs/guides/store/etcd-api.md); none by default"
     ),
     Flag.optional
   ),
@@ -97,7 +97,7 @@ const flags = {
   archive: Flag.String("archive").pipe(
     Flag.withMetavar("URL"),
     Flag.withDescription(
-      "Archive every write, so that any point in time can be restored (docs/guides/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
+      "Archive every write, so that any point in time can be restored (docs/guides/operate/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
         "nodes share. Give all nodes the same URL; none by default"
     ),
     Flag.optional
@@ -137,7 +137,9 @@ const flags = {
   ...Flags.timing,
   rootPassword: Flag.FileText("reset-root-password").pipe(
     Flag.withMetavar("FILE"),
-    Flag.withDescription("Set the password of the user root to the line in FILE (docs/guides/etcd.md)"),
+    Flag.withDescription(
+      "Set the password of the user root to the line in FILE (docs/guides/store/etcd-api.md)"
+    ),
     Flag.map((text) => Redacted.make(text.replace(/\r?\n$/, ""))),
     Flag.optional
   ),
@@ -320,7 +322,7 @@ const validatePlainText = (input: {
   return outside === undefined
     ? undefined
     : `${outside.join("")} is not an address of this machine, and plain text can be read and changed on the network: ` +
-        `give --tls-cert, --tls-key and --tls-ca (docs/guides/tls.md), or --insecure if the network can be trusted`
+        `give --tls-cert, --tls-key and --tls-ca (docs/guides/operate/tls.md), or --insecure if the network can be trusted`
 }
 
 const isOnThisMachine = (address: string): boolean =>

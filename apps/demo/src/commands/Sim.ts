@@ -86,7 +86,7 @@ const flags = {
   history: Flag.String("history").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(
-      "Write the calls of its clients and their results to FILE, as ndjson (docs/history.md)"
+      "Write the calls of its clients and their results to FILE, as ndjson (docs/concepts/linearizability.md)"
     ),
     Flag.optional
   ),

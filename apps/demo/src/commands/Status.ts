@@ -79,7 +79,7 @@ export const status = Command.make(
 ).pipe(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
-      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating or Diverged (docs/guides/monitoring.md). " +
+      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating or Diverged (docs/guides/operate/monitoring.md). " +
       "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
       "Then each state machine with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."

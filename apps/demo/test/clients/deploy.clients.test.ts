@@ -1,5 +1,5 @@
 /**
- * Follows docs/guides/deploy.md with the template, Caddy and S3. CI has no Docker, so a container is a process with the files,
+ * Follows docs/guides/operate/deploy.md with the template, Caddy and S3. CI has no Docker, so a container is a process with the files,
  * the environment and the commands that the Dockerfile and the page give it. Neither Caddy nor the client repeats a request.
  */
 import { once } from "node:events"
@@ -29,7 +29,7 @@ const template = `${root}/apps/demo/examples/shop`
 /** `localized` moves the ports from 7000 on to free ones. */
 const readSettings = (file: string) =>
   NodeFs.readFileSync(file, "utf8").replaceAll("3000", "7301").replaceAll("tickets.example", "localhost:7300")
-const guide = readSettings(`${root}/docs/guides/deploy.md`)
+const guide = readSettings(`${root}/docs/guides/operate/deploy.md`)
 const dockerfile = readSettings(`${template}/Dockerfile`)
 const blockOf = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
 const instructionOf = (name: string) => new RegExp(`^ *${name} (.*)`, "m").exec(dockerfile)![1]!
@@ -128,7 +128,7 @@ Command.scenario(
   "the template is deployed as the guide says, and a release under writes fails no request",
   () =>
     Effect.gen(function* () {
-      const page = yield* Shell.page("docs/guides/deploy.md")
+      const page = yield* Shell.page("docs/guides/operate/deploy.md")
       const terminal = yield* Shell.open(
         [],
         [`${root}/apps/demo/node_modules/.bin`, `${root}/node_modules/.bin`]
@@ -137,7 +137,7 @@ Command.scenario(
       const s3 = yield* Effect.forkChild(S3.start)
       NodeFs.cpSync(template, directory, { recursive: true })
       yield* paste(`export NODE_ENV=production\n${manifest.scripts.build}`)
-      yield* paste(blocksOf("docs/guides/tls.md")[0]!.code)
+      yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
 
       const archive = (yield* Fiber.join(s3)).toUrl("shop")
       const machines = yield* Effect.forEach(hosts, (n) => makeHost(terminal, n, archive))

@@ -45,7 +45,7 @@ const manageUsers = Effect.fnUntraced(function* (nextBlock: () => string) {
 
 scenario("a reader tries etcdctl on `up`, adds users, checks the health, and resets root's password", () =>
   Effect.gen(function* () {
-    const guide = yield* Shell.page("docs/guides/etcd.md")
+    const guide = yield* Shell.page("docs/guides/store/etcd-api.md")
     yield* tryOnUp(guide.next)
     yield* manageUsers(guide.next)
   })

@@ -1,6 +1,6 @@
 /**
  * Builds the image of the store and that of the template, and runs three containers of each: with TLS, a read-only root, no
- * capabilities and 512 MiB of memory. Three loopback addresses stand for the hosts of containers.md and deploy.md.
+ * capabilities and 512 MiB of memory. Three loopback addresses stand for the hosts of docker.md and deploy.md.
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -23,7 +23,7 @@ const timeoutMillis = 900_000
 const prepareHosts = Effect.fnUntraced(function* (data: string) {
   const terminal = yield* Shell.open([], [`${root}/apps/demo/node_modules/.bin`, `${root}/node_modules/.bin`])
   const { directory, localized, paste } = terminal
-  yield* paste(blocksOf("docs/guides/tls.md")[0]!.code)
+  yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
   // Only root could give the keys to the container's user, as the guides do.
   yield* paste("mkdir tls && cp n?.key n?.crt authority.crt tls && chmod -R a+rX tls")
   const volumes = yield* Effect.forEach(hosts, () => Engine.makeVolume)
@@ -66,7 +66,7 @@ const killAndRestart = Effect.fnUntraced(function* (
   yield* awaitAllReady(cluster, containers)
 })
 
-/** Has the files that the commands in containers.md put into `deploy/build`, with the Node that runs this test. */
+/** Has the files that the commands in docker.md put into `deploy/build`, with the Node that runs this test. */
 const buildStore = Effect.gen(function* () {
   const context = yield* Command.temporaryDirectory
   NodeFs.cpSync(`${root}/deploy/Dockerfile`, `${context}/Dockerfile`)

@@ -1,4 +1,4 @@
-/** The examples of docs/guides/queues.md, which stand in this file word for word. */
+/** The examples of docs/guides/workflows/queues-and-caches.md, which stand in this file word for word. */
 // guide: layers
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import * as RaftPersistedQueue from "@effect-raft/cluster/RaftPersistedQueue"
@@ -57,7 +57,10 @@ it.effect("the examples of the guide do what it says", () =>
 
 it("the guide shows this file", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
-  const guide = readFileSync(new URL("../../../../docs/guides/queues.md", import.meta.url), "utf8")
+  const guide = readFileSync(
+    new URL("../../../../docs/guides/workflows/queues-and-caches.md", import.meta.url),
+    "utf8"
+  )
   const examples = Array.from(
     file.matchAll(/^\/\/ guide: \w+\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code!

@@ -1,5 +1,5 @@
 /**
- * The examples of docs/guides/client.md. Its code blocks are
+ * The examples of docs/guides/machines/remote-clients.md. Its code blocks are
  * copied from this file, and the last test compares them.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -98,7 +98,10 @@ it("the code blocks of the guide are those of this file", () => {
     file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code
   )
-  const guide = readFileSync(new URL("../../../../docs/guides/client.md", import.meta.url), "utf8")
+  const guide = readFileSync(
+    new URL("../../../../docs/guides/machines/remote-clients.md", import.meta.url),
+    "utf8"
+  )
   const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
   assert.deepStrictEqual(shown, regions)
 })

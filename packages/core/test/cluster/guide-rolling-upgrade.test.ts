@@ -1,4 +1,4 @@
-/** The examples of docs/guides/rolling-upgrade.md. Its code blocks are copied from this file, and the last test compares them. */
+/** The examples of docs/guides/machines/rolling-upgrade.md. Its code blocks are copied from this file, and the last test compares them. */
 import { readFileSync } from "node:fs"
 
 // guide: versions
@@ -86,7 +86,10 @@ it.effect("the handler is fixed by a short version, and then the first one is de
   })
 )
 
-const guide = readFileSync(new URL("../../../../docs/guides/rolling-upgrade.md", import.meta.url), "utf8")
+const guide = readFileSync(
+  new URL("../../../../docs/guides/machines/rolling-upgrade.md", import.meta.url),
+  "utf8"
+)
 
 it.effect("the guide has the message for a field that is added without a new version", () =>
   Effect.gen(function* () {

@@ -1,4 +1,4 @@
-/** The example of docs/guides/recipes.md, which stands in this file word for word. */
+/** The example of docs/guides/machines/recipes.md, which stands in this file word for word. */
 // guide: machine
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
@@ -46,7 +46,7 @@ it.effect("an owner that does not renew its lease is replaced after its duration
 
 it("the guide shows this file", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
-  const guide = readFileSync(new URL("../../../../docs/guides/recipes.md", import.meta.url), "utf8")
+  const guide = readFileSync(new URL("../../../../docs/guides/machines/recipes.md", import.meta.url), "utf8")
   const [, code] = /^\/\/ guide: machine\n([^]*?)\/\/ guide: end/m.exec(file)!
   assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
 })

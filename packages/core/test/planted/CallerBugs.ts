@@ -1,12 +1,13 @@
 /** Bugs of idempotency keys and of `allow`. */
 import type { Bug } from "./Bug.ts"
 
-const firstReply = "a retry with the same key gets the first reply, and has no effect (docs/guides/client.md)"
+const firstReply =
+  "a retry with the same key gets the first reply, and has no effect (docs/guides/machines/remote-clients.md)"
 
 export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "all callers share their idempotency keys",
-    claim: "each caller has its own keys (docs/guides/client.md)",
+    claim: "each caller has its own keys (docs/guides/machines/remote-clients.md)",
     file: "machines/model/IdempotencyKey.ts",
     find: "string => owner + key",
     replace: "string => owner.slice(0, 0) + key",
@@ -14,7 +15,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "all callers of a SQL machine share their idempotency keys",
-    claim: "each caller has its own keys (docs/guides/client.md)",
+    claim: "each caller has its own keys (docs/guides/machines/remote-clients.md)",
     package: "sqlite",
     file: "sql/KeyRows.ts",
     find: "WHERE owner = ? AND key = ?",
@@ -32,7 +33,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "a denial uses up its idempotency key",
     seed: 3,
-    claim: "a denied call has no effect (docs/guides/client.md)",
+    claim: "a denied call has no effect (docs/guides/machines/remote-clients.md)",
     file: "machines/sessions/KeyTable.ts",
     find: "if (answer instanceof Uint8Array && isRefusal(answer)) return",
     replace: "",

@@ -1,4 +1,4 @@
-/** A rolling upgrade of a state machine on three processes, as docs/guides/rolling-upgrade.md describes it. */
+/** A rolling upgrade of a state machine on three processes, as docs/guides/machines/rolling-upgrade.md describes it. */
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

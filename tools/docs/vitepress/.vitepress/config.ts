@@ -22,9 +22,9 @@ export default {
   themeConfig: {
     // With a target, the router leaves a link to the browser: those pages are not VitePress's.
     nav: [
-      { text: "Learn", link: "/docs/guides/learn" },
-      { text: "Build", link: "/docs/guides/application" },
-      { text: "Operate", link: "/docs/guides/operating" },
+      { text: "Learn", link: "/docs/tutorials/see-raft-work" },
+      { text: "Build", link: "/docs/tutorials/start-an-application" },
+      { text: "Operate", link: "/docs/guides/operate/run-a-cluster" },
       { text: "Reference", link: "/docs/reference" },
       { text: "API", link: "/api/", target: "_self" },
       { text: "Stories", link: "/learn/", target: "_self" }

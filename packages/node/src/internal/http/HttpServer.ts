@@ -193,4 +193,4 @@ const clientRefused = (authorizationError: string) =>
   )
 
 const withoutRole =
-  "The certificate of this node has no role, so clients whose certificates have none may change everything (docs/guides/tls.md)"
+  "The certificate of this node has no role, so clients whose certificates have none may change everything (docs/guides/operate/tls.md)"

@@ -13,7 +13,7 @@ import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
  */
 export interface Rules {
   /**
-   * The role that a client's certificate needs (docs/guides/tls.md). Without TLS, every client has every role. A route for
+   * The role that a client's certificate needs (docs/guides/operate/tls.md). Without TLS, every client has every role. A route for
    * `reader` must change nothing. A route for `anyone` is a probe: it needs no certificate and is exempt from the limit of
    * connections. Default: `reader` for GET, HEAD and OPTIONS, otherwise `operator`.
    */

@@ -208,7 +208,7 @@ const describe = (input: KvInput, output: KvOutput | Unknown): string => {
 // --- histories as text ---------------------------------------------------------------------------------
 
 /**
- * A history as text has one JSON object per line for each operation. `docs/history.md` describes the fields.
+ * A history as text has one JSON object per line for each operation. `docs/concepts/linearizability.md` describes the fields.
  *
  * ```json
  * {"client":1,"op":"cas","key":"k","value":"v","expected":"e","output":true,"call_ns":1,"return_ns":2,"status":"ok"}

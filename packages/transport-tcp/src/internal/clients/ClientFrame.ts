@@ -1,5 +1,5 @@
 /**
- * Encodes requests and answers as frames. docs/client-protocol.md has the tables.
+ * Encodes requests and answers as frames. docs/reference/client-protocol.md has the tables.
  *
  * A successful answer has only a small header. A failure is JSON, and its kind contains the outcome, so that a client
  * which does not know the reason still knows whether the command may have taken effect.

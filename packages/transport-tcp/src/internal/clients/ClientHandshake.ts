@@ -1,5 +1,5 @@
 /**
- * The handshake between a client and a node, from either end. docs/client-protocol.md has the bytes.
+ * The handshake between a client and a node, from either end. docs/reference/client-protocol.md has the bytes.
  *
  * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
  * expects. The node answers `Welcome`, `NotOpen` while it starts or stops, or `Refuse` with the reason as text.

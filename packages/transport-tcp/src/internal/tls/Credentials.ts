@@ -328,7 +328,7 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
   const role = CertificateRole.ofPeer(certificate, socket.getX509Certificate(), roleOf)
   if (role === null) {
     return rejectedProof(
-      `its certificate (${namesOf(certificate)}) has no role, and this end requires one (docs/guides/tls.md)`
+      `its certificate (${namesOf(certificate)}) has no role, and this end requires one (docs/guides/operate/tls.md)`
     )
   }
   return {
@@ -385,7 +385,7 @@ const validate = (
   if (role !== undefined && role !== "node")
     return (
       `the certificate in ${certificateFile} has the role ${role}, which is for clients; ` +
-      "a node needs a certificate with the role node (docs/guides/tls.md)"
+      "a node needs a certificate with the role node (docs/guides/operate/tls.md)"
     )
   // The types are wrong: without the extension it is undefined.
   const usages = certificate.keyUsage as ReadonlyArray<string> | undefined

@@ -103,7 +103,7 @@ export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("Histor
         `${finding} on ${others}: ${cause}`,
         "No majority has confirmed a state, so leave the running nodes as they are, and keep all directories",
         `Start this node, and any other that is down, with the binary and version of Node.js of ${this.others.join(" or ")}`,
-        'If it stops again, see "An edited handler" in docs/guides/rolling-upgrade.md'
+        'If it stops again, see "An edited handler" in docs/guides/machines/rolling-upgrade.md'
       )
     return withSteps(
       `${finding} before this start: ${cause}`,

@@ -267,7 +267,7 @@ export class EngineMismatch extends Schema.TaggedError<EngineMismatch>()("Engine
       `This node has ${own.name} (${own.runtime}), and cannot apply an entry of ${machine} that was written with ${needed.name}: ${detail}`,
       "Pause any rollout, and leave the running nodes as they are; no data is lost",
       `Start this node on its directory with ${needed.runtime}, and wait until it is ready`,
-      "To change Node.js after that, stop all nodes cleanly and start them together with the new version, so that none has to replay such an entry (docs/guides/upgrading-node.md)"
+      "To change Node.js after that, stop all nodes cleanly and start them together with the new version, so that none has to replay such an entry (docs/guides/operate/change-the-node-version.md)"
     )
   }
 

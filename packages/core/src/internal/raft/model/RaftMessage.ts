@@ -6,7 +6,7 @@
  * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term makes the
  * receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that protects a leader (unless
  * it belongs to a leadership transfer), and in the messages that do not concern the rules (`ForwardProposal`, `ForwardReply`, `RequestCheck`, `RequestMigration`, `StateDigest`). A reply only counts if
- * the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/from-go-to-effect.md). Here the
+ * the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/tutorials/from-go-to-effect.md). Here the
  * exceptions are `ForwardReply`, and a granted `PreVoteReply`, for which `requestedTerm` is compared.
  * Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and
  * the receiver.
