@@ -3,7 +3,7 @@ import { overrides as floors } from "./tools/check/floors.ts"
 
 export default defineConfig({
   // node_modules first: the workspace links lead back into the tree, and type-aware linting follows them.
-  ignorePatterns: ["**/node_modules/**", "**/dist/**", "packages/core/test/machine/mistakes/**"],
+  ignorePatterns: ["**/node_modules/**", "**/dist/**", "packages/core/test/support/mistakes/**"],
   plugins: ["eslint", "typescript", "unicorn", "oxc", "import", "promise", "node", "vitest"],
   categories: { correctness: "error", suspicious: "error" },
   options: { reportUnusedDisableDirectives: "error" },
@@ -78,7 +78,7 @@ export default defineConfig({
     },
     {
       // What is published uses only the public modules of other packages.
-      files: ["packages/*/src/**", "apps/demo/{src,examples}/**"],
+      files: ["packages/*/src/**", "examples/**", "docs/snippets/**"],
       rules: {
         "no-restricted-imports": [
           "error",
@@ -91,7 +91,7 @@ export default defineConfig({
     },
     {
       // The template of `init` has a folder `src` of its own.
-      files: ["apps/demo/examples/{shop/page,shop/test,shop-workflow}/**"],
+      files: ["examples/{shop/page,shop/test,shop-workflow}/**"],
       rules: {
         "no-restricted-imports": ["error", { patterns: [{ group: ["@effect-raft/*/internal/**"] }] }]
       }
@@ -145,7 +145,7 @@ export default defineConfig({
       rules: { "no-restricted-globals": "off" }
     },
     {
-      files: ["**/test/**/*.ts"],
+      files: ["**/{test,tests}/**/*.ts"],
       rules: {
         "vitest/no-focused-tests": "error",
         "vitest/no-disabled-tests": "error",
@@ -166,7 +166,7 @@ export default defineConfig({
     },
     {
       // What is run by hand talks on the console; what is imported does not.
-      files: ["tools/{build,check}/*.ts", "apps/*/examples/**/*.ts"],
+      files: ["tools/{build,check}/*.ts", "{examples,docs/snippets}/**/*.ts"],
       rules: { "no-console": "off" }
     }
   ]

@@ -146,100 +146,60 @@ importers:
       '@changesets/cli':
         specifier: 'catalog:'
         version: 3.2.0
-      '@effect/tsgo':
-        specifier: 'catalog:'
-        version: 0.67.5
-      '@effect/vitest':
-        specifier: 'catalog:'
-        version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
-      '@types/node':
-        specifier: 'catalog:'
-        version: 26.6.12
-      effect:
-        specifier: 'catalog:'
-        version: 4.2.2
-      highlight.js:
-        specifier: 'catalog:'
-        version: 11.12.0
-      knip:
-        specifier: 'catalog:'
-        version: 6.56.0(@clack/prompts@1.9.0)
-      oxfmt:
-        specifier: 'catalog:'
-        version: 0.83.0
-      oxlint:
-        specifier: 'catalog:'
-        version: 1.98.0(oxlint-tsgolint@7.1.2000)
-      oxlint-tsgolint:
-        specifier: 'catalog:'
-        version: 7.1.2000
-      playwright-core:
-        specifier: 'catalog:'
-        version: 1.66.1
-      publint:
-        specifier: 'catalog:'
-        version: 0.3.25
-      rolldown:
-        specifier: 'catalog:'
-        version: 1.5.1
-      typescript:
-        specifier: 'catalog:'
-        version: 7.0.2
-      vitest:
-        specifier: 'catalog:'
-        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
-    optionalDependencies:
-      node:
-        specifier: 26.15.1
-        version: 26.15.1
-
-  apps/demo:
-    devDependencies:
       '@effect-raft/archive':
         specifier: workspace:*
-        version: link:../../packages/archive
+        version: link:packages/archive
+      '@effect-raft/cli':
+        specifier: workspace:*
+        version: link:packages/cli
       '@effect-raft/cluster':
         specifier: workspace:*
-        version: link:../../packages/cluster
+        version: link:packages/cluster
       '@effect-raft/core':
         specifier: workspace:*
-        version: link:../../packages/core
+        version: link:packages/core
       '@effect-raft/dashboard':
         specifier: workspace:*
-        version: link:../../packages/dashboard
+        version: link:packages/dashboard
       '@effect-raft/etcd':
         specifier: workspace:*
-        version: link:../../packages/etcd
+        version: link:packages/etcd
       '@effect-raft/kv':
         specifier: workspace:*
-        version: link:../../packages/kv
+        version: link:packages/kv
       '@effect-raft/node':
         specifier: workspace:*
-        version: link:../../packages/node
+        version: link:packages/node
+      '@effect-raft/scripted':
+        specifier: workspace:*
+        version: link:tools/scripted
       '@effect-raft/sqlite':
         specifier: workspace:*
-        version: link:../../packages/sqlite
+        version: link:packages/sqlite
       '@effect-raft/storage-file':
         specifier: workspace:*
-        version: link:../../packages/storage-file
+        version: link:packages/storage-file
       '@effect-raft/test-certificates':
         specifier: workspace:*
-        version: link:../../tools/test-certificates
+        version: link:tools/test-certificates
       '@effect-raft/testing':
         specifier: workspace:*
-        version: link:../../packages/testing
+        version: link:packages/testing
       '@effect-raft/transport-tcp':
         specifier: workspace:*
-        version: link:../../packages/transport-tcp
+        version: link:packages/transport-tcp
       '@effect-raft/web':
         specifier: workspace:*
-        version: link:../../packages/web
+        version: link:packages/web
       '@effect/atom-react':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(react@19.3.1)(scheduler@0.28.0)
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
+      '@effect/tsgo':
+        specifier: 'catalog:'
+        version: 0.67.5
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -258,24 +218,57 @@ importers:
       '@vitejs/plugin-react':
         specifier: 'catalog:'
         version: 6.4.0(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+      axe-core:
+        specifier: 'catalog:'
+        version: 4.14.1
       drizzle-orm:
         specifier: 'catalog:'
         version: 0.45.4(@types/pg@8.23.1)(kysely@0.29.10)(pg@8.23.1)
       effect:
         specifier: 'catalog:'
         version: 4.2.2
+      highlight.js:
+        specifier: 'catalog:'
+        version: 11.12.0
+      jose:
+        specifier: 'catalog:'
+        version: 6.3.1
+      knip:
+        specifier: 'catalog:'
+        version: 6.56.0(@clack/prompts@1.9.0)
       kysely:
         specifier: 'catalog:'
         version: 0.29.10
+      oxfmt:
+        specifier: 'catalog:'
+        version: 0.83.0
+      oxlint:
+        specifier: 'catalog:'
+        version: 1.98.0(oxlint-tsgolint@7.1.2000)
+      oxlint-tsgolint:
+        specifier: 'catalog:'
+        version: 7.1.2000
+      playwright-core:
+        specifier: 'catalog:'
+        version: 1.66.1
+      publint:
+        specifier: 'catalog:'
+        version: 0.3.25
       react:
         specifier: 'catalog:'
         version: 19.3.1
       react-dom:
         specifier: 'catalog:'
         version: 19.3.1(react@19.3.1)
+      rolldown:
+        specifier: 'catalog:'
+        version: 1.5.1
       scheduler:
         specifier: 'catalog:'
         version: 0.28.0
+      typescript:
+        specifier: 'catalog:'
+        version: 7.0.2
       vite:
         specifier: 'catalog:'
         version: 8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)
@@ -285,6 +278,10 @@ importers:
       ws:
         specifier: 'catalog:'
         version: 8.23.4
+    optionalDependencies:
+      node:
+        specifier: 26.15.1
+        version: 26.15.1
 
   apps/learn:
     dependencies:
@@ -294,6 +291,9 @@ importers:
       '@effect-raft/dashboard':
         specifier: workspace:*
         version: link:../../packages/dashboard
+      '@effect-raft/scripted':
+        specifier: workspace:*
+        version: link:../../tools/scripted
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../../packages/testing
@@ -329,12 +329,57 @@ importers:
       '@aws-sdk/client-s3':
         specifier: 'catalog:'
         version: 3.1194.0
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
+      '@effect/vitest':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
+      '@types/node':
+        specifier: 'catalog:'
+        version: 26.6.12
+      effect:
+        specifier: 'catalog:'
+        version: 4.2.2
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+
+  packages/cli:
+    devDependencies:
+      '@effect-raft/archive':
+        specifier: workspace:*
+        version: link:../archive
+      '@effect-raft/cluster':
+        specifier: workspace:*
+        version: link:../cluster
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../core
+      '@effect-raft/dashboard':
+        specifier: workspace:*
+        version: link:../dashboard
+      '@effect-raft/etcd':
+        specifier: workspace:*
+        version: link:../etcd
+      '@effect-raft/kv':
+        specifier: workspace:*
+        version: link:../kv
+      '@effect-raft/node':
+        specifier: workspace:*
+        version: link:../node
       '@effect-raft/sqlite':
         specifier: workspace:*
         version: link:../sqlite
+      '@effect-raft/storage-file':
+        specifier: workspace:*
+        version: link:../storage-file
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
+      '@effect-raft/transport-tcp':
+        specifier: workspace:*
+        version: link:../transport-tcp
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
@@ -360,9 +405,6 @@ importers:
         specifier: workspace:*
         version: link:../node
     devDependencies:
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
@@ -384,15 +426,6 @@ importers:
 
   packages/core:
     devDependencies:
-      '@effect-raft/storage-file':
-        specifier: workspace:*
-        version: link:../storage-file
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
-      '@effect-raft/web':
-        specifier: workspace:*
-        version: link:../web
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -412,18 +445,6 @@ importers:
         specifier: workspace:*
         version: link:../node
     devDependencies:
-      '@effect-raft/cluster':
-        specifier: workspace:*
-        version: link:../cluster
-      '@effect-raft/kv':
-        specifier: workspace:*
-        version: link:../kv
-      '@effect-raft/sqlite':
-        specifier: workspace:*
-        version: link:../sqlite
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
@@ -439,9 +460,6 @@ importers:
       '@types/node':
         specifier: 'catalog:'
         version: 26.6.12
-      axe-core:
-        specifier: 'catalog:'
-        version: 4.14.1
       effect:
         specifier: 'catalog:'
         version: 4.2.2
@@ -473,12 +491,6 @@ importers:
         specifier: 'catalog:'
         version: 1.14.7
     devDependencies:
-      '@effect-raft/node':
-        specifier: workspace:*
-        version: link:../node
-      '@effect-raft/test-certificates':
-        specifier: workspace:*
-        version: link:../../tools/test-certificates
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
@@ -504,9 +516,6 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../node
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -532,9 +541,6 @@ importers:
         specifier: workspace:*
         version: link:../transport-tcp
     devDependencies:
-      '@effect-raft/test-certificates':
-        specifier: workspace:*
-        version: link:../../tools/test-certificates
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
@@ -557,15 +563,6 @@ importers:
         specifier: workspace:*
         version: link:../core
     devDependencies:
-      '@effect-raft/storage-file':
-        specifier: workspace:*
-        version: link:../storage-file
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
-      '@effect-raft/web':
-        specifier: workspace:*
-        version: link:../web
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -623,12 +620,6 @@ importers:
         specifier: workspace:*
         version: link:../core
     devDependencies:
-      '@effect-raft/test-certificates':
-        specifier: workspace:*
-        version: link:../../tools/test-certificates
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
@@ -654,15 +645,6 @@ importers:
         specifier: workspace:*
         version: link:../transport-tcp
     devDependencies:
-      '@effect-raft/node':
-        specifier: workspace:*
-        version: link:../node
-      '@effect-raft/sqlite':
-        specifier: workspace:*
-        version: link:../sqlite
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.2(effect@4.2.2)(redis@6.3.1)
@@ -678,9 +660,6 @@ importers:
       effect:
         specifier: 'catalog:'
         version: 4.2.2
-      jose:
-        specifier: 'catalog:'
-        version: 6.3.1
       vitest:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
@@ -690,12 +669,12 @@ importers:
 
   tools/bench:
     dependencies:
+      '@effect-raft/cli':
+        specifier: workspace:*
+        version: link:../../packages/cli
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../../packages/core
-      '@effect-raft/demo':
-        specifier: workspace:*
-        version: link:../../apps/demo
       '@effect-raft/etcd':
         specifier: workspace:*
         version: link:../../packages/etcd
@@ -757,12 +736,12 @@ importers:
 
   tools/cost:
     dependencies:
+      '@effect-raft/cli':
+        specifier: workspace:*
+        version: link:../../packages/cli
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../../packages/core
-      '@effect-raft/demo':
-        specifier: workspace:*
-        version: link:../../apps/demo
       '@effect-raft/etcd':
         specifier: workspace:*
         version: link:../../packages/etcd
@@ -785,6 +764,22 @@ importers:
       '@types/node':
         specifier: 'catalog:'
         version: 26.6.12
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+
+  tools/scripted:
+    dependencies:
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../../packages/core
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../../packages/testing
+      effect:
+        specifier: 'catalog:'
+        version: 4.2.2
+    devDependencies:
       vitest:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
@@ -4818,7 +4813,7 @@ snapshots:
   rolldown@1.2.19:
     dependencies:
       '@oxc-project/types': 0.156.0
-      '@rolldown/pluginutils': 1.1.1
+      '@rolldown/pluginutils': 1.1.2
     optionalDependencies:
       '@rolldown/binding-android-arm-eabi': 1.2.19
       '@rolldown/binding-android-arm64': 1.2.19

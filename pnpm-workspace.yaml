@@ -5,9 +5,6 @@ packages:
 
 nodeVersion: 26.15.1
 
-# The hunt for planted bugs, a test of core, runs core on the log in files, which is built on core.
-ignoreWorkspaceCycles: true
-
 allowBuilds:
   node: true
   # Its script only prints a warning about versions.

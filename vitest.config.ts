@@ -7,13 +7,10 @@ import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
 // The guides show these under the names that a user would give them. One simulates for long, one opens sockets.
-const longExamples = [
-  "apps/demo/examples/seats/faults.test.ts",
-  "apps/demo/examples/transport/transport.test.ts"
-]
+const longExamples = ["examples/seats/faults.test.ts", "examples/transport/transport.test.ts"]
 
 const bundle = "tools/vitest/Bundle.ts"
-const dashboard = "packages/dashboard/test/browser/setup.ts"
+const dashboard = "packages/dashboard/test/support/setup.ts"
 
 const project = (
   name: string,
@@ -27,7 +24,7 @@ const gate = [
     env: { TEST_SCALE: process.env["TEST_SCALE"] ?? "0.15" },
     exclude: [
       ...configDefaults.exclude,
-      "apps/demo/bundle/**",
+      "packages/cli/bundle/**",
       "**/*.{slow,process,smoke,faults,e2e,browser,clients,containers}.test.ts",
       ...longExamples
     ]
@@ -53,11 +50,11 @@ const longRun = [
   project(
     "simulated-windows",
     [
-      "packages/storage-file/test/{directory,snapshot-readers.slow}.test.ts",
+      "packages/storage-file/test/{fs/directory,snapshots/snapshot-readers.slow}.test.ts",
       "packages/sqlite/test/files/{files.slow,backup,import,contract.process}.test.ts",
       // Whole nodes, which install snapshots, restart and recover.
-      "packages/sqlite/test/{catch-up,operator}.process.test.ts",
-      "packages/archive/test/stores.test.ts"
+      "packages/sqlite/test/files/{catch-up,operator}.process.test.ts",
+      "packages/archive/test/stores/stores.test.ts"
     ],
     { setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"] }
   ),

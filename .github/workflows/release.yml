@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - name: Check that the tag is the version, and that no changeset is left
         run: |
-          version="$(jq -r .version apps/demo/package.json)"
+          version="$(jq -r .version packages/cli/package.json)"
           if [ "$GITHUB_REF_NAME" != "v$version" ]; then
             echo "::error::invalid tag $GITHUB_REF_NAME: expected v$version" && exit 1
           fi

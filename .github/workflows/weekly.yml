@@ -24,7 +24,7 @@ jobs:
           pinned="$(sed -n 's/^  effect: //p' pnpm-workspace.yaml)"
           latest="$(npm view effect@latest version)"
           echo "Effect $latest; the workspace has $pinned" >>"$GITHUB_STEP_SUMMARY"
-          sed -i -E "/^ +\"?@?effect[\":/]/s/$pinned/$latest/" pnpm-workspace.yaml apps/demo/examples/shop/package.json
+          sed -i -E "/^ +\"?@?effect[\":/]/s/$pinned/$latest/" pnpm-workspace.yaml examples/shop/package.json
           npx -y pnpm@12 install --no-frozen-lockfile
       - run: npx -y pnpm@12 check:types
       - if: ${{ !cancelled() }}
@@ -52,4 +52,4 @@ jobs:
       - name: Run the SQL tests on the newest Node
         run: |
           node --print '"Node " + process.versions.node + ", SQLite " + process.versions.sqlite' >>"$GITHUB_STEP_SUMMARY"
-          node node_modules/vitest/vitest.mjs run --project test --project slow --project processes --project e2e packages/sqlite apps/demo/test/releases.test.ts
+          node node_modules/vitest/vitest.mjs run --project test --project slow --project processes --project e2e packages/sqlite tests/release/formats.test.ts

@@ -1,5 +1,5 @@
 /**
- * `pnpm bundle [DIRECTORY]`: writes the `effect-raft` command, with all that it imports, to `apps/demo/bundle` or to
+ * `pnpm bundle [DIRECTORY]`: writes the `effect-raft` command, with all that it imports, to `packages/cli/bundle` or to
  * DIRECTORY, which must be empty, new or an earlier bundle. It needs nothing but Node, and starts faster than the sources.
  */
 import * as fs from "node:fs"
@@ -9,7 +9,7 @@ import { childPlugin } from "./child.ts"
 import { writeLicences } from "./licences.ts"
 import { buildLearn, dashboardModule } from "./site.ts"
 
-const program = path.resolve(import.meta.dirname, "../../apps/demo")
+const program = path.resolve(import.meta.dirname, "../../packages/cli")
 const directory = path.resolve(process.argv[2] ?? path.join(program, "bundle"))
 
 /** What a bundle contains. In `node_modules` is its compile cache. */
@@ -54,6 +54,6 @@ const { output } = await build({
 })
 writeLicences(directory, output)
 await buildLearn(path.join(directory, "site"))
-fs.cpSync(path.join(program, "examples/shop"), path.join(directory, "template"), { recursive: true })
+fs.cpSync(path.join(program, "../../examples/shop"), path.join(directory, "template"), { recursive: true })
 fs.writeFileSync(path.join(directory, "package.json"), '{ "type": "commonjs" }\n')
 fs.chmodSync(path.join(directory, "effect-raft"), 0o755)

@@ -9,7 +9,7 @@ import { codeOf, labelOf, type Place, places } from "./patterns/places.ts"
 import { rulesIn, sourceOf } from "./rules.ts"
 
 const root = path.resolve(import.meta.dirname, "../..")
-const patterns = path.join(root, "apps/demo/examples/patterns")
+const patterns = path.join(root, "examples/go-patterns")
 
 const escape = (text: string): string =>
   text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll('"', "&quot;")

@@ -29,7 +29,7 @@ const manifestIn = (directory: string): Manifest =>
 
 const documentation = execFileSync(
   "git",
-  ["ls-files", "docs", "deploy", "apps/demo/examples", "apps/demo/README.md", "packages/*/README.md"],
+  ["ls-files", "docs", "deploy", "examples", "packages/*/README.md"],
   { cwd: root, encoding: "utf8" }
 )
   .trim()
@@ -75,12 +75,12 @@ console.log("Building and packing...")
 // The install line would also match the archives of an earlier version.
 fs.rmSync(packed, { recursive: true, force: true })
 quietly("pnpm build")
-quietly('pnpm -r --filter="./packages/*" --filter=./apps/demo pack --pack-destination packed')
+quietly('pnpm -r --filter="./packages/*" pack --pack-destination packed')
 
 const remotes = spawnSync("git", ["config", "--get", "remote.origin.url"], { cwd: root, encoding: "utf8" })
 const repository = webAddress(remotes.stdout)
 
-const { version } = manifestIn(path.join(root, "apps/demo"))
+const { version } = manifestIn(path.join(root, "packages/cli"))
 const archives = fs.readdirSync(packed)
 const packages = new Map<string, { readonly archive: string; readonly needs: ReadonlyArray<string> }>()
 for (const archive of archives) {
@@ -95,7 +95,7 @@ for (const archive of archives) {
     archive,
     needs: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies })
   })
-  const source = name === "effect-raft" ? "apps/demo" : name.replace("@effect-raft/", "packages/")
+  const source = name === "effect-raft" ? "packages/cli" : name.replace("@effect-raft/", "packages/")
   const online = repository === undefined ? undefined : `${repository}/blob/v${version}/`
   if (repository !== undefined) {
     const field = { type: "git", url: `git+${repository}.git`, directory: source }
@@ -126,7 +126,7 @@ const order = new Set([...names, "effect-raft"].flatMap(listAfterDependencies))
 fs.writeFileSync(path.join(packed, "order.txt"), `${[...order].join("\n")}\n`)
 
 const libraries = ["effect", "@effect/platform-node", "@effect/vitest"].map(
-  (name) => `${name}@${manifestIn(path.join(root, "apps/demo/node_modules", name)).version}`
+  (name) => `${name}@${manifestIn(path.join(root, "node_modules", name)).version}`
 )
 const folder = /^[\w./-]+$/.test(packed) ? packed : `"${packed}"`
 const needed = ["core", "node", "storage-file", "transport-tcp", "testing"]

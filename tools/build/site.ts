@@ -64,7 +64,7 @@ const scriptsIn = (folder: string, prefix = ""): ReadonlyArray<Script> =>
 /** The page with the stories. */
 export const buildLearn = async (directory: string): Promise<void> => {
   const stories = scriptsIn(path.join(learn, "stories"))
-  const scenarios = scriptsIn(path.resolve(learn, "../../packages/core/test/scripts"), "test/")
+  const scenarios = scriptsIn(path.resolve(learn, "../../tools/scripted/scripts"), "test/")
   await buildPage(directory, {
     source: path.join(learn, "src"),
     script: "learn",

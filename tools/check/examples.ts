@@ -1,5 +1,5 @@
 /**
- * Compiles each `@example` in the docstrings of the packages as a file of its own. They are written below the demo app,
+ * Compiles each `@example` in the docstrings of the packages as a file of its own. They are written below the root,
  * which depends on all packages.
  */
 import { spawnSync } from "node:child_process"
@@ -7,7 +7,7 @@ import * as fs from "node:fs"
 import * as path from "node:path"
 
 const root = path.resolve(import.meta.dirname, "../..")
-const directory = fs.mkdtempSync(path.join(root, "apps/demo/.examples-"))
+const directory = fs.mkdtempSync(path.join(root, ".examples-"))
 
 let count = 0
 for (const file of fs.globSync("packages/*/src/**/*.ts", { cwd: root })) {
@@ -22,7 +22,7 @@ for (const file of fs.globSync("packages/*/src/**/*.ts", { cwd: root })) {
 
 // With references, the compiler reads the declarations that `tsc -b` has written instead of checking the sources again.
 const references = fs
-  .globSync("packages/*/tsconfig.json", { cwd: root })
+  .globSync("packages/!(cli)/tsconfig.json", { cwd: root })
   .map((name) => ({ path: path.join(root, name) }))
 fs.writeFileSync(
   path.join(directory, "tsconfig.json"),

@@ -86,6 +86,6 @@ export const overrides = floors.flatMap(({ folders, name, publicModules }, level
     ...folders.map((folder, at) =>
       restrict([`${source}/internal/${name}/${folder}/**`], "../../..", folders.slice(at + 1))
     ),
-    ...(name === "raft" ? [restrict(["packages/core/test/register.test.ts"], "../src")] : [])
+    ...(name === "raft" ? [restrict(["packages/core/test/raft/register.test.ts"], "../../src")] : [])
   ]
 })

@@ -9,7 +9,14 @@ import { testLinks } from "./markdown/testLinks.ts"
 
 const root = path.resolve(import.meta.dirname, "../..")
 const files = globSync(
-  ["*.md", "docs/**/*.md", "deploy/*.md", "{packages,apps,tools}/*/*.md", "packages/core/test/*/README.md"],
+  [
+    "*.md",
+    "docs/**/*.md",
+    "deploy/*.md",
+    "{packages,apps,tools}/*/*.md",
+    "{examples,tests}/{,*/}*.md",
+    "tools/scripted/scripts/*.md"
+  ],
   {
     cwd: root
   }

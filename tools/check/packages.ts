@@ -74,7 +74,7 @@ const describeSize = (): string => {
   const read = (pattern: string) =>
     globSync(pattern, { cwd: root }).map((file) => readFileSync(path.join(root, file), "utf8"))
   const exported = /^export (?:(?:type )?\{([^}]*)\}|(?:const|class|interface|type) (\w+))/gm
-  const names = read("packages/*/src/[A-Z]*.ts").flatMap((text) => [
+  const names = read("packages/!(cli)/src/[A-Z]*.ts").flatMap((text) => [
     ...new Set(Array.from(text.matchAll(exported), ([, list, name]) => name ?? list!.split(",")).flat())
   ])
   const options = /interface RaftConfig \{[^]*?^\}/m.exec(read("packages/core/src/RaftConfig.ts")[0]!)![0]
@@ -82,7 +82,7 @@ const describeSize = (): string => {
   return `${names.length} public names, ${options.split("\n  readonly ").length - 1} node options, ${lines} lines in src`
 }
 
-const manifests = globSync("packages/*/package.json", { cwd: root }).toSorted()
+const manifests = globSync("packages/!(cli)/package.json", { cwd: root }).toSorted()
 const problems = (await Promise.all(manifests.map(lint))).flat()
 for (const line of problems) console.log(line)
 console.log(`${manifests.length} packages, ${problems.length} problems`)

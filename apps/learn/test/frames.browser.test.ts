@@ -1,5 +1,5 @@
 /** How much the page does for a frame: prints how many it draws in a second, and how long the browser works for them. */
-import { it } from "@effect-raft/dashboard/test/browser/Browser"
+import { it } from "../../../tests/support/Browser.ts"
 import { assert, describe } from "vitest"
 import { stateOf } from "./browser/stateOf.ts"
 

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
-import { it } from "@effect-raft/dashboard/test/browser/Browser"
+import { it } from "../../../tests/support/Browser.ts"
 import type { Page } from "playwright-core"
 import { assert, describe, expect } from "vitest"
 import { timeoutMillis } from "../../../tools/vitest/Chromium.ts"

@@ -3,7 +3,7 @@
  * eye are written to `apps/learn/screenshots`.
  */
 import * as path from "node:path"
-import { checkAccess, it, looks, phone } from "@effect-raft/dashboard/test/browser/Browser"
+import { checkAccess, it, looks, phone } from "../../../tests/support/Browser.ts"
 import { assert, describe, expect, inject } from "vitest"
 import { stateOf } from "./browser/stateOf.ts"
 

@@ -7,7 +7,7 @@ import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as Recording from "../src/recording/Recording.ts"
 import * as ScriptRecording from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
-import { Rng } from "../../../packages/core/test/rules/Rng.ts"
+import { Rng } from "../../../tests/support/Rng.ts"
 
 const [n1, n2] = [NodeId.make("n1"), NodeId.make("n2")]
 
@@ -72,7 +72,7 @@ describe("the recording of a script", () => {
     )
   })
 
-  const folder = new URL("../../../packages/core/test/scripts/", import.meta.url)
+  const folder = new URL("../../../tools/scripted/scripts/", import.meta.url)
   it.each(readdirSync(folder).filter((file) => file.endsWith(".txt")))("can be made of %s", (file) => {
     const { recording } = ScriptRecording.record(readFileSync(new URL(file, folder), "utf8"))
     assert.isAbove(recording.endMillis, 0)

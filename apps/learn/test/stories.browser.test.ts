@@ -1,5 +1,5 @@
 /** Reading the stories in a browser, with the mouse and with the keyboard. */
-import { it, phone, tabTo } from "@effect-raft/dashboard/test/browser/Browser"
+import { it, phone, tabTo } from "../../../tests/support/Browser.ts"
 import type { Page } from "playwright-core"
 import { assert, describe } from "vitest"
 import { stateOf } from "./browser/stateOf.ts"

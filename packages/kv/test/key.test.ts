@@ -2,7 +2,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Key from "../src/Key.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
-import { makeRng } from "./rng.ts"
+import { makeRng } from "./support/Rng.ts"
 
 const rng = makeRng(1)
 // The borders of well-formed UTF-8, and the bytes of U+FFFD and of the byte order mark.

@@ -19,7 +19,7 @@ import * as Patient from "../../../tools/vitest/Patient.ts"
 import { Kv } from "../src/Kv.ts"
 import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
-import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
+import * as HttpProbe from "../../../tests/support/HttpProbe.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
 

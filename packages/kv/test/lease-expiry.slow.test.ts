@@ -10,7 +10,7 @@ import * as Option from "effect/Option"
 import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
 import { KvMachine } from "../src/KvMachine.ts"
-import * as Fixture from "./support/Fixture.ts"
+import * as Fixture from "../../../tests/support/fixtures/KvFixture.ts"
 
 /** A cluster whose nodes provide `Kv`. */
 const start = Effect.gen(function* () {

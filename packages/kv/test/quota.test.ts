@@ -7,7 +7,7 @@ import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import { Kv } from "../src/Kv.ts"
 import { KvMachine } from "../src/KvMachine.ts"
-import * as Fixture from "./support/Fixture.ts"
+import * as Fixture from "../../../tests/support/fixtures/KvFixture.ts"
 
 const mebibyte = 1024 * 1024
 

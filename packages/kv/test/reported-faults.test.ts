@@ -6,12 +6,12 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
-import { metaAt } from "../../core/test/cluster/Meta.ts"
+import { metaAt } from "../../../tests/support/fixtures/Meta.ts"
 import { Kv } from "../src/Kv.ts"
 import type { KvCommand } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
-import * as Fixture from "./support/Fixture.ts"
+import * as Fixture from "../../../tests/support/fixtures/KvFixture.ts"
 
 const value = new Uint8Array(1)
 const all = { from: "", to: null }

@@ -1,4 +1,4 @@
-/** What `layerDev` does with its directory. apps/demo/test/watch.e2e.test.ts runs it under `node --watch`. */
+/** What `layerDev` does with its directory. tests/docs/dev-loop.e2e.test.ts runs it under `node --watch`. */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,8 +13,8 @@ import { mkdirSync, readdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
-import { addresses, temporaryDirectory } from "./support/Places.ts"
-import { Seats, SeatsV0 } from "./upgrade/Seats.ts"
+import { addresses, temporaryDirectory } from "../../../tests/support/Places.ts"
+import { Seats, SeatsV0 } from "../../../tests/support/fixtures/SeatVersions.ts"
 
 const named = (name: string) =>
   StateMachine.Service<object>()(name, {

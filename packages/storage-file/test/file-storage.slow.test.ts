@@ -12,7 +12,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
-import { prefixOf, segmentBytes, temporaryDirectory, withStore, writeAll } from "./support.ts"
+import { prefixOf, segmentBytes, temporaryDirectory, withStore, writeAll } from "./support/Stores.ts"
 import type { ContractCase } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 
 const directoryOf =

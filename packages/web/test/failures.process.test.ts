@@ -8,7 +8,7 @@ import { Context, Effect, Layer, Logger, Metric, References, Schema } from "effe
 import { HttpRouter, HttpServer } from "effect/http"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
-import { serve } from "./Served.ts"
+import { serve } from "./support/Served.ts"
 
 const method = { payload: { text: Schema.String }, success: Schema.String }
 const contract = { commands: { Throw: method, Echo: method }, queries: { Broken: method } }

@@ -7,7 +7,7 @@ import { Effect, Layer, Logger, Schema } from "effect"
 import { HttpServer } from "effect/http"
 import { HttpApi, HttpApiTest } from "effect/http-api"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
-import * as TestStopwatch from "../../sqlite/test/TestStopwatch.ts"
+import * as TestStopwatch from "../../../tests/support/TestStopwatch.ts"
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: [

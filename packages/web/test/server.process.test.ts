@@ -5,7 +5,7 @@ import { Effect, Fiber, Latch, Layer } from "effect"
 import * as Fragments from "../src/internal/Fragments.ts"
 import * as Rpcs from "../src/internal/Rpcs.ts"
 import * as WebServer from "../src/WebServer.ts"
-import { serve } from "./Served.ts"
+import { serve } from "./support/Served.ts"
 
 const [ann, bob] = [{ user: "ann" }, { user: "bob" }]
 const key = "3b0c6c1e-8f0b-4b53-9d0e-6f1d6a2c7e55"

@@ -1,5 +1,5 @@
 /**
- * Where the real node uses each pattern of `apps/demo/examples/patterns`. The learn page shows this code, read from the
+ * Where the real node uses each pattern of `examples/go-patterns`. The learn page shows this code, read from the
  * source when it is built, and docs/tutorials/from-go-to-effect.md links it.
  */
 import * as fs from "node:fs"

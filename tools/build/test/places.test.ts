@@ -12,7 +12,7 @@ const root = path.resolve(import.meta.dirname, "../../..")
 const read = (file: string): string => fs.readFileSync(path.join(root, file), "utf8")
 const guide = read("docs/tutorials/from-go-to-effect.md")
 
-const examples = fs.readdirSync(path.join(root, "apps/demo/examples/patterns"))
+const examples = fs.readdirSync(path.join(root, "examples/go-patterns"))
 
 describe.for(examples.filter((file) => /^\d.*\.ts$/.test(file)))("pattern %s", (example) => {
   const own = places.filter(({ pattern }) => example === `${pattern}.ts`)

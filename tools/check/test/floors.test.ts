@@ -19,7 +19,7 @@ const upward = {
   "internal/service/node/A.ts": "../../../index.ts",
   "RaftError.ts": "./internal/machines/model/Handler.ts",
   "Monotonic.ts": "./StateMachine.ts",
-  "../test/register.test.ts": "../src/StateMachine.ts"
+  "../test/raft/register.test.ts": "../../src/StateMachine.ts"
 }
 
 const downward = {

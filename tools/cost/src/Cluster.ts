@@ -1,6 +1,6 @@
 /** Three nodes in this process, over TCP and files. */
 import type * as RaftNode from "@effect-raft/core/RaftNode"
-import * as Ports from "@effect-raft/demo/cluster/Ports"
+import * as Ports from "@effect-raft/cli/cluster/Ports"
 import type * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"

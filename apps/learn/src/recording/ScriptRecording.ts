@@ -1,6 +1,6 @@
-/** Records a script (see `core/test/scripted/Script`), with its text in sections. */
-import type { Envelope } from "@effect-raft/core/test/scripted/PureCluster"
-import { ScriptedCluster, type ScriptObserver } from "@effect-raft/core/test/scripted/Script"
+/** Records a script (see `@effect-raft/scripted/Script`), with its text in sections. */
+import type { Envelope } from "@effect-raft/scripted/PureCluster"
+import { ScriptedCluster, type ScriptObserver } from "@effect-raft/scripted/Script"
 import { Recorder } from "./Recorder.ts"
 import type { Recording } from "./Recording.ts"
 

@@ -10,7 +10,7 @@ const root = path.resolve(import.meta.dirname, "../../../..")
 export default async (project: TestProject): Promise<() => Promise<void>> => {
   // Prints the sizes, and fails if the page is too large.
   execFileSync(process.execPath, [path.join(root, "tools/build/learn.ts")], { stdio: "inherit" })
-  const command = [path.join(root, "apps/demo/src/main.ts"), "learn", "--port", "0"]
+  const command = [path.join(root, "packages/cli/src/main.ts"), "learn", "--port", "0"]
   const server = spawn(process.execPath, command, { stdio: ["ignore", "pipe", "inherit"] })
   const ended = once(server, "close")
   for await (const line of readline.createInterface(server.stdout)) {

@@ -13,7 +13,7 @@ import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import * as TestClock from "effect/testing/TestClock"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
-import { queueStores } from "./Stores.ts"
+import { queueStores } from "../support/QueueStores.ts"
 
 const numbers = PersistedQueue.make({
   name: "numbers",

@@ -25,7 +25,7 @@ import { Kv } from "../../src/Kv.ts"
 import * as Lock from "../../src/Lock.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import * as Txn from "../../src/Txn.ts"
-import * as Fixture from "./Fixture.ts"
+import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
 const ttlMillis = 1000
 const programs = 3

@@ -5,7 +5,7 @@ import * as Layer from "effect/Layer"
 import { Kv } from "../../src/Kv.ts"
 import * as KvHttp from "../../src/KvHttp.ts"
 import * as FakeRaft from "./FakeRaft.ts"
-import * as HttpProbe from "../../../node/test/support/HttpProbe.ts"
+import * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
 
 export type Asking = (
   method: string,

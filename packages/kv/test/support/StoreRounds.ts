@@ -1,14 +1,14 @@
 /** Random commands, reads, snapshots and restores of the machine, compared with the `StoreModel`. */
 import { restoreFrom } from "@effect-raft/core/internal/machines/model/Handler"
 import { assert } from "@effect/vitest"
-import { metaAt } from "../../../core/test/cluster/Meta.ts"
+import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
 import { filterNames, type RangeRequest, sortFields } from "../../src/internal/machine/RangeRequest.ts"
 import * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
 import type { Bounds } from "../../src/internal/store/KeyRange.ts"
-import { makeRng } from "../rng.ts"
+import { makeRng } from "./Rng.ts"
 import { readable, StoreModel } from "./StoreModel.ts"
-import * as Fixture from "./Fixture.ts"
+import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
 // In the order of UTF-16 code units, the last four have another order. Two of them are bytes that are not UTF-8.
 const letters = ["a", "b", "\udcef", "\uffff", "\u{1f511}", "\udcff"]

@@ -10,7 +10,7 @@ import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
 import { Kv } from "../../src/Kv.ts"
 import { KvMachine } from "../../src/KvMachine.ts"
-import * as Fixture from "./Fixture.ts"
+import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
 /** Starts three nodes whose history takes at most `historyBytes`. */
 export const make = Effect.fnUntraced(function* (

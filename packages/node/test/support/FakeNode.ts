@@ -7,7 +7,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as NodeHttp from "../../src/NodeHttp.ts"
-import * as HttpProbe from "./HttpProbe.ts"
+import * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
 import { layerNode } from "./Serving.ts"
 import { Total } from "./Total.ts"
 

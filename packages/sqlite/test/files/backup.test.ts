@@ -9,7 +9,7 @@ import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import * as SqlBackup from "../../src/SqlBackup.ts"
-import { namesIn, schema, temporaryDirectory } from "./support.ts"
+import { namesIn, schema, temporaryDirectory } from "../support/Files.ts"
 
 const db = new DatabaseSync(":memory:")
 db.exec(schema)

@@ -11,7 +11,7 @@ import * as Files from "../../src/internal/files/Files.ts"
 import * as Position from "../../src/internal/files/Position.ts"
 import type { Database } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"
-import { temporaryDirectory } from "./support.ts"
+import { temporaryDirectory } from "../support/Files.ts"
 
 const position = Uint8Array.of(7)
 const { open } = Files.onDisk()

@@ -1,11 +1,11 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as OnDiskContract from "../../../testing/test/on-disk/OnDiskContract.ts"
+import * as OnDiskContract from "../../../../tests/support/on-disk/OnDiskContract.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"
-import { command } from "../sql/Commands.ts"
-import { addRow, commitRow, countRows, schema, temporaryDirectory, withSchema } from "./support.ts"
+import { command } from "../support/Commands.ts"
+import { addRow, commitRow, countRows, schema, temporaryDirectory, withSchema } from "../support/Files.ts"
 
 const empty = Structure.make([])
 const structure = { ...empty, onDisk: withSchema(empty.onDisk!) }

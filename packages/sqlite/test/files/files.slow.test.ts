@@ -11,7 +11,7 @@ import { vi } from "vitest"
 import * as SqlAdmin from "../../src/SqlAdmin.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { onDisk } from "../../src/internal/files/Files.ts"
-import { command } from "../sql/Commands.ts"
+import { command } from "../support/Commands.ts"
 import {
   bytesOf,
   commitRow,
@@ -21,7 +21,7 @@ import {
   schema,
   temporaryDirectory,
   withSchema
-} from "./support.ts"
+} from "../support/Files.ts"
 
 const limits = { checkpointFrames: 16, maxFramesDuringCopy: 64 }
 const { open } = withSchema(onDisk(limits))

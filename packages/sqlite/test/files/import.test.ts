@@ -11,7 +11,7 @@ import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SchemaComparison from "../../src/internal/sql/SchemaComparison.ts"
 import * as SqlBackup from "../../src/SqlBackup.ts"
-import { namesIn, temporaryDirectory } from "./support.ts"
+import { namesIn, temporaryDirectory } from "../support/Files.ts"
 
 /** The state in the backup of a file. */
 const importFile = Effect.fnUntraced(

@@ -12,8 +12,8 @@ import * as Position from "../../src/internal/files/Position.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"
 import * as SqlBackup from "../../src/SqlBackup.ts"
-import { command } from "../sql/Commands.ts"
-import { namesIn, temporaryDirectory } from "./support.ts"
+import { command } from "../support/Commands.ts"
+import { namesIn, temporaryDirectory } from "../support/Files.ts"
 
 const schema = `CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT, up REFERENCES orders DEFERRABLE INITIALLY DEFERRED);
   CREATE VIRTUAL TABLE words USING fts5(text)`

@@ -9,7 +9,7 @@ import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as Digest from "../../src/internal/sql/Digest.ts"
 import * as KeyRows from "../../src/internal/sql/KeyRows.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { command } from "../sql/Commands.ts"
+import { command } from "../support/Commands.ts"
 
 const makeKey = (fields: Partial<KeptKey> = {}): KeptKey => ({
   owner: '["web","ann"]',

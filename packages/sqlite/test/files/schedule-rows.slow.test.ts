@@ -8,7 +8,7 @@ import { isUnreadable } from "../../src/internal/files/FileErrors.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Digest from "../../src/internal/sql/Digest.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import * as FileCluster from "../FileCluster.ts"
+import * as FileCluster from "../support/FileCluster.ts"
 
 class Timers extends SqlMachine.Service<Timers>()("test/Timers", {
   migrations: ["CREATE TABLE fired (number INTEGER)"],

@@ -4,7 +4,7 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { expect, it } from "@effect/vitest"
 import { Effect, Result, Schema, Stream } from "effect"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { withLog } from "../replay/Scripts.ts"
+import { withLog } from "../support/Scripts.ts"
 
 class Pages extends SqlMachine.Service<Pages>()("test/Pages", {
   migrations: ["CREATE TABLE size (n INT); INSERT INTO size VALUES (0)"],

@@ -1,7 +1,7 @@
 /** The long form of the property test in `keys.test.ts`. `TEST_SCALE=10` gives 5,000 schemas. */
 import { it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import * as KeyRuns from "./KeyRuns.ts"
+import * as KeyRuns from "../support/KeyRuns.ts"
 
 const runs = scaled(500, 50)
 

@@ -3,8 +3,8 @@ import { expect, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { maxReportedRows, maxTopics } from "../../src/internal/live/ReadTracker.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
-import { apply, execute, watch } from "../sql/Commands.ts"
-import * as KeyRuns from "./KeyRuns.ts"
+import { apply, execute, watch } from "../support/Commands.ts"
+import * as KeyRuns from "../support/KeyRuns.ts"
 
 it("with random schemas, queries and writes, no answer is stale, and subscribers do not change the digest", () => {
   const runs = scaled(24, 4)

@@ -7,7 +7,7 @@ import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { execute } from "../sql/Commands.ts"
+import { execute } from "../support/Commands.ts"
 
 const schema = "CREATE TABLE t (id INTEGER PRIMARY KEY)"
 

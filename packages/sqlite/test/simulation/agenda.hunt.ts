@@ -1,8 +1,8 @@
 /** Timers, crons and jobs in the simulator. `TEST_SCALE=10` gives 2,000 runs. */
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import * as AgendaRuns from "./AgendaRuns.ts"
-import { runSeeds } from "./Seeds.ts"
+import * as AgendaRuns from "../support/simulation/AgendaRuns.ts"
+import { runSeeds } from "../support/simulation/Seeds.ts"
 
 const runs = scaled(200, 50)
 

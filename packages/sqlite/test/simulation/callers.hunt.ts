@@ -1,7 +1,7 @@
 /** Callers and idempotency keys in the simulator. `TEST_SCALE=10` gives 1,000 runs for each kind of machine. */
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import * as JournalRuns from "./JournalRuns.ts"
+import * as JournalRuns from "../support/simulation/JournalRuns.ts"
 
 const runs = scaled(100, 25)
 

@@ -1,7 +1,7 @@
 /** `pnpm hunt callers` does the same for longer. */
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import * as JournalRuns from "./JournalRuns.ts"
+import * as JournalRuns from "../support/simulation/JournalRuns.ts"
 
 it.each(["in memory", "in SQL"] as const)(
   "%s, retries with keys and changes of access are linearizable under faults",

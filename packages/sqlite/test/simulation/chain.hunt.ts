@@ -1,7 +1,7 @@
 /** Evaluated commands and deploys in the simulator. `TEST_SCALE=10` gives 2,000 runs. */
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import * as ChainRuns from "./ChainRuns.ts"
+import * as ChainRuns from "../support/simulation/ChainRuns.ts"
 
 const runs = scaled(200, 50)
 

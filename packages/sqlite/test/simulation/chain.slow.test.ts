@@ -2,10 +2,10 @@
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import { Chain } from "./Chain.ts"
-import * as ChainRuns from "./ChainRuns.ts"
-import * as ChainWorkload from "./ChainWorkload.ts"
-import * as TestStopwatch from "../TestStopwatch.ts"
+import { Chain } from "../support/simulation/Chain.ts"
+import * as ChainRuns from "../support/simulation/ChainRuns.ts"
+import * as ChainWorkload from "../support/simulation/ChainWorkload.ts"
+import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 
 it("nondeterministic handlers of mixed releases are linearizable under faults", () => {
   for (const [name, count] of Object.entries(ChainRuns.runSeeds(scaled(30)))) assert.isAbove(count, 0, name)

@@ -7,7 +7,7 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import { JsonCall } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { clusterTestOf } from "../../../core/test/cluster/ClusterTest.ts"
+import { clusterTestOf } from "../../../../tests/support/ClusterTest.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 const table = "CREATE TABLE banned (id TEXT)"

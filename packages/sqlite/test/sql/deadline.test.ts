@@ -3,7 +3,7 @@ import { expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
-import { capture, execute, replay } from "./Commands.ts"
+import { capture, execute, replay } from "../support/Commands.ts"
 
 const schema = `CREATE TABLE users (id INTEGER PRIMARY KEY); INSERT INTO users VALUES (1);
   CREATE TABLE posts (author INT REFERENCES users ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED, likes INT);

@@ -5,7 +5,7 @@ import * as Result from "effect/Result"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import type { Sql } from "../../src/SqlMachine.ts"
-import { apply, capture, evaluate, execute, replay, type Options, watch } from "./Commands.ts"
+import { apply, capture, evaluate, execute, replay, type Options, watch } from "../support/Commands.ts"
 
 const schema = `CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE); CREATE VIRTUAL TABLE f USING fts5(a);
   CREATE TABLE numbers AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100) SELECT i FROM n`

@@ -7,7 +7,7 @@ import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { apply, command, entry, execute } from "./Commands.ts"
+import { apply, command, entry, execute } from "../support/Commands.ts"
 
 /** Opens the rows of `database` in a new connection, which has not run any command. */
 const reopen = (database: Database) => {

@@ -14,7 +14,7 @@ import * as Stream from "effect/Stream"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { watch } from "./Commands.ts"
+import { watch } from "../support/Commands.ts"
 
 const schema = `
   CREATE TABLE teams (id INTEGER PRIMARY KEY);

@@ -13,7 +13,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import * as TestStopwatch from "../TestStopwatch.ts"
+import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 
 class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
 const User = Schema.Struct({ id: Schema.Int, name: Schema.String })

@@ -5,8 +5,8 @@ import * as Effect from "effect/Effect"
 import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
-import * as Notes from "../Notes.ts"
-import { command } from "./Commands.ts"
+import * as Notes from "../support/Notes.ts"
+import { command } from "../support/Commands.ts"
 
 const execute = (database: Database, text: string) =>
   command(database, {}, (sql) => ({ success: sql.execute(text) }))

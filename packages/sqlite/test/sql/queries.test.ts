@@ -10,7 +10,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { execute } from "./Commands.ts"
+import { execute } from "../support/Commands.ts"
 
 const schema = `
   CREATE TABLE t (id INTEGER PRIMARY KEY, v, w TEXT COLLATE NOCASE); CREATE INDEX by_w ON t (w);

@@ -11,7 +11,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { command } from "./Commands.ts"
+import { command } from "../support/Commands.ts"
 
 it.each([
   ["INSERT INTO t VALUES (NULL, NULL)", true],

@@ -1,7 +1,7 @@
 /** Every recursion has a bound, and reaching it is an error. */
 import { describe, expect, it } from "@effect/vitest"
 import { inMemory } from "../../src/internal/sql/Database.ts"
-import { execute } from "./Commands.ts"
+import { execute } from "../support/Commands.ts"
 
 const counting = "SELECT 1 UNION ALL SELECT i + 1 FROM n"
 const three = `${counting} WHERE i < 3`

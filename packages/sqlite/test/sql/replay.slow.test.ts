@@ -10,7 +10,7 @@ import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import * as Writes from "../../src/internal/sql/Writes.ts"
 import type { Sql, Value } from "../../src/SqlMachine.ts"
-import { capture, replay } from "./Commands.ts"
+import { capture, replay } from "../support/Commands.ts"
 
 const schema = `
   CREATE TABLE parents (id INTEGER PRIMARY KEY AUTOINCREMENT, name UNIQUE, n CHECK (n <> 3));

@@ -4,7 +4,7 @@ import { describe, expect, it } from "@effect/vitest"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as Sqlite from "../../src/internal/sql/Sqlite.ts"
 import { ConstraintViolated, type ReadSql, type Sql } from "../../src/SqlMachine.ts"
-import { apply, entry, execute } from "./Commands.ts"
+import { apply, entry, execute } from "../support/Commands.ts"
 
 const table = "CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE, rollback);"
 const counting = "SELECT 1 UNION ALL SELECT i + 1 FROM n"

@@ -1,8 +1,8 @@
 import { Schema } from "effect"
 import { assert, it, vi } from "vitest"
 import * as MachineAtoms from "../../src/MachineAtoms.ts"
-import { board, contract, dropSocket, openPage, sent, socket, useScriptedSockets } from "./Board.ts"
-import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
+import { board, contract, dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
+import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
 

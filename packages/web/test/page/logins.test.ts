@@ -1,8 +1,8 @@
 /** The login changes, and nobody calls `reconnect`. */
 import { AtomRegistry } from "effect/reactivity"
 import { assert, it, onTestFinished } from "vitest"
-import { board, dropSocket, makeAdd, openPage, sent, socket, useScriptedSockets } from "./Board.ts"
-import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
+import { board, dropSocket, makeAdd, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
+import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
 

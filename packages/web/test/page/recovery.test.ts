@@ -1,8 +1,8 @@
 /** Live queries that have failed, and slow links. */
 import { assert, it } from "vitest"
 import * as Fragments from "../../src/internal/Fragments.ts"
-import { dropSocket, openPage, sent, socket, useScriptedSockets } from "./Board.ts"
-import { advance, ScriptedSocket } from "./ScriptedSocket.ts"
+import { dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
+import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
 

@@ -2,7 +2,7 @@
  * Servers of one kind, as a scenario sees them: their names, the leader, and the addresses for clients.
  */
 import * as Effect from "effect/Effect"
-import * as Ports from "@effect-raft/demo/cluster/Ports"
+import * as Ports from "@effect-raft/cli/cluster/Ports"
 import type { LoadSpec } from "../load/LoadSpec.ts"
 import { BenchFailed } from "../Scenario.ts"
 import type { Member } from "./Member.ts"

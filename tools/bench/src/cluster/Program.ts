@@ -18,17 +18,15 @@ export interface Program {
 /** The command as it stands in the sources. */
 export const sources: Program = {
   command: process.execPath,
-  args: [NodePath.join(root, "apps/demo/src/main.ts")]
+  args: [NodePath.join(root, "packages/cli/src/main.ts")]
 }
 
 /** Bundles the command of a checkout, as one would install it. */
 export const bundle = (checkout: string): Effect.Effect<Program, BenchFailed> =>
   Effect.callback((resume) => {
-    const installed = {
-      command: process.execPath,
-      args: [NodePath.resolve(checkout, "apps/demo/bundle/effect-raft")]
-    }
-    const child = NodeChildProcess.spawn(process.execPath, ["tools/build/bundle.ts"], {
+    const directory = NodePath.resolve(checkout, "node_modules/.cache/bundle")
+    const installed = { command: process.execPath, args: [NodePath.join(directory, "effect-raft")] }
+    const child = NodeChildProcess.spawn(process.execPath, ["tools/build/bundle.ts", directory], {
       cwd: checkout,
       stdio: ["ignore", "ignore", "inherit"]
     })

@@ -3,7 +3,7 @@
  * what a scenario asks for. One cluster has a face for each protocol.
  */
 import * as NodePath from "node:path"
-import * as NodeProcess from "@effect-raft/demo/cluster/NodeProcess"
+import * as NodeProcess from "@effect-raft/cli/cluster/NodeProcess"
 import { Status } from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"

@@ -6,7 +6,7 @@
  * only for a follower that needs one, or for a backup. The log is what makes a command durable, so a commit needs no fsync.
  * A node can have one such state machine, beside any number in memory.
  *
- * `packages/testing/test/on-disk` has the tests that SQLite's files and the simulator's must both pass.
+ * `tests/support/on-disk` has the tests that SQLite's files and the simulator's must both pass.
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"

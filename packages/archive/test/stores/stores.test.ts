@@ -1,0 +1,106 @@
+import { execFileSync } from "node:child_process"
+import * as Fs from "node:fs"
+import { tmpdir } from "node:os"
+import { expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Stream from "effect/Stream"
+import * as TestClock from "effect/testing/TestClock"
+import * as ObjectStore from "../../src/ObjectStore.ts"
+import * as StoreContract from "../support/StoreContract.ts"
+
+const openDirectory = Effect.gen(function* () {
+  const directory = Fs.mkdtempSync(`${tmpdir()}/effect-raft-test-`)
+  yield* Effect.addFinalizer(() => Effect.sync(() => Fs.rmSync(directory, { recursive: true })))
+  return { directory, store: yield* ObjectStore.open(`file:${directory}`) }
+})
+
+for (const [title, check] of StoreContract.cases) {
+  it.effect(`memory: ${title}`, () => Effect.flatMap(ObjectStore.makeMemory, check))
+  it.effect(`file: ${title}`, () => Effect.flatMap(openDirectory, ({ store }) => check(store)))
+}
+
+it.live("files are private, and those of failed and crashed writers are removed", () =>
+  Effect.gen(function* () {
+    const { directory, store } = yield* openDirectory
+    yield* store.put("a", Stream.empty)
+    if (process.platform !== "win32") expect(Fs.statSync(`${directory}/a`).mode & 0o777).toBe(0o600)
+    for (const name of ["crashed", "running"]) Fs.writeFileSync(`${directory}/.incomplete/${name}`, "")
+    Fs.utimesSync(`${directory}/.incomplete/crashed`, 0, 0)
+    yield* Effect.flip(store.put("b", Stream.fail("broken")))
+    expect(Fs.readdirSync(`${directory}/.incomplete`)).toEqual(["running"])
+  })
+)
+
+it.effect.each([
+  ["share/archive", "nothing"],
+  ["share/archive", "an empty directory"],
+  ["share", "an empty directory"]
+])("all calls to %s fail while %s is in the place of the share", ([path, left]) =>
+  Effect.gen(function* () {
+    const { directory } = yield* openDirectory
+    Fs.mkdirSync(`${directory}/share`)
+    const store = yield* ObjectStore.open(`file:${directory}/${path}`)
+    yield* store.put("a", Stream.empty)
+    Fs.renameSync(`${directory}/share`, `${directory}/unmounted`)
+    if (left !== "nothing") Fs.mkdirSync(`${directory}/share`)
+    const calls = [
+      store.list(""),
+      store.put("b", Stream.empty),
+      store.delete("a"),
+      Stream.runDrain(store.get("a"))
+    ]
+    for (const call of calls) expect(yield* Effect.flip(call)).toMatchObject({ reason: "Unavailable" })
+    if (left !== "nothing") Fs.rmdirSync(`${directory}/share`)
+    Fs.renameSync(`${directory}/unmounted`, `${directory}/share`)
+    expect(yield* store.list("")).toHaveLength(1)
+  })
+)
+
+it.effect("a store without its parent directory or a valid region opens, but is not read as empty", () =>
+  Effect.gen(function* () {
+    const { directory } = yield* openDirectory
+    for (const url of [`file:${directory}/share/archive`, "s3://bucket?region=no region"]) {
+      const store = yield* ObjectStore.open(url)
+      expect((yield* Effect.flip(store.list(""))).message).toMatch(/Mount its share|valid region/)
+    }
+  })
+)
+
+// Windows has no named pipes in directories.
+it.effect.skipIf(process.platform === "win32")(
+  "calls to a hanging file system time out, and leave I/O threads for the log",
+  () =>
+    Effect.gen(function* () {
+      const { directory, store } = yield* openDirectory
+      // Opening a named pipe blocks until it has a writer.
+      execFileSync("mkfifo", [`${directory}/pipe`])
+      for (let call = 0; call < 8; call++) {
+        const fiber = yield* Effect.forkChild(Effect.flip(Stream.runDrain(store.get("pipe"))), {
+          startImmediately: true
+        })
+        yield* Effect.promise(() => Fs.promises.stat(directory))
+        yield* TestClock.adjust("1 minute")
+        expect((yield* Fiber.join(fiber)).message).toContain("did not answer")
+      }
+      const writer = Fs.openSync(`${directory}/pipe`, "r+")
+      expect(yield* store.list("")).toHaveLength(1)
+      Fs.closeSync(writer)
+    })
+)
+
+it.effect.each([
+  "secret",
+  "file:",
+  "file://secret/a%2Fb",
+  "s3://id:secret@bucket",
+  "s3://bucket?key=secret",
+  "s3://bucket/../secret",
+  "s3://bucket?endpoint=secret",
+  "s3://bucket?endpoint=http://id:secret@host"
+])("the URL %s is refused, and not quoted", (url) =>
+  Effect.map(Effect.flip(ObjectStore.open(url)), ({ message }) => {
+    expect(message).toContain("Expected file:DIRECTORY")
+    expect(message).not.toContain("secret")
+  })
+)

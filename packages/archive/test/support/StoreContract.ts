@@ -1,0 +1,55 @@
+/** What every store must do. `tests/interop/archive.clients.test.ts` runs it on S3. */
+import { randomBytes } from "node:crypto"
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import type { Service } from "../../src/ObjectStore.ts"
+
+const toStream = (text: string) => Stream.succeed(Buffer.from(text))
+const read = (store: Service, key: string) =>
+  Effect.map(Stream.runCollect(store.get(key)), (chunks) => Buffer.concat(chunks))
+/** More than one part of an upload to S3. */
+const makeLarge = () => [1, 5_000_000, 4_000_000, 7].map((size) => randomBytes(size))
+
+/** Each case needs an empty store. */
+export const cases = Object.entries<(store: Service) => Effect.Effect<void, unknown>>({
+  "an empty, a small and a large object are read as they were first written": Effect.fnUntraced(
+    function* (store) {
+      for (const chunks of [[], [randomBytes(9)], makeLarge()]) {
+        const key = `a/b/${chunks.length}`
+        yield* store.put(key, Stream.fromArray(chunks))
+        yield* store.put(key, Stream.fromArray([...chunks, randomBytes(1)]))
+        expect((yield* read(store, key)).equals(Buffer.concat(chunks)), key).toBe(true)
+      }
+    }
+  ),
+  "an object is invisible while it is written, and after its source has failed": Effect.fnUntraced(
+    function* (store) {
+      const failWithListing = Stream.fromEffect(Effect.flatMap(store.list(""), Effect.fail))
+      const content = Stream.concat(Stream.fromArray(makeLarge()), failWithListing)
+      expect(yield* Effect.flip(store.put("a", content))).toEqual([])
+      expect(yield* store.list("")).toEqual([])
+    }
+  ),
+  "a listing has the keys with the prefix and in the range, sorted": Effect.fnUntraced(function* (store) {
+    for (const key of ["b", "a/s/30", "a/s/10", "ab/1", "a/s/20"]) yield* store.put(key, toStream(key))
+    const toObjects = (...keys: Array<string>) => keys.map((key) => ({ key, sizeBytes: key.length }))
+    expect(yield* store.list("")).toEqual(toObjects("a/s/10", "a/s/20", "a/s/30", "ab/1", "b"))
+    expect(yield* store.list("a/")).toEqual(toObjects("a/s/10", "a/s/20", "a/s/30"))
+    expect(yield* store.list("a/s/1")).toEqual(toObjects("a/s/10"))
+    expect(yield* store.list("a/s/", { after: "a/s/10", before: "a/s/30" })).toEqual(toObjects("a/s/20"))
+    expect(yield* store.list("c/")).toEqual([])
+  }),
+  "a deleted object is not found, and can be deleted again": Effect.fnUntraced(function* (store) {
+    yield* store.put("a/b", toStream("x"))
+    yield* store.delete("a/b")
+    yield* store.delete("a/b")
+    expect(yield* Effect.flip(read(store, "a/b"))).toMatchObject({ reason: "NotFound" })
+    expect(yield* store.list("")).toEqual([])
+  }),
+  "a key that could leave the store is refused": Effect.fnUntraced(function* (store) {
+    for (const key of ["../a", "/a", "a//b", ""])
+      for (const call of [store.put(key, Stream.empty), store.delete(key), Stream.runDrain(store.get(key))])
+        expect(yield* Effect.flip(call)).toMatchObject({ reason: "Misconfigured" })
+  })
+})

@@ -1,0 +1,87 @@
+/**
+ * Free TCP ports on the loopback interface.
+ */
+import * as Dgram from "node:dgram"
+import * as Net from "node:net"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Random from "effect/Random"
+import * as Scope from "effect/Scope"
+import * as Host from "effect/net/Host"
+import * as NetAddress from "effect/net/NetAddress"
+import { fail } from "../ExitCode.ts"
+
+const loopback = NetAddress.ipv4Loopback
+
+/** An address on the loopback interface. */
+export const at = (port: number): Host.HostPort => Host.hostPortUnsafe(loopback, port)
+
+/** The URL of an HTTP server at this address. */
+export const urlOf = (address: Host.HostPort, scheme: "http" | "https" = "http"): string =>
+  `${scheme}://${Host.formatHostPort(address)}`
+
+/** Whether this process could listen at this port now. */
+export const isFree = (port: number): Effect.Effect<boolean> =>
+  Effect.callback<boolean>((resume) => {
+    const server = Net.createServer()
+    server.once("error", () => resume(Effect.succeed(false)))
+    server.listen({ host: Host.formatHost(loopback), port, exclusive: true }, () =>
+      server.close(() => resume(Effect.succeed(true)))
+    )
+    return Effect.sync(() => server.close())
+  })
+
+/** Returns the given ports that are in use. */
+export const taken = (ports: ReadonlyArray<number>): Effect.Effect<ReadonlyArray<number>> =>
+  Effect.filter(ports, (port) => Effect.map(isFree(port), (free) => !free), { concurrency: 8 })
+
+/**
+ * An advisory lock on a TCP port, until the Scope closes; `false` if someone else holds it. The lock is the UDP port of the
+ * same number: it does not keep a server from listening, and the system releases it when this process is killed.
+ */
+const tryLock = Effect.fnUntraced(function* (port: number) {
+  const socket = yield* Effect.acquireRelease(
+    Effect.sync(() => Dgram.createSocket("udp4")),
+    (opened) => Effect.callback<void>((resume) => void opened.close(() => resume(Effect.void)))
+  )
+  return yield* Effect.callback<boolean>((resume) => {
+    // Where UDP is forbidden nobody can hold the lock, and the TCP port may still be usable.
+    socket.on("error", ({ code }: NodeJS.ErrnoException) => resume(Effect.succeed(code !== "EADDRINUSE")))
+    socket.bind({ address: Host.formatHost(loopback), port, exclusive: true }, () =>
+      resume(Effect.succeed(true))
+    )
+  })
+})
+
+/**
+ * Returns a random base port for which all `portsOf(base)` are free. It is below the range of outgoing connections, so that
+ * a restarted node finds its port free, and above the ports that browsers do not connect to.
+ *
+ * Until the Scope closes, no other caller in any process gets one of these ports. Checking that they are free would not be
+ * enough, because the port of a node is free while that node starts, and after it was killed.
+ */
+export const reserve = Effect.fnUntraced(function* (portsOf: (base: number) => ReadonlyArray<number>) {
+  for (let attempt = 0; attempt < 50; attempt++) {
+    const base = yield* Random.nextIntBetween(10_100, 32_000)
+    const ports = Array.from(new Set(portsOf(base)))
+    const locks = yield* Scope.fork(yield* Effect.scope)
+    const locked = yield* Scope.provide(Effect.filter(ports, tryLock), locks)
+    // The locks come first, because the check itself listens at each port for a moment.
+    if (locked.length === ports.length && (yield* taken(ports)).length === 0) return base
+    yield* Scope.close(locks, Exit.void)
+  }
+  return yield* fail("No free ports found between 10100 and 32000; choose them with --base-port")
+})
+
+/** Ports that `fetch` and browsers do not connect to, https://fetch.spec.whatwg.org/#port-blocking. */
+const blocked: ReadonlySet<number> = new Set([
+  1, 7, 9, 11, 13, 15, 17, 19, 20, 21, 22, 23, 25, 37, 42, 43, 53, 69, 77, 79, 87, 95, 101, 102, 103, 104,
+  109, 110, 111, 113, 115, 117, 119, 123, 135, 137, 139, 143, 161, 179, 389, 427, 465, 512, 513, 514, 515,
+  526, 530, 531, 532, 540, 548, 554, 556, 563, 587, 601, 636, 989, 990, 993, 995, 1719, 1720, 1723, 2049,
+  3659, 4045, 4190, 5060, 5061, 6000, 6566, 6665, 6666, 6667, 6668, 6669, 6679, 6697, 10080
+])
+
+export const isBlocked = (port: number): boolean => blocked.has(port)
+
+/** What is wrong with an HTTP server at such a port. */
+export const consequence = "browsers and fetch do not connect to this port, because other protocols use it"

@@ -1,0 +1,286 @@
+/** `effect-raft archive`: reads an archive, without a cluster. */
+import * as NodePath from "node:path"
+import * as NodeUrl from "node:url"
+import * as Archive from "@effect-raft/archive/Archive"
+import * as ObjectStore from "@effect-raft/archive/ObjectStore"
+import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import { messageOf } from "@effect-raft/core/RaftError"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as ByteSize from "effect/ByteSize"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as FileSystem from "effect/FileSystem"
+import * as Logger from "effect/Logger"
+import * as Option from "effect/Option"
+import * as Predicate from "effect/Predicate"
+import * as Stream from "effect/Stream"
+import * as Argument from "effect/cli/Argument"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as Digest from "effect/crypto/Digest"
+import * as BackupFile from "../client/BackupFile.ts"
+import { CommandFailed, fail, fileErrorText, misuse } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as Progress from "../output/Progress.ts"
+import * as Table from "../output/Table.ts"
+
+const urlArgument = Argument.String("url").pipe(
+  Argument.withDescription(
+    "The URL of the archive, as configured on the nodes: file:DIRECTORY or s3://BUCKET/PREFIX"
+  )
+)
+
+const readFlags = {
+  url: urlArgument,
+  at: Flag.String("at").pipe(
+    Flag.withMetavar("TIME|INDEX|latest"),
+    Flag.withDescription(
+      "A time with its zone, such as 2026-03-01T14:30:00Z, an index of the log, or the last archived entry"
+    )
+  ),
+  history: Flag.String("history").pipe(
+    Flag.withMetavar("NAME"),
+    Flag.withDescription("A name from `archive list`; required if there are several"),
+    Flag.optional
+  ),
+  modules: Flag.String("module").pipe(
+    Flag.withMetavar("FILE"),
+    Flag.withDescription(
+      "A module that exports the classes of machines in memory; it is imported, so it must not start the application. " +
+        "May be repeated. Not needed for a SQL database, the store or workflows"
+    ),
+    Flag.atLeast(0)
+  )
+}
+
+const timePattern = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|[+-]\d\d:?\d\d)?$/
+
+const parseAt = (text: string): Effect.Effect<Archive.ReadOptions["at"], CommandFailed> => {
+  if (text === "latest") return Effect.succeed(text)
+  if (/^\d{1,16}$/.test(text)) return Effect.succeed({ index: Number(text) })
+  const [, day, time, zone] = timePattern.exec(text) ?? []
+  if (day !== undefined && zone === undefined)
+    return misuse(`--at ${text} has no time zone. Add Z for UTC, or an offset such as +02:00`)
+  const millis = Date.parse(`${day}T${time}${zone}`)
+  // `Date.parse` takes February 30 for a day in March.
+  if (day === undefined || Number.isNaN(millis) || !formatTime(Date.parse(day)).startsWith(day))
+    return misuse(`--at: expected a time such as 2026-03-01T14:30:00Z, an index or "latest", got "${text}"`)
+  return Effect.succeed({ millis })
+}
+
+/** With milliseconds, so that `--at` accepts the ends of a range as they are printed. */
+const formatTime = (millis: number): string => new Date(millis).toISOString()
+
+/** The module has its own copy of the core, so its classes are recognized by their members. */
+const isMachine = (value: unknown): value is { readonly key: string } =>
+  Predicate.hasProperty(value, "internals") && Predicate.hasProperty(value, "layerMemory")
+
+const importMachines = Effect.fnUntraced(function* (file: string) {
+  const exported = yield* Effect.tryPromise({
+    try: () => import(NodeUrl.pathToFileURL(file).href) as Promise<Record<string, unknown>>,
+    catch: (cause) => misuse(`--module ${file} cannot be imported: ${messageOf(cause)}`)
+  })
+  const machines = Object.values(exported).flat().filter(isMachine)
+  return machines.length > 0
+    ? machines
+    : yield* misuse(`--module ${file} exports no class of a state machine`)
+})
+
+const toReadOptions = Effect.fnUntraced(function* (flags: {
+  readonly at: string
+  readonly history: Option.Option<string>
+  readonly modules: ReadonlyArray<string>
+}): Effect.fn.Return<Archive.ReadOptions, CommandFailed> {
+  return {
+    at: yield* parseAt(flags.at),
+    history: Option.getOrUndefined(flags.history),
+    machines: [...(yield* Effect.forEach(flags.modules, importMachines)).flat(), KvMachine, ClusterMachine],
+    makeDatabase: (name) => SqlMachine.Service()(name, { migrations: [] })
+  }
+})
+
+const usageReasons: ReadonlyArray<unknown> = ["InvalidRequest", "MachineMissing", "Misconfigured"]
+
+const toFailure = (error: Error & { readonly reason?: unknown }): CommandFailed =>
+  error instanceof CommandFailed
+    ? error
+    : (usageReasons.includes(error.reason) ? misuse : fail)(error.message)
+
+/** Prints warnings like the command's other messages, not like the lines of a node's log. */
+const layerPlainLogger = Logger.layer([
+  Logger.withConsoleError(Logger.make(({ message }) => `effect-raft: ${String(message)}`))
+])
+
+const formatHistory = ({
+  backups,
+  lastIndex,
+  name,
+  ranges,
+  segments,
+  sizeBytes
+}: Archive.HistoryInfo): string =>
+  [
+    `history: ${name} (backups: ${backups}, segments: ${segments}, ${ByteSize.format(ByteSize.bytes(sizeBytes), { precision: 1 })})`,
+    ...(ranges.length === 0 ? ["  nothing can be restored, because there is no backup"] : []),
+    ...ranges.flatMap((range, at) => {
+      const gapEnd = (ranges[at + 1]?.firstIndex ?? lastIndex + 1) - 1
+      return [
+        `  ${formatTime(range.firstMillis)} to ${formatTime(range.lastMillis)}, index ${range.firstIndex} to ${range.lastIndex}`,
+        ...(gapEnd > range.lastIndex ? [`  gap: index ${range.lastIndex + 1} to ${gapEnd}`] : [])
+      ]
+    })
+  ].join("\n")
+
+const list = Command.make(
+  "list",
+  { url: urlArgument, json: Flags.json("Print one JSON object") },
+  Effect.fnUntraced(
+    function* ({ json, url }) {
+      const store = yield* ObjectStore.open(url)
+      const histories = yield* Effect.provide(Archive.list(store), layerPlainLogger)
+      if (histories.length === 0) return yield* fail(`There is no archive at ${store.url}. Check the URL`)
+      yield* Console.log(json ? JSON.stringify({ histories }) : histories.map(formatHistory).join("\n"))
+    },
+    Effect.scoped,
+    Effect.mapError(toFailure)
+  )
+).pipe(Command.withDescription("Show the times that can be restored"))
+
+/** The lines are streamed, so the columns cannot be fitted to them. */
+const formatLine = ({
+  caller,
+  changedRows,
+  command,
+  error,
+  index,
+  machine,
+  millis
+}: Archive.LogLine): string =>
+  Table.sanitize(
+    [
+      index,
+      formatTime(millis),
+      machine,
+      command,
+      caller && `by ${caller.kind}${caller.id === null ? "" : ` ${caller.id}`}`,
+      changedRows === undefined ? undefined : `rows: ${changedRows}`,
+      error && `failed: ${error}`
+    ]
+      .filter(Predicate.isNotUndefined)
+      .join("  ")
+  )
+
+const log = Command.make(
+  "log",
+  {
+    ...readFlags,
+    within: Flags.duration("within").pipe(
+      Flag.withDescription("How far to look before and after --at; 1 minute by default"),
+      Flag.optional
+    ),
+    json: Flags.json("Print one JSON object for each entry")
+  },
+  Effect.fnUntraced(
+    function* ({ json, url, within, ...flags }) {
+      const options = { ...(yield* toReadOptions(flags)), within: Option.getOrUndefined(within) }
+      const count = yield* Archive.log(yield* ObjectStore.open(url), options).pipe(
+        Stream.tap((line) => Console.log(json ? JSON.stringify(line) : formatLine(line))),
+        Stream.runCount,
+        Effect.provide(layerPlainLogger)
+      )
+      if (count === 0)
+        yield* Console.error("effect-raft: no command was archived around that time. Try a longer --within")
+    },
+    Effect.scoped,
+    Effect.mapError(toFailure)
+  )
+).pipe(
+  Command.withDescription(
+    "Show the entries around a time: index, time, machine, command, caller, and the rows that it has changed itself, without " +
+      "triggers and cascades. A retried command may be listed twice. For the state before entry N, export at index N-1."
+  ),
+  Command.withShortDescription("Show the entries around a time, to find a mistake")
+)
+
+/** Beside the new file, because the system's temporary directory is often small, or in memory. */
+const makeWorkDirectory = (file: string) =>
+  FileSystem.FileSystem.use((fs) =>
+    fs.makeTempDirectoryScoped({
+      directory: NodePath.dirname(file),
+      prefix: `${NodePath.basename(file)}.replay-`
+    })
+  ).pipe(Effect.mapError((error) => fail(`${file} cannot be written: ${fileErrorText(error)}`)))
+
+const exportCommand = Command.make(
+  "export",
+  {
+    ...readFlags,
+    file: Argument.String("file").pipe(Argument.withDescription("The new backup; it must not exist")),
+    sqlOnly: Flag.Boolean("sql-only").pipe(
+      Flag.withDescription("Export only the SQL database, and leave out the machines in memory"),
+      Flag.withDefault(false)
+    ),
+    json: Flags.json(
+      'Print {"file":FILE,"history":NAME,"lastIndex":N,"lastMillis":N,"replayedEntries":N,"checkedIndex":N|null,"omitted":[NAME]}'
+    )
+  },
+  Effect.fnUntraced(
+    function* ({ file, json, sqlOnly, url, ...flags }) {
+      const options = yield* toReadOptions(flags)
+      yield* BackupFile.refuseOverwriting(file)
+      const store = yield* ObjectStore.open(url)
+      const directory = yield* makeWorkDirectory(file)
+      const exported = yield* Archive.export(store, {
+        ...options,
+        sqlOnly,
+        directory,
+        onProgress: Progress.report
+      })
+      const report = yield* BackupFile.write(file, Stream.mapError(exported.bytes, toFailure))
+      const { checkedIndex = null, history, omitted, replayedEntries } = exported
+      const { lastIndex, lastTimestampMillis: lastMillis } = report.header.snapshot
+      if (json)
+        return JSON.stringify({
+          file,
+          history,
+          lastIndex,
+          lastMillis,
+          replayedEntries,
+          checkedIndex,
+          omitted
+        })
+      return [
+        BackupFile.of(report),
+        `replayed: ${replayedEntries} entries of the history ${history}`,
+        checkedIndex === null
+          ? "last checked index: none, because the archive has no digest for these entries"
+          : `last checked index: ${checkedIndex}, where the state has the digest that a majority had`,
+        ...(omitted.length === 0
+          ? []
+          : [`left out: ${omitted.join(", ")}; a restored cluster lacks their data`]),
+        "next: `effect-raft restore` makes a cluster from it, and `effect-raft inspect --sqlite` a SQLite file"
+      ].join("\n")
+    },
+    Effect.scoped,
+    Effect.provide([Digest.layerWebCrypto, layerPlainLogger]),
+    Effect.mapError(toFailure),
+    Progress.show,
+    Effect.flatMap((text) => Console.log(text))
+  )
+).pipe(
+  Command.withDescription(
+    "Write the state that the cluster had at a time to an ordinary backup. No job runs. A SQL database is replayed in a " +
+      "temporary directory beside the file, so that disk needs room for three times its size."
+  ),
+  Command.withShortDescription("Write the state at a time to an ordinary backup")
+)
+
+export const archive = Command.make("archive").pipe(
+  Command.withDescription(
+    "Read the archive of a cluster, which need not be running. " +
+      "Exit codes: 0 done; 1 the archive cannot give that time, or the file cannot be written; 2 wrong usage."
+  ),
+  Command.withShortDescription("Get the state at any point in time from an archive"),
+  Command.withSubcommands([list, log, exportCommand])
+)

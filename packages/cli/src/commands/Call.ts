@@ -1,0 +1,71 @@
+/** `effect-raft call`: calls a command or query of any state machine, through the admin API. */
+import type * as Admin from "@effect-raft/node/Admin"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as Argument from "effect/cli/Argument"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as StandardOutput from "../StandardOutput.ts"
+import * as EndpointFlags from "../flags/EndpointFlags.ts"
+import { fail, misuse, untilStopped } from "../ExitCode.ts"
+import * as Operator from "../client/Operator.ts"
+
+const decodePayload = Schema.decodeEffect(Schema.fromJsonString(Schema.Record(Schema.String, Schema.Json)))
+
+export const call = Command.make(
+  "call",
+  {
+    nodes: EndpointFlags.httpNodes,
+    name: Argument.String("name").pipe(Argument.withDescription("The command or query, such as Increment")),
+    json: Argument.String("json").pipe(
+      Argument.withDescription("The payload, as a JSON object; {} by default"),
+      Argument.withDefault("{}")
+    ),
+    machine: Flag.String("machine").pipe(
+      Flag.withMetavar("NAME"),
+      Flag.withDescription("The state machine, as in `effect-raft status`. Needed if several have the name"),
+      Flag.optional,
+      Flag.map(Option.getOrUndefined<string>)
+    ),
+    follow: Flag.Boolean("follow").pipe(
+      Flag.withAlias("f"),
+      Flag.withDescription("Print the answer of a query again whenever it changes, until Ctrl-C"),
+      Flag.withDefault(false)
+    )
+  },
+  Effect.fnUntraced(function* ({ follow, json, machine, name, nodes }) {
+    const payload = yield* Effect.mapError(decodePayload(json), () =>
+      misuse(
+        `The payload must be a JSON object, such as '{"by":2}' with these quotes; got ${json.slice(0, 200)}`
+      )
+    )
+    const request = { name, machine, payload }
+    const print = ({ isError, value }: Admin.Answer) =>
+      isError
+        ? Effect.fail(fail(`${name} failed: ${JSON.stringify(value)}`))
+        : StandardOutput.printLine(JSON.stringify(value))
+    yield* Operator.use(
+      nodes,
+      (admin) =>
+        follow
+          ? untilStopped(Stream.runForEach(admin.follow(request), print))
+          : Effect.flatMap(admin.call(request), print),
+      "effect-raft call QUERY"
+    )
+  })
+).pipe(
+  Command.withDescription(
+    "Call a command or query of any state machine, and print its answer as one line of JSON; null if it has none. " +
+      "The client must be an operator, that is, it must pass `allow.operate` of every machine. The payload may have 64 KiB. " +
+      "Exit codes: 0 done; 1 the method has failed with an error that it declares, or has thrown; 2 an unknown name, an invalid " +
+      "payload, or this client may not do it; 3 there is no leader (or, during a deploy, none that understands the call), and nothing " +
+      "has changed; 4 the command may or may not have been applied."
+  ),
+  Command.withShortDescription("Call a command or query of your state machine"),
+  Command.withExamples([
+    { command: `effect-raft call Increment '{"by":2}'`, description: "A command" },
+    { command: "effect-raft call Total --follow", description: "A live query" }
+  ])
+)

@@ -1,0 +1,101 @@
+/** `effect-raft chaos`: breaks a cluster while clients use it, and checks what they have seen. */
+import * as Linearizability from "@effect-raft/testing/Linearizability"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as FileSystem from "effect/FileSystem"
+import * as Option from "effect/Option"
+import * as Random from "effect/Random"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as Apis from "../chaos/Apis.ts"
+import * as Chaos from "../chaos/Chaos.ts"
+import * as Faults from "../chaos/Faults.ts"
+import * as Report from "../chaos/Report.ts"
+import { fail } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as ClusterPlan from "../cluster/ClusterPlan.ts"
+import * as Ports from "../cluster/Ports.ts"
+
+const parseFaults = (text: string): ReadonlyArray<Faults.Name> => {
+  const names = new Set(text.split(",").map((name) => name.trim()))
+  const known = Faults.names.filter((name) => names.has(name))
+  if (known.length === names.size) return known
+  throw new Error(`names of faults, separated by commas: ${Faults.names.join(", ")}`)
+}
+
+const flags = {
+  duration: Flags.duration("duration").pipe(
+    Flag.withDescription("How long to cause faults, such as 60s or 10m; 60s by default"),
+    Flag.withDefault(60_000)
+  ),
+  faults: Flag.String("faults").pipe(
+    Flag.withMetavar("NAME[,NAME]"),
+    Flag.withDescription(
+      `The faults, separated by commas; all by default. ${Faults.names.map((name) => `${name}: ${Faults.faults[name].help}`).join("; ")}`
+    ),
+    Flag.mapTryCatch(parseFaults, (error) => (error as Error).message),
+    Flag.withDefault(Faults.names)
+  ),
+  nodes: Flags.intAtLeast("nodes", 3).pipe(
+    Flag.withMetavar("COUNT"),
+    Flag.withDescription(`The number of nodes, 3 to ${ClusterPlan.maxNodes}; 5 by default`),
+    Flag.filter(
+      (count) => count <= ClusterPlan.maxNodes,
+      () => `at most ${ClusterPlan.maxNodes} nodes`
+    ),
+    Flag.withDefault(5)
+  ),
+  api: Flag.Literals("api", Apis.names).pipe(
+    Flag.withDescription("The API that the clients use; native by default"),
+    Flag.withDefault("native" as const)
+  ),
+  seed: Flags.intAtLeast("seed", 0).pipe(
+    Flag.withDescription(
+      "Chooses the order of the faults, their nodes and what the clients do; random by default. The times differ from run to run"
+    ),
+    Flag.optional
+  ),
+  json: Flags.json("Print only the result, as JSON")
+}
+
+export const chaos = Command.make(
+  "chaos",
+  flags,
+  Effect.fnUntraced(function* ({ api, duration, faults, json, nodes, seed: chosen }) {
+    const seed = Option.isSome(chosen) ? chosen.value : yield* Random.nextIntBetween(1, 1_000_000)
+    const directory = yield* ClusterPlan.temporaryDirectory
+    const plan = yield* ClusterPlan.claim({ directory, nodes }, (nodes) =>
+      Ports.reserve((base) => ClusterPlan.portsFrom(base, nodes))
+    )
+    if (!json) yield* Console.log(`${nodes} nodes, seed ${seed}, faults: ${faults.join(", ")}`)
+    const run = yield* Chaos.run({ api, plan, seed, faults, durationMillis: duration, isQuiet: json }).pipe(
+      Effect.mapError(({ message }) => fail(`${message}\nThe logs of the nodes are ${directory}/*.log`))
+    )
+    const report = Report.make(run)
+    yield* Console.log(json ? Report.toJson(report) : Report.describe(report))
+    if (report.verdict === "linearizable") return
+    yield* saveHistory(`${directory}/history.ndjson`, run)
+    return yield* fail(
+      `${Report.describeFailure(report)}\nThe calls of all clients are in ${directory}/history.ndjson, the logs of the nodes beside it`
+    )
+  }, Effect.scoped)
+).pipe(
+  Command.withDescription(
+    "Start a cluster on this machine, kill, pause and stop its nodes while clients read and write, and check that the results are " +
+      "linearizable. It uses free ports and a temporary directory, and touches no other cluster. Exit codes: 0 linearizable; 1 not " +
+      "linearizable, or the cluster did not recover; 2 wrong usage."
+  ),
+  Command.withShortDescription("Break a cluster, and check what its clients see"),
+  Command.withExamples([
+    {
+      command: "effect-raft chaos --duration 10m --faults kill,pause",
+      description: "Only two kinds of faults, for ten minutes"
+    }
+  ])
+)
+
+const saveHistory = (file: string, { history }: Report.Run) =>
+  Effect.gen(function* () {
+    const fs = yield* FileSystem.FileSystem
+    yield* fs.writeFileString(file, yield* Linearizability.encodeKvHistory(history))
+  }).pipe(Effect.mapError((error) => fail(`cannot write ${file}: ${error.message}`)))

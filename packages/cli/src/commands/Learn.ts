@@ -1,0 +1,104 @@
+/** `effect-raft learn`: shows the page with the stories about Raft, on this machine only. */
+import * as NodeChildProcess from "node:child_process"
+import * as NodeHttp from "node:http"
+import * as NodePath from "node:path"
+import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Stdio from "effect/Stdio"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import type { ServeError } from "effect/http/HttpServerError"
+import * as HttpServer from "effect/http/HttpServer"
+import * as HttpServerRespondable from "effect/http/HttpServerRespondable"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as HttpStaticServer from "effect/http/HttpStaticServer"
+import * as Host from "effect/net/Host"
+import * as ChildProcess from "effect/process/ChildProcess"
+import { ChildProcessSpawner } from "effect/process/ChildProcessSpawner"
+import * as StandardOutput from "../StandardOutput.ts"
+import { fail, untilStopped } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as Ports from "../cluster/Ports.ts"
+
+/** The directory of the page. It is part of a bundle; from the sources it is built each time, which takes a second. */
+const site = Effect.gen(function* () {
+  if (!import.meta.filename.endsWith(".ts")) return NodePath.join(import.meta.dirname, "site")
+  const root = NodePath.resolve(import.meta.dirname, "../../../..")
+  const build = ChildProcess.make(process.execPath, [NodePath.join(root, "tools/build/learn.ts")], {
+    stdout: "ignore",
+    stderr: "inherit"
+  })
+  const code = yield* ChildProcessSpawner.use((spawner) => spawner.exitCode(build))
+  if (code !== 0) return yield* fail(`The page could not be built: exit code ${code}`)
+  return NodePath.join(root, "apps/learn/site")
+})
+
+const port = Flags.intAtLeast("port", 0).pipe(
+  Flag.withMetavar("PORT"),
+  Flag.withDescription("The port on 127.0.0.1, 0 for any free one; 7200 by default"),
+  Flag.filter(
+    (port) => port < 65_536 && !Ports.isBlocked(port),
+    () => "a port up to 65535 to which browsers connect"
+  ),
+  Flag.withDefault(7_200)
+)
+
+/** The page has its own policy. Only a server can say that no other page may show it in a frame. */
+const headers = { "content-security-policy": "frame-ancestors 'none'", "x-content-type-options": "nosniff" }
+
+const serverAt = (address: Host.HostPort) =>
+  NodeHttpServer.make(() => NodeHttp.createServer(), {
+    host: Host.formatHost(address.host),
+    port: address.port,
+    gracefulShutdownTimeout: 1_000
+  }).pipe(
+    Effect.mapError(({ cause }: ServeError) => {
+      const isUsed = (cause as NodeJS.ErrnoException).code === "EADDRINUSE"
+      const reason = isUsed ? "the port is in use. Choose another one with --port" : String(cause)
+      return fail(`Cannot listen at ${Host.formatHostPort(address)}: ${reason}`)
+    })
+  )
+
+/** Opens a page in the browser of this person, if there is one. Whatever happens, they have its URL. */
+const openInBrowser = (url: string): void => {
+  const isDesktop = "DISPLAY" in process.env || "WAYLAND_DISPLAY" in process.env
+  const programs: Partial<Record<NodeJS.Platform, string>> = { darwin: "open", win32: "explorer" }
+  const program = programs[process.platform] ?? (isDesktop ? "xdg-open" : undefined)
+  if (program === undefined) return
+  // In a process group of its own, so that Ctrl-C ends only this process.
+  const opening = NodeChildProcess.spawn(program, [url], { detached: true, stdio: "ignore" })
+  opening.on("error", () => undefined).unref()
+}
+
+export const learn = Command.make(
+  "learn",
+  { port },
+  Effect.fnUntraced(
+    function* ({ port }) {
+      const server = yield* serverAt(Ports.at(port))
+      const files = yield* HttpStaticServer.make({ root: yield* site, cacheControl: "no-cache" })
+      yield* server.serve(
+        files.pipe(
+          Effect.catch(HttpServerRespondable.toResponse),
+          Effect.map(HttpServerResponse.setHeaders(headers))
+        )
+      )
+      const url = HttpServer.formatAddress(server.address)
+      yield* Console.log(`${url} (Ctrl-C ends it)`)
+      if (yield* (yield* Stdio.Stdio).stdoutIsTerminal) openInBrowser(url)
+      return yield* Effect.never
+    },
+    Effect.scoped,
+    Effect.provide(NodeHttpServer.layerHttpServices),
+    untilStopped,
+    StandardOutput.optional
+  )
+).pipe(
+  Command.withDescription(
+    "Show a page that explains Raft with stories, and on which you can try a cluster yourself. It runs in the browser; this " +
+      "command only serves its files, on 127.0.0.1. On a terminal it also opens the browser. Exit codes: 0 stopped by Ctrl-C " +
+      "or SIGTERM; 1 the port is in use; 2 wrong usage."
+  ),
+  Command.withShortDescription("Show a page that explains Raft")
+)

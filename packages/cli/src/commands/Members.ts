@@ -1,0 +1,271 @@
+/** `effect-raft member` and `transfer`: show and change the members, and transfer the leadership. */
+import { messageOf } from "@effect-raft/core/RaftError"
+import type { MembershipChange } from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type * as Admin from "@effect-raft/node/Admin"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Argument from "effect/cli/Argument"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as EndpointFlags from "../flags/EndpointFlags.ts"
+import { CommandFailed, fail, outcomeUnknown, unavailable } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as Operator from "../client/Operator.ts"
+import * as Progress from "../output/Progress.ts"
+import * as Table from "../output/Table.ts"
+
+type Nodes = Operator.Nodes & { readonly timeoutMillis: number }
+
+const nodes = {
+  ...EndpointFlags.httpNodes,
+  timeoutMillis: Flags.intAtLeast("timeout", 1).pipe(
+    Flag.withMetavar("MILLIS"),
+    Flag.withDescription(
+      "How long to wait for a leader, and then for new members to get the log; 60000 by default"
+    ),
+    Flag.withDefault(60_000)
+  )
+}
+
+const codesHelp =
+  "Exit codes: 0 done; 1 refused, or new members do not have the log yet; 2 wrong usage; 3 no leader, and nothing has " +
+  "changed; 4 it may or may not have taken effect."
+
+const lookAt = "effect-raft member list"
+
+const change = (nodes: Nodes, asked: MembershipChange, retryOn: ReadonlyArray<string> = []) =>
+  Operator.use(nodes, (admin) => admin.changeMembership(asked, { retryOn }), lookAt)
+
+/** Adds the nodes as learners, and runs `next`. Once one is added, no exit code says that nothing has changed. */
+const withLearners = <A>(
+  nodes: Nodes,
+  [place, ...others]: ReadonlyArray<Place>,
+  autoPromote: boolean,
+  next: Effect.Effect<A, CommandFailed>
+): Effect.Effect<A, CommandFailed> => {
+  if (place === undefined) return next
+  const rest = withLearners(nodes, others, autoPromote, next)
+  const afterChange = ({ message }: CommandFailed) =>
+    new CommandFailed({
+      exitCode: outcomeUnknown,
+      message: `${place.nodeId} was added as a learner, and then: ${message}`
+    })
+  return Effect.flatMap(addLearner(nodes, place, autoPromote), (isAdded) =>
+    Effect.catchIf(rest, ({ exitCode }) => isAdded && exitCode === unavailable, afterChange)
+  )
+}
+
+/** Adds a node as a learner, unless it is a member already. Returns whether it did. */
+const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, autoPromote: boolean) {
+  const { members } = yield* Operator.leaderStatus(nodes)
+  const member = members.find(({ id }) => id === place.nodeId)
+  if (member === undefined) {
+    yield* change(nodes, { _tag: "AddLearner", ...place, autoPromote })
+    yield* Console.log(`${place.nodeId} is a learner and gets the log`)
+    return true
+  }
+  if (member.address !== place.address) {
+    return yield* fail(
+      `${place.nodeId} is already a member, at ${member.address}; \`effect-raft member move\` changes its address`
+    )
+  }
+  if (member.membership === "learner" && autoPromote) {
+    yield* Console.log(
+      `${place.nodeId} is already a learner. If it was added with --learner, ` +
+        `\`effect-raft member promote ${place.nodeId}\` makes it a voter`
+    )
+  }
+  return false
+})
+
+type Place = ReturnType<typeof Flags.memberPlace>
+
+const print = (members: ReadonlyArray<Admin.Member>, leader: string | null) =>
+  Console.log(
+    Table.format([
+      ["NODE", "MEMBER", "ADDRESS", "HTTP", ""],
+      ...members.map(({ address, http, id, membership }) => [
+        ...[id, membership, address, http ?? "unknown"],
+        id === leader ? "leader" : ""
+      ])
+    ])
+  )
+
+/** Prints the members of the answer. The leader may have removed itself, and the given nodes may not know the next one. */
+const changeAndPrint = (nodes: Nodes, asked: MembershipChange) =>
+  Effect.flatMap(change(nodes, asked), (members) => print(members, null))
+
+const show = (nodes: Nodes) =>
+  Effect.flatMap(Operator.leaderStatus(nodes), ({ leader, members }) => print(members, leader))
+
+const list = Command.make(
+  "list",
+  {
+    ...nodes,
+    json: Flags.json("Print JSON: the leader and the members")
+  },
+  Effect.fnUntraced(function* ({ json, ...nodes }) {
+    const { leader, members } = yield* Operator.leaderStatus(nodes)
+    yield* json ? Console.log(JSON.stringify({ leader, members }, undefined, 2)) : print(members, leader)
+  })
+).pipe(
+  Command.withDescription(
+    "Show the members. A voter counts for the majority; a learner only gets the log. While one set of voters replaces " +
+      "another, new voters are joining and old ones are leaving. " +
+      codesHelp
+  ),
+  Command.withShortDescription("Show the members")
+)
+
+const place = Flags.argument("name=host:port", Flags.memberPlace).pipe(
+  Argument.withDescription("The node and its address for the other nodes, such as n4=127.0.0.1:7004")
+)
+
+const add = Command.make(
+  "add",
+  {
+    ...nodes,
+    place,
+    learner: Flag.Boolean("learner").pipe(
+      Flag.withDescription("Keep it a learner until `effect-raft member promote`"),
+      Flag.withDefault(false)
+    )
+  },
+  ({ learner, place, ...nodes }) =>
+    withLearners(
+      nodes,
+      [place],
+      !learner,
+      Effect.andThen(learner ? Effect.void : becomesVoter(nodes, place.nodeId), show(nodes))
+    )
+).pipe(
+  Command.withDescription(
+    "Add a node that was started to join (`join: true`, or `effect-raft serve --join`). It gets the log as a learner and then becomes a voter; " +
+      "the command waits for that. " +
+      codesHelp
+  ),
+  Command.withShortDescription("Add a node to the cluster")
+)
+
+const becomesVoter = Effect.fnUntraced(function* (nodes: Nodes, nodeId: NodeId) {
+  const isDecided = (members: ReadonlyArray<Admin.Member>) =>
+    members.some(
+      ({ id, membership, refusal }) => id === nodeId && (membership === "voter" || refusal !== null)
+    )
+  const status = yield* Progress.show(Operator.waitFor(nodes, isDecided))
+  const refusal = Option.getOrUndefined(status)?.members.find(({ id }) => id === nodeId)?.refusal
+  if (typeof refusal === "string") {
+    return yield* fail(
+      `${nodeId} gets no data: ${refusal}. It stays a learner without a vote; ` +
+        `\`effect-raft member remove ${nodeId}\` removes it`
+    )
+  }
+  if (Option.isNone(status)) {
+    return yield* fail(
+      `${nodeId} is not a voter after ${nodes.timeoutMillis} ms. Unless it was added with --learner, it becomes one when it has ` +
+        `the log and a majority of the voters answers. Check that it was started to join (--join) and can be reached at its address`
+    )
+  }
+  yield* Console.log(`${nodeId} is a voter`)
+})
+
+const node = Flags.argument("name", Flags.nodeName).pipe(Argument.withDescription("The node's name"))
+
+/** A command for one change of one member. */
+const simple = <Name extends string>(
+  name: Name,
+  description: string,
+  asked: (nodeId: NodeId) => MembershipChange
+) =>
+  Command.make(name, { ...nodes, node }, ({ node, ...nodes }) => changeAndPrint(nodes, asked(node))).pipe(
+    Command.withDescription(`${description} ${codesHelp}`),
+    Command.withShortDescription(description.slice(0, description.indexOf(".")))
+  )
+
+const promote = simple(
+  "promote",
+  "Make a learner a voter. Refused until it is ready and has most of the log.",
+  (nodeId) => ({ _tag: "Promote", nodeId })
+)
+
+const demote = simple(
+  "demote",
+  "Make a voter a learner. It still gets the log, but has no vote.",
+  (nodeId) => ({
+    _tag: "Demote",
+    nodeId
+  })
+)
+
+const remove = simple(
+  "remove",
+  "Remove a node from the cluster. It may be dead; if it still runs, stop it afterwards, and never start it again on its " +
+    "old data. If it is the leader, another one is elected.",
+  (nodeId) => ({ _tag: "Remove", nodeId })
+)
+
+const move = Command.make("move", { ...nodes, place }, ({ place, ...nodes }) =>
+  changeAndPrint(nodes, { _tag: "Move", ...place })
+).pipe(
+  Command.withDescription(`Change the address at which the other nodes reach a member. ${codesHelp}`),
+  Command.withShortDescription("Change a member's address")
+)
+
+const replace = Command.make(
+  "replace",
+  {
+    ...nodes,
+    places: Argument.String("name=host:port").pipe(
+      Argument.withDescription("All voters after the change; each as in `effect-raft member add`"),
+      Argument.variadic({ min: 1 }),
+      Argument.mapTryCatch((texts) => texts.map(Flags.memberPlace), messageOf)
+    )
+  },
+  Effect.fnUntraced(function* ({ places, ...nodes }) {
+    const voters = places.map(({ nodeId }) => nodeId)
+    const replaced = change(nodes, { _tag: "ReplaceVoters", voters }, ["LearnerLags", "QuorumUnreachable"])
+    yield* withLearners(nodes, places, false, replaced)
+    yield* Console.log(`${voters.join(", ")} are the voters`)
+  })
+).pipe(
+  Command.withDescription(
+    "Replace one or more voters in one step, with joint consensus. The listed nodes are the voters afterwards, and all " +
+      "other voters leave the cluster. New nodes get the log as learners first. " +
+      codesHelp
+  ),
+  Command.withShortDescription("Replace voters in one step")
+)
+
+export const member = Command.make("member").pipe(
+  Command.withDescription("Show and change the members of a running cluster."),
+  Command.withShortDescription("Show and change the members"),
+  Command.withSubcommands([list, add, promote, demote, remove, replace, move])
+)
+
+export const transfer = Command.make(
+  "transfer",
+  {
+    ...EndpointFlags.httpNodes,
+    to: Flags.nodeIdFlag("to").pipe(
+      Flag.withDescription("The new leader; by default the voter that has applied the most"),
+      Flag.optional
+    ),
+    json: Flags.json('Print {"leader":NAME}')
+  },
+  Effect.fnUntraced(function* ({ json, to, ...nodes }) {
+    const leader = yield* Operator.use(nodes, (admin) =>
+      admin.transferLeadership(Option.isNone(to) ? {} : { to: to.value })
+    )
+    yield* Console.log(json ? JSON.stringify({ leader }) : `${leader} is the leader`)
+  })
+).pipe(
+  Command.withDescription(
+    "Transfer the leadership to another voter. Writes wait for at most an election timeout; if the other node does not " +
+      "take over in that time, the leader continues. A leader that is stopped with SIGTERM does this by itself. " +
+      "Exit codes: 0 done, or it is the leader already; 1 refused; 2 wrong usage; 3 no leader, and nothing has changed; " +
+      "4 not done in time, but it may still take effect."
+  ),
+  Command.withShortDescription("Transfer the leadership")
+)

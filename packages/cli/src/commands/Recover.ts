@@ -1,0 +1,89 @@
+/** `effect-raft recover`: continues with one remaining node after a majority of the voters was lost for good. */
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as CliError from "effect/cli/CliError"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as Host from "effect/net/Host"
+import { fail } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as MembersText from "../output/MembersText.ts"
+
+const flags = {
+  directory: Flags.directory.pipe(
+    Flag.withDescription("The directory of the remaining node with the longest log; the node must be stopped")
+  ),
+  address: Flags.place("address").pipe(
+    Flag.withDescription("The node's address for other nodes; needed if its log does not have it"),
+    Flag.map((address) => Host.formatHostPort(address)),
+    Flag.optional
+  ),
+  dryRun: Flag.Boolean("dry-run").pipe(
+    Flag.withDescription("Show what would be done, and change nothing"),
+    Flag.withDefault(false)
+  ),
+  force: Flag.Boolean("force").pipe(Flag.withDescription("Do it"), Flag.withDefault(false))
+}
+
+export const recover = Command.make(
+  "recover",
+  flags,
+  Effect.fnUntraced(function* ({ address, directory, dryRun }) {
+    const recovery = yield* FileAdmin.recover({
+      directory,
+      dryRun,
+      address: Option.getOrUndefined(address)
+    }).pipe(Effect.mapError((error) => fail(error.message)))
+    yield* Effect.forEach(warnings, (warning) => Console.error(`WARNING: ${warning}`), { discard: true })
+    yield* Console.log(textOf(recovery, directory, dryRun))
+  })
+).pipe(
+  Command.validate(({ dryRun, force }) =>
+    dryRun === force
+      ? Effect.fail(
+          new CliError.ValidationError({
+            message:
+              "Give --dry-run to show what would be done, or --force to do it. It cannot be undone, and writes may be lost"
+          })
+        )
+      : Effect.void
+  ),
+  Command.withDescription(
+    "Use this only if a majority of the voters is lost for good. It makes one remaining node the only member of a new " +
+      "cluster, to which you can add nodes. Acknowledged writes may be lost, and writes that were not acknowledged may take " +
+      "effect. Compare the remaining nodes with `effect-raft inspect` first: take the one with the highest last term, and " +
+      "if several have that term, the one with the longest log. Revisions and fencing tokens continue above all that the lost cluster has issued. " +
+      "Exit codes: 0 done; 1 the directory is in use or cannot be used; 2 wrong usage."
+  ),
+  Command.withShortDescription("Continue with one node after a majority was lost")
+)
+
+const warnings = [
+  "acknowledged writes that are not in this log are lost",
+  "writes in this log take effect even if they were never acknowledged",
+  "the node is a new cluster afterwards, and refuses the previous members and their clients",
+  "copy this directory before you start the node"
+]
+
+const textOf = (
+  { continuesAfter, previous, owner, index, lastIndex, lastTerm, membership, term }: FileAdmin.Recovery,
+  directory: string,
+  dryRun: boolean
+): string => {
+  const [self] = membership.voters
+  const before = previous === undefined ? "not in the log" : MembersText.of(previous)
+  return [
+    dryRun ? "dry run: nothing was written" : `done: recorded in the entry at index ${index} of term ${term}`,
+    `node:     ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
+    `log:      up to index ${lastIndex} of term ${lastTerm}; all of it ${dryRun ? "would be" : "is"} committed`,
+    `          revisions and fencing tokens ${dryRun ? "would continue" : "continue"} after ${continuesAfter}`,
+    `members:  before: ${before}`,
+    `          ${dryRun ? "would be" : "now"}: ${owner.nodeId}=${self?.address ?? ""} alone`,
+    `next:     start your application on this directory, or for the key-value store:`,
+    `          effect-raft serve --cluster-name ${owner.clusterName} --node-id ${owner.nodeId} --directory ${directory} ` +
+      `--listen ${self?.address ?? "HOST:PORT"} --http HOST:PORT --member ${owner.nodeId}=${self?.address ?? "HOST:PORT"}`,
+    "          then add new nodes, with new names and empty directories: `effect-raft member add`"
+  ].join("\n")
+}

@@ -1,0 +1,208 @@
+/** `effect-raft schedule`: operates the scheduled commands, jobs and crons of state machines. */
+import type { ScheduledItem, ScheduledItemDetails } from "@effect-raft/core/RaftNode"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Argument from "effect/cli/Argument"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as EndpointFlags from "../flags/EndpointFlags.ts"
+import { CommandFailed, fail } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as Operator from "../client/Operator.ts"
+import * as Table from "../output/Table.ts"
+
+const [defaultLimit, maxLimit] = [100, 10_000]
+
+const lookAt = "effect-raft schedule list"
+
+const optionalName = (flag: string, description: string) =>
+  Flag.String(flag).pipe(
+    Flag.withMetavar("NAME"),
+    Flag.withDescription(description),
+    Flag.optional,
+    Flag.map(Option.getOrUndefined<string>)
+  )
+
+const selectorFlags = {
+  nodes: EndpointFlags.httpNodes,
+  machine: optionalName("machine", "Only the items of this state machine, as in `effect-raft status`"),
+  name: optionalName("name", "Only this command or job, and the crons that run it")
+}
+
+const itemFlags = {
+  nodes: EndpointFlags.httpNodes,
+  id: Argument.String("id").pipe(Argument.withDescription(`The item, as in \`${lookAt}\``))
+}
+
+const noSuchItem = (id: string) =>
+  fail(
+    `The schedule has no item with the ID ${id}. It may have run already; see the column ID of \`${lookAt}\``
+  )
+
+const exitCodesOfChanges = "3 no leader, and nothing has changed; 4 it may or may not have taken effect."
+
+const states = { pending: "Pending", running: "Running", failed: "Failed", cron: "Cron" } as const
+
+const list = Command.make(
+  "list",
+  {
+    ...selectorFlags,
+    state: Flag.Literals("state", ["pending", "running", "failed", "cron"]).pipe(
+      Flag.withDescription("Only the items in this state; pending includes the running jobs"),
+      Flag.map((state) => states[state]),
+      Flag.optional
+    ),
+    limit: Flags.intBetween("limit", 1, maxLimit).pipe(
+      Flag.withDescription(`The number of items, up to ${maxLimit}; ${defaultLimit} by default`),
+      Flag.withDefault(defaultLimit)
+    ),
+    json: Flags.json(
+      'Print {"items":[{"id","machine","name","kind","state","paused","cron","key","dueMillis","cancellable","attempts","lastError"},...]}'
+    )
+  },
+  Effect.fnUntraced(function* ({ json, limit, machine, name, nodes, state }) {
+    const query = { limit, machine, name, state: Option.getOrUndefined(state) }
+    const items = yield* Operator.use(nodes, ({ scheduled }) => scheduled(query))
+    if (json) return yield* Console.log(JSON.stringify({ items }))
+    yield* Console.log(formatItems(items))
+    if (items.length === limit)
+      yield* Console.error(`These are the first ${limit}; \`effect-raft status\` shows how many there are`)
+  })
+).pipe(
+  Command.withDescription(
+    "Print the scheduled commands, jobs and crons, the earliest first. TIME is when an item is due or has failed, in UTC. " +
+      "Exit codes: 0 done; 2 wrong usage, an unknown machine or name, or this client is not an operator; 3 no leader."
+  ),
+  Command.withShortDescription("List scheduled commands, jobs and crons")
+)
+
+const formatState = ({ paused, state }: ScheduledItem): string =>
+  `${state.toLowerCase()}${paused ? " (paused)" : ""}`
+
+const formatItems = (items: ReadonlyArray<ScheduledItem>): string =>
+  Table.formatUntrusted([
+    ["ID", "MACHINE", "KIND", "NAME", "STATE", "TIME", "KEY", "ATTEMPTS", "LAST ERROR"],
+    ...items.map((item) => [
+      ...[item.id, item.machine, item.kind, item.name, formatState(item), Table.formatTime(item.dueMillis)],
+      ...[item.key ?? "-", item.attempts === 0 ? "-" : String(item.attempts), item.lastError ?? ""]
+    ])
+  ])
+
+const show = Command.make(
+  "show",
+  { ...itemFlags, json: Flags.json('Print the item as in `list`, with its "payload"') },
+  Effect.fnUntraced(function* ({ id, json, nodes }) {
+    const item = yield* Operator.use(nodes, ({ scheduledItem }) => scheduledItem(id))
+    if (item === null) return yield* noSuchItem(id)
+    yield* Console.log(json ? JSON.stringify(item) : formatDetails(item))
+  })
+).pipe(
+  Command.withDescription(
+    "Print one item with its last error and its payload, in which Redacted fields and bytes are hidden. " +
+      "Exit codes: 0 done; 1 there is no such item; 2 wrong usage, or this client is not an operator; 3 no leader."
+  ),
+  Command.withShortDescription("Show the payload and the last error of an item")
+)
+
+const formatDetails = (item: ScheduledItemDetails): string => {
+  const fields = {
+    id: item.id,
+    machine: item.machine,
+    kind: item.kind,
+    name: item.name,
+    state: formatState(item),
+    cron: item.cron,
+    [item.state === "Failed" ? "failed at" : "due at"]: Table.formatTime(item.dueMillis),
+    key: item.key,
+    attempts: item.attempts,
+    "last error": item.lastError,
+    payload: item.payload === null ? "the node's release cannot decode it" : JSON.stringify(item.payload)
+  }
+  return Object.entries(fields)
+    .flatMap(([label, value]) => (value === null ? [] : Table.sanitize(`${label}: ${value}`)))
+    .join("\n")
+}
+
+const retry = Command.make(
+  "retry",
+  { ...itemFlags, json: Flags.json('Print {"retried":ID}') },
+  Effect.fnUntraced(function* ({ id, json, nodes }) {
+    if (!(yield* Operator.use(nodes, ({ retryScheduled }) => retryScheduled(id), lookAt)))
+      return yield* fail(
+        `The schedule has no failed item with the ID ${id}; see \`${lookAt} --state failed\``
+      )
+    yield* Console.log(json ? JSON.stringify({ retried: id }) : `${id} is pending again`)
+  })
+).pipe(
+  Command.withDescription(
+    "Make a failed item due now. It keeps its ID, and its attempts start over. " +
+      `Exit codes: 0 done; 1 there is no such failed item; 2 wrong usage, or this client is not an operator; ${exitCodesOfChanges}`
+  ),
+  Command.withShortDescription("Run a failed command or job again")
+)
+
+const cancel = Command.make(
+  "cancel",
+  { ...itemFlags, json: Flags.json('Print {"cancelled":ID}') },
+  Effect.fnUntraced(function* ({ id, json, nodes }) {
+    if (!(yield* Operator.use(nodes, ({ cancelScheduled }) => cancelScheduled(id), lookAt)))
+      return yield* noSuchItem(id)
+    yield* Console.log(json ? JSON.stringify({ cancelled: id }) : `cancelled ${id}`)
+  })
+).pipe(
+  Command.withDescription(
+    "Remove a pending or failed item from the schedule. A job that is running is interrupted. " +
+      "Exit codes: 0 done; 1 there is no such item; 2 wrong usage, its machine needs the item, or this client is not an " +
+      `operator; ${exitCodesOfChanges}`
+  ),
+  Command.withShortDescription("Cancel a scheduled command or job")
+)
+
+const makeSwitch = <const Verb extends "pause" | "resume">(verb: Verb, description: string) =>
+  Command.make(
+    verb,
+    { ...selectorFlags, json: Flags.json(`Print {"paused":${verb === "pause"}}`) },
+    Effect.fnUntraced(function* ({ json, machine, name, nodes }) {
+      const paused = verb === "pause"
+      yield* Operator.use(
+        nodes,
+        (admin) => (paused ? admin.pauseSchedule : admin.resumeSchedule)({ machine, name }),
+        "effect-raft status"
+      ).pipe(
+        // The node's answer names the method of its API.
+        Effect.mapError(
+          ({ exitCode, message }) =>
+            new CommandFailed({
+              exitCode,
+              message: message.replace(`${verb}Schedule`, `\`effect-raft schedule ${verb}\``)
+            })
+        )
+      )
+      const selection = `${name ?? "all items"}${machine === undefined ? "" : ` of ${machine}`}`
+      yield* Console.log(json ? JSON.stringify({ paused }) : `${paused ? "paused" : "resumed"} ${selection}`)
+    })
+  ).pipe(
+    Command.withDescription(
+      `${description} Exit codes: 0 done; 2 wrong usage, an unknown machine or name, or this client is not an operator; ${exitCodesOfChanges}`
+    )
+  )
+
+const pause = makeSwitch(
+  "pause",
+  "Keep items from starting until `resume`, also after restarts. Running jobs finish. Without --machine and --name it " +
+    "pauses everything, including the expiry of a store's leases."
+).pipe(Command.withShortDescription("Keep scheduled items from starting"))
+
+const resume = makeSwitch(
+  "resume",
+  "End the pause of --name, or every pause. What has become due meanwhile runs now, and a cron runs once."
+).pipe(Command.withShortDescription("Let paused items run"))
+
+export const schedule = Command.make("schedule").pipe(
+  Command.withDescription(
+    "The crons of state machines, and the commands and jobs that they have scheduled with `meta.schedule`."
+  ),
+  Command.withShortDescription("List, retry, cancel and pause timers and jobs"),
+  Command.withSubcommands([list, show, retry, cancel, pause, resume])
+)

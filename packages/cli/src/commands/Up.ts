@@ -1,0 +1,131 @@
+/**
+ * `effect-raft up`: runs a cluster of processes on this machine until Ctrl-C.
+ */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as CliError from "effect/cli/CliError"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as StandardOutput from "../StandardOutput.ts"
+import { untilStopped } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as ClusterPlan from "../cluster/ClusterPlan.ts"
+import * as RunningCluster from "../cluster/RunningCluster.ts"
+
+/** The flags of a local cluster, also for `demo`. */
+export const flags = {
+  nodes: Flags.intAtLeast("nodes", 1).pipe(
+    Flag.withMetavar("COUNT"),
+    Flag.withDescription(`The number of nodes, at most ${ClusterPlan.maxNodes}; 3 by default`),
+    Flag.filter(
+      (count) => count <= ClusterPlan.maxNodes,
+      () => `at most ${ClusterPlan.maxNodes} nodes`
+    ),
+    Flag.optional
+  ),
+  directory: Flags.directory.pipe(
+    Flag.withDescription(
+      "The directory for data and logs. If it has data of a cluster, that cluster continues. By default .effect-raft; " +
+        "`demo` without a terminal uses a temporary directory"
+    ),
+    Flag.optional
+  ),
+  basePort: Flags.intAtLeast("base-port", 1).pipe(
+    Flag.withMetavar("P"),
+    Flag.withDescription(
+      "Node i uses port P+i for the other nodes, P+100+i for HTTP, P+200+i for native clients and P+300+i for the etcd API, and the dashboard P+100; " +
+        "7000 by default"
+    ),
+    Flag.filter(
+      (port) => port <= ClusterPlan.maxBasePort,
+      () => `at most ${ClusterPlan.maxBasePort}`
+    ),
+    Flag.optional
+  ),
+  clusterName: Flags.name("cluster-name").pipe(
+    Flag.withDescription("The cluster's name; effect-raft by default"),
+    Flag.optional
+  ),
+  restart: Flag.Boolean("restart").pipe(
+    Flag.withDescription("Restart a node that has exited, after 1 s, then 2 s, 4 s … up to 30 s"),
+    Flag.withDefault(false)
+  ),
+  ...Flags.timing
+}
+
+/** The values of these flags. */
+export interface LocalCluster {
+  readonly nodes: Option.Option<number>
+  readonly directory: Option.Option<string>
+  readonly basePort: Option.Option<number>
+  readonly clusterName: Option.Option<string>
+  readonly restart: boolean
+  readonly electionTimeoutMillis: number
+  readonly heartbeatIntervalMillis: number
+  readonly requestTimeoutMillis: number
+}
+
+/** Checks flags that depend on each other. */
+export const validateTiming = (input: LocalCluster) => {
+  const mistake = Flags.validateTiming(input)
+  return mistake === undefined ? Effect.void : Effect.fail(new CliError.ValidationError({ message: mistake }))
+}
+
+/** The cluster that the flags describe. Its ports are free. */
+export const planOf = (
+  input: LocalCluster,
+  defaults: { readonly directory: string; readonly basePort: ClusterPlan.ChooseBasePort }
+) =>
+  ClusterPlan.claim(
+    {
+      directory: Option.getOrElse(input.directory, () => defaults.directory),
+      nodes: Option.getOrUndefined(input.nodes),
+      basePort: Option.getOrUndefined(input.basePort),
+      clusterName: Option.getOrUndefined(input.clusterName)
+    },
+    defaults.basePort
+  )
+
+/** The flags that every node of the cluster is started with. */
+export const serveFlags = (input: LocalCluster): ReadonlyArray<string> => [
+  ...["--election-timeout", String(input.electionTimeoutMillis)],
+  ...["--heartbeat", String(input.heartbeatIntervalMillis)],
+  ...["--request-timeout", String(input.requestTimeoutMillis)]
+]
+
+/** Starts and shows the cluster, until it is stopped. */
+export const upHandler = Effect.fnUntraced(
+  function* (input: LocalCluster & { readonly program?: Option.Option<string> }) {
+    const file = Option.getOrUndefined(input.program ?? Option.none())
+    const config = {
+      electionTimeout: input.electionTimeoutMillis,
+      heartbeatInterval: input.heartbeatIntervalMillis,
+      requestTimeout: input.requestTimeoutMillis
+    }
+    const command = file === undefined ? serveFlags(input) : { file, config }
+    const plan = yield* planOf(input, { directory: ".effect-raft", basePort: () => Effect.succeed(7_000) })
+    return yield* RunningCluster.run({ plan, restart: input.restart, command })
+  },
+  Effect.scoped,
+  untilStopped,
+  StandardOutput.optional
+)
+
+const program = Flag.File("program", { mustExist: true }).pipe(
+  Flag.withDescription(
+    "Run this file with Node for each node, in place of the key-value store; see `effect-raft init`. It gets the options of " +
+      "NodeRaft.layer as JSON in RAFT_OPTIONS, P+300+i for its web server in PORT, and the URLs of all these servers in SERVERS"
+  ),
+  Flag.optional
+)
+
+export const up = Command.make("up", { ...flags, program }, upHandler).pipe(
+  Command.validate((input) => validateTiming(input)),
+  Command.withDescription(
+    "Start a cluster of processes on this machine, and show the URL and the state of each node. Ctrl-C stops all of them. " +
+      "A dashboard at port P+100, 7100 by default, shows the cluster in a browser, with buttons that break it and a switch for sample load. " +
+      "All listen on 127.0.0.1 only, without TLS: every account on this machine can use them. Exit codes: 0 stopped by Ctrl-C or SIGTERM; " +
+      "1 a port is in use, the directory cannot be used, or all nodes have exited; 2 wrong usage."
+  ),
+  Command.withShortDescription("Start a cluster on this machine")
+)

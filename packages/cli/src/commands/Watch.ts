@@ -1,0 +1,60 @@
+/** `effect-raft watch`: prints changes as they happen. */
+import type { Changes } from "@effect-raft/kv/Kv"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Stream from "effect/Stream"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as StandardOutput from "../StandardOutput.ts"
+import * as EntryText from "../output/EntryText.ts"
+import * as EndpointFlags from "../flags/EndpointFlags.ts"
+import { untilStopped } from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import * as KeyFlags from "../flags/KeyFlags.ts"
+import * as Store from "../client/Store.ts"
+
+const linesOf = ({ changes, revision }: Changes, json: boolean): string =>
+  json
+    ? JSON.stringify({ revision, changes: changes.map((change) => KvHttp.changeToJson(change, "text")) })
+    : changes.map((change) => `${revision}\t${EntryText.ofChange(change)}`).join("\n")
+
+export const watch = Command.make(
+  "watch",
+  {
+    ...EndpointFlags.httpNodes,
+    ...KeyFlags.keyOrPrefix,
+    after: Flags.intAtLeast("after", 0).pipe(
+      Flag.withMetavar("REVISION"),
+      Flag.withDescription(
+        "Begin after this revision, such as the last one that was printed before. By default it begins now"
+      ),
+      Flag.optional
+    ),
+    json: Flags.json(
+      'Print one JSON object for each revision: {"revision":N,"changes":[{"put":entry},{"delete":{"key":KEY}}]}'
+    )
+  },
+  Effect.fnUntraced(function* ({ after, json, ...input }) {
+    const range = yield* KeyFlags.rangeOf(input)
+    const options = Option.match(after, { onNone: () => ({}), onSome: (after) => ({ after }) })
+    yield* Store.use(input, (kv) =>
+      Stream.runForEach(kv.watch(range, options), (changes) =>
+        StandardOutput.printLine(linesOf(changes, json))
+      )
+    )
+  }, untilStopped)
+).pipe(
+  Command.validate((input) => KeyFlags.checkKeyOrPrefix(input)),
+  Command.withDescription(
+    "Print the changes of a key, or of all keys with a prefix, until it is stopped: revision, put or delete, key and value, " +
+      `separated by tabs. ${EntryText.help} If a node stops, the command continues at the next one of --endpoint and leaves nothing out. ` +
+      "Exit codes: 0 stopped by Ctrl-C or SIGTERM; 1 no node still has all changes since --after (or since the last change that a slow reader took), " +
+      "or the cluster has not reached that revision; 2 wrong usage, or the cluster was replaced; " +
+      "3 no node with a leader was found within --timeout."
+  ),
+  Command.withShortDescription("Follow changes"),
+  Command.withExamples([
+    { command: "effect-raft watch --prefix config/", description: "Every change below config/" }
+  ])
+)

@@ -1,0 +1,228 @@
+/** `effect-raft workflows`: the durable workflows of a cluster that runs `ClusterMachine`. */
+import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import {
+  type ActionError,
+  type Details,
+  layer,
+  RaftWorkflows,
+  State,
+  type Step,
+  type Summary
+} from "@effect-raft/cluster/RaftWorkflows"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import * as Console from "effect/Console"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Argument from "effect/cli/Argument"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as ClientEndpoint from "../client/ClientEndpoint.ts"
+import * as EndpointFlags from "../flags/EndpointFlags.ts"
+import * as ExitCode from "../ExitCode.ts"
+import * as Flags from "../flags/Flags.ts"
+import type { Nodes } from "../client/Operator.ts"
+import * as Table from "../output/Table.ts"
+
+const use = <A>(
+  nodes: Nodes,
+  f: (workflows: RaftWorkflows["Service"]) => Effect.Effect<A, ActionError | InvalidOptions>
+) =>
+  RaftWorkflows.use(f).pipe(
+    Effect.mapError(
+      (error) => new ExitCode.CommandFailed({ message: error.message, exitCode: codeOf(error) })
+    ),
+    // With a session, a command that is sent again is not applied twice: a second retry would repeat a step.
+    Effect.provide(Layer.provide(layer, ClientEndpoint.layerNative(ClusterMachine, nodes)))
+  )
+
+const codeOf = (error: ActionError | InvalidOptions): number => {
+  if (error._tag === "InvalidOptions") return ExitCode.usage
+  if (error._tag !== "RaftError") return ExitCode.failed
+  if (error.outcome === "unknown") return ExitCode.outcomeUnknown
+  return error.isRetryable || error.reason._tag === "QueryStalled" ? ExitCode.unavailable : ExitCode.usage
+}
+
+const codesHelp = (failed: string, rest = "") =>
+  `Exit codes: 0 done; ${failed}2 wrong usage, or the nodes refuse this client; 3 no node could do it${rest}.`
+
+const optional = <A>(flag: Flag.Flag<A>, description: string) =>
+  flag.pipe(Flag.withDescription(description), Flag.optional, Flag.map(Option.getOrUndefined<A>))
+
+const toggle = (name: string, description: string) =>
+  Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
+
+const list = Command.make(
+  "list",
+  {
+    nodes: EndpointFlags.nativeNodes,
+    json: Flags.json(
+      'Print {"workflows":[{"id","name","state","startedMillis","endedMillis","error"},...],"next":CURSOR}'
+    ),
+    name: optional(Flag.String("name").pipe(Flag.withMetavar("NAME")), "Only workflows with this name"),
+    state: optional(Flag.Literals("state", State.literals), "Only workflows in this state"),
+    olderThan: optional(
+      Flags.duration("older-than"),
+      "Only those that started at least this long ago, such as 2h"
+    ),
+    newerThan: optional(
+      Flags.duration("newer-than"),
+      "Only those that started at most this long ago, such as 10m"
+    ),
+    limit: optional(Flags.intBetween("limit", 1, 500), "The size of the page, up to 500; 50 by default"),
+    cursor: optional(Flags.intAtLeast("cursor", 0), "Continue after the page that has printed this cursor")
+  },
+  Effect.fnUntraced(function* ({ json, nodes, ...options }) {
+    const page = yield* use(nodes, ({ list }) => list(options))
+    if (json) return yield* Console.log(JSON.stringify(page))
+    yield* Console.log(formatList(page.workflows))
+    if (page.next !== null) yield* Console.error(`There are more: repeat with --cursor ${page.next}`)
+  })
+).pipe(
+  Command.withDescription(`Print a page of workflows, newest first. ${codesHelp("")}`),
+  Command.withShortDescription("List workflows by name, state and age")
+)
+
+const one = {
+  nodes: EndpointFlags.nativeNodes,
+  id: Argument.String("id").pipe(Argument.withDescription("The execution id, as in `workflows list`"))
+}
+
+const show = Command.make(
+  "show",
+  { ...one, json: Flags.json("Print one JSON object: `RaftWorkflows.Details` of @effect-raft/cluster") },
+  Effect.fnUntraced(function* ({ id, json, nodes }) {
+    const details = yield* use(nodes, ({ show }) => show(id))
+    yield* Console.log(json ? JSON.stringify(details) : formatDetails(details))
+  })
+).pipe(
+  Command.withDescription(
+    `Print a workflow with its payload, its result or error, and its last 500 steps. ${codesHelp("1 no workflow has this id; ")}`
+  ),
+  Command.withShortDescription("Show a workflow with its steps and its error")
+)
+
+const action = { ...one, json: Flags.json('Print {"id":ID,"action":ACTION}') }
+const actionCodesHelp = codesHelp(
+  "1 no workflow has this id, or its state does not allow it; ",
+  "; 4 it may or may not have taken effect"
+)
+
+const report = (name: string, text: string, { id, json }: { readonly id: string; readonly json: boolean }) =>
+  Effect.andThen(Console.log(json ? JSON.stringify({ id, action: name }) : `${text} ${id}`))
+
+const retry = Command.make(
+  "retry",
+  {
+    ...action,
+    fromStart: toggle("from-start", "Discard all steps and children, and run it again with its payload")
+  },
+  (flags) =>
+    use(flags.nodes, ({ retry, show }) => Effect.tap(show(flags.id), retry(flags.id, flags))).pipe(
+      Effect.tap(({ parent }) =>
+        parent === null
+          ? Effect.void
+          : Console.error(`If its parent has failed too, retry that next: ${parent.name} ${parent.id}`)
+      ),
+      report("retry", "retrying", flags)
+    )
+).pipe(
+  Command.withDescription(
+    "Continue a failed workflow at the step that has failed, without waiting for its result. Completed steps are not repeated: " +
+      `if compensations have undone them, use --from-start. ${actionCodesHelp}`
+  ),
+  Command.withShortDescription("Continue a failed workflow")
+)
+
+const interrupt = Command.make("interrupt", action, (flags) =>
+  use(flags.nodes, ({ interrupt }) => interrupt(flags.id)).pipe(report("interrupt", "interrupting", flags))
+).pipe(
+  Command.withDescription(
+    `Ask a workflow to stop, without waiting for it. A running activity finishes, then the compensations run. ${actionCodesHelp}`
+  ),
+  Command.withShortDescription("Stop a workflow")
+)
+
+const remove = Command.make(
+  "delete",
+  {
+    ...action,
+    force: toggle(
+      "force",
+      "Delete the workflow even if it, a child or its parent has not ended. No compensations run"
+    )
+  },
+  (flags) => use(flags.nodes, (all) => all.delete(flags.id, flags)).pipe(report("delete", "deleted", flags))
+).pipe(
+  Command.withDescription(
+    `Delete a workflow that has ended, with its steps, timers and children. Its key can then run again. ${actionCodesHelp}`
+  ),
+  Command.withShortDescription("Delete a workflow")
+)
+
+export const workflows = Command.make("workflows").pipe(
+  Command.withDescription(
+    "The durable workflows of an application with @effect-raft/cluster. Its nodes must listen for clients (the option `clients`)."
+  ),
+  Command.withShortDescription("List, show, retry, interrupt and delete Effect's workflows"),
+  Command.withSubcommands([list, show, retry, interrupt, remove]),
+  Command.withExamples([
+    {
+      command: "effect-raft workflows list --state failed --newer-than 1h --endpoint raft://127.0.0.1:7201",
+      description: "The failed workflows that started in the last hour"
+    }
+  ])
+)
+
+const formatDuration = ({ endedMillis, startedMillis }: Step | Summary): string =>
+  endedMillis === null ? "-" : Duration.format(Duration.millis(Math.round(endedMillis - startedMillis)))
+
+const formatList = (workflows: ReadonlyArray<Summary>): string =>
+  Table.formatUntrusted([
+    ["ID", "NAME", "STATE", "STARTED", "TOOK", "ERROR"],
+    ...workflows.map((one) => [
+      one.id,
+      one.name,
+      one.state,
+      Table.formatTime(one.startedMillis),
+      formatDuration(one),
+      one.error ?? ""
+    ])
+  ])
+
+const formatNote = ({ childId, dueMillis, error, result }: Step): string =>
+  [childId, dueMillis === null ? null : `due ${Table.formatTime(dueMillis)}`, error ?? result]
+    .filter((part) => part !== null)
+    .join(" ")
+
+const formatDetails = (details: Details): string => {
+  const { endedMillis, omittedSteps, parent, steps } = details
+  const facts = {
+    id: details.id,
+    name: details.name,
+    state: details.isInterrupting ? `${details.state}, being interrupted` : details.state,
+    started: Table.formatTime(details.startedMillis),
+    ended: endedMillis === null ? null : Table.formatTime(endedMillis),
+    parent: parent && `${parent.name} ${parent.id}`,
+    runner: `${details.runner ?? "none"} (shard ${details.shard})`,
+    payload: details.payload,
+    result: details.result,
+    error: details.error
+  }
+  const head = Table.formatUntrusted(
+    Object.entries(facts).flatMap(([name, value]) => (value === null ? [] : [[name, value]]))
+  )
+  if (steps.length === 0) return head
+  const rows = steps.map((one) => [
+    one.name,
+    one.kind,
+    String(one.attempt),
+    one.state,
+    Table.formatTime(one.startedMillis),
+    formatDuration(one),
+    formatNote(one)
+  ])
+  const omitted = omittedSteps === 0 ? "" : `(${omittedSteps} earlier steps are not shown)\n`
+  return `${head}\n\n${omitted}${Table.formatUntrusted([["STEP", "KIND", "ATTEMPT", "STATE", "STARTED", "TOOK", "DETAILS"], ...rows])}`
+}

@@ -1,0 +1,259 @@
+/**
+ * Flags that several commands use, with their parsing. Checks that need more than one flag are in the commands.
+ */
+import { messageOf } from "@effect-raft/core/RaftError"
+import type { NodeId } from "@effect-raft/core/Identity"
+import * as Lease from "@effect-raft/kv/Lease"
+import * as Effect from "effect/Effect"
+import * as FileSystem from "effect/FileSystem"
+import * as Path from "effect/Path"
+import * as Result from "effect/Result"
+import * as Argument from "effect/cli/Argument"
+import * as CliError from "effect/cli/CliError"
+import * as Flag from "effect/cli/Flag"
+import * as Host from "effect/net/Host"
+import * as NetAddress from "effect/net/NetAddress"
+import { fileErrorText } from "../ExitCode.ts"
+
+const parseAddress = (text: string): Host.HostPort => {
+  const address = Host.hostPortFromString(text)
+  if (Result.isSuccess(address) && address.success.port > 0) return address.success
+  const detail = Result.isFailure(address) ? address.failure.message : "port must not be 0"
+  throw new Error(`HOST:PORT, such as 127.0.0.1:7001 or [::1]:7001 (${detail})`)
+}
+
+/** Whether this stands for all addresses of a machine. One can listen there, but not connect to it. */
+export const isEveryAddress = ({ host }: Pick<Host.HostPort, "host">): boolean =>
+  NetAddress.isIpAddress(host) && NetAddress.isUnspecified(host)
+
+const parsePlace = (text: string): Host.HostPort => {
+  const address = parseAddress(text)
+  if (!isEveryAddress(address)) return address
+  throw new Error(
+    `an address that others can connect to, not ${Host.formatHost(address.host)}, which stands for all addresses of a machine`
+  )
+}
+
+/** A flag with the `HOST:PORT` at which others reach this node. */
+export const place = (name: string) =>
+  Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parsePlace, messageOf))
+
+/** A flag that takes `HOST:PORT`. */
+export const hostPort = (name: string) =>
+  Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parseAddress, messageOf))
+
+const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
+
+const parseName = (text: string): string => {
+  if (!namePattern.test(text)) {
+    throw new Error("1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit")
+  }
+  return text
+}
+
+/** A flag that takes the name of a node or cluster. */
+export const name = (flag: string) =>
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseName, messageOf))
+
+/** `--directory DIR`: an existing directory, or one that can be created. Returns its absolute path. */
+export const directory = Flag.String("directory").pipe(
+  Flag.withMetavar("DIR"),
+  Flag.mapEffect((text) => parseDirectory(text))
+)
+
+const parseDirectory = Effect.fnUntraced(function* (text: string) {
+  const refuse = (expected: string) =>
+    Effect.fail(new CliError.InvalidValue({ option: "directory", value: text, expected, kind: "flag" }))
+  // From a shell variable that is not set. It would mean the current directory.
+  if (text === "") return yield* refuse("the name of a directory")
+  const path = (yield* Path.Path).resolve(text)
+  const trouble = yield* troubleWithDirectory(path)
+  if (trouble === undefined) return path
+  return yield* refuse(`a directory that exists or can be created; at ${path}: ${trouble}`)
+})
+
+const troubleWithDirectory = (path: string) =>
+  FileSystem.FileSystem.use((fs) => fs.stat(path)).pipe(
+    Effect.map(({ type }) => (type === "Directory" ? undefined : "there is a file")),
+    Effect.catch((error) =>
+      Effect.succeed(error.reason._tag === "NotFound" ? undefined : fileErrorText(error))
+    )
+  )
+
+/** Reads a whole number. `Flag.Int` would not name the unit or the range when it gets `2s` or `1.5`. */
+const wholeNumber =
+  (expected: string, least: number, most = Number.MAX_SAFE_INTEGER) =>
+  (text: string): number => {
+    const value = text.trim() === "" ? NaN : Number(text)
+    if (Number.isInteger(value) && value >= least && value <= most) return value
+    throw new Error(expected)
+  }
+
+const numberFlag = (flag: string, metavar: string, read: (text: string) => number) =>
+  Flag.String(flag).pipe(Flag.withMetavar(metavar), Flag.mapTryCatch(read, messageOf))
+
+/** A flag that takes a whole number of at least `least`. */
+export const intAtLeast = (flag: string, least: number) =>
+  numberFlag(flag, "integer", wholeNumber(`a whole number of at least ${least}`, least))
+
+/** A flag that takes a whole number from `least` to `most`. */
+export const intBetween = (flag: string, least: number, most: number) =>
+  numberFlag(flag, "integer", wholeNumber(`a whole number from ${least} to ${most}`, least, most))
+
+/** A flag that takes a time in seconds. */
+export const secondsAtLeast = (flag: string, least: number) =>
+  numberFlag(flag, "SECONDS", wholeNumber(`whole seconds, at least ${least}`, least))
+
+/** Node's timers fire at once if they are longer than 2^31 - 1 ms, 24 days. */
+const maxMillis = 1_000_000_000
+
+/** A flag that takes a time in milliseconds. */
+export const millisAtLeast = (flag: string, least: number) =>
+  numberFlag(
+    flag,
+    "MILLIS",
+    wholeNumber(`whole milliseconds, from ${least} to ${maxMillis}`, least, maxMillis)
+  )
+
+const parseDuration = (text: string): number => {
+  const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(text) ?? []
+  if (amount === undefined || unit === undefined) throw new Error("a time such as 90s, 10m or 2h")
+  return Number(amount) * { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }[unit as "ms" | "s" | "m" | "h"]
+}
+
+/** A flag that takes a time such as 90s, in milliseconds. */
+export const duration = (flag: string) =>
+  Flag.String(flag).pipe(Flag.withMetavar("TIME"), Flag.mapTryCatch(parseDuration, messageOf))
+
+/** `--json`, with what it prints. */
+export const json = (description: string) =>
+  Flag.Boolean("json").pipe(Flag.withDescription(description), Flag.withDefault(false))
+
+const parseHostName = (text: string): string => {
+  const name = Host.domainNameFromString(text)
+  if (Result.isSuccess(name)) return name.success
+  throw new Error(`a host name without scheme and port, such as kv.example (${name.failure.message})`)
+}
+
+/** A flag that takes a host name. */
+export const hostName = (flag: string) =>
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseHostName, messageOf))
+
+/** A flag that takes the address at which others reach an HTTP server. */
+export const httpUrl = (flag: string) =>
+  Flag.String(flag).pipe(
+    Flag.withMetavar("URL"),
+    Flag.filter(
+      (text) => isHttpUrl(text) && !["0.0.0.0", "[::]"].includes(new URL(text).hostname),
+      () => "an HTTP address, such as http://127.0.0.1:7101, to which others can connect"
+    )
+  )
+
+export const isHttpUrl = (text: string): boolean =>
+  URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)
+
+/** Reads the id of a lease. */
+const leaseId = (text: string): Lease.Id => {
+  const id = Lease.parseId(text)
+  if (id === undefined)
+    throw new Error("the id of a lease in hexadecimal, as `etcdctl lease grant` prints it")
+  return id
+}
+
+/** `--lease ID` */
+export const lease = Flag.String("lease").pipe(Flag.withMetavar("ID"), Flag.mapTryCatch(leaseId, messageOf))
+
+/** The cluster's name. Nodes refuse those of a cluster with another name. */
+export const clusterName = name("cluster-name").pipe(
+  Flag.withDescription("The cluster's name, the same on every node; effect-raft by default"),
+  Flag.withDefault("effect-raft")
+)
+
+/** `--member NAME=HOST:PORT`, once for every node of the cluster, or not at all. */
+export const membersIfAny = Flag.String("member").pipe(
+  Flag.withMetavar("NAME=HOST:PORT"),
+  Flag.withDescription(
+    "A node of the cluster and its address for the other nodes; once for each node, including this one"
+  ),
+  Flag.atLeast(0),
+  Flag.mapTryCatch((texts) => parseMembers(texts), messageOf)
+)
+
+const parseMembers = (texts: ReadonlyArray<string>): Readonly<Record<string, string>> => {
+  const members = new Map<string, string>()
+  for (const text of texts) {
+    const [name, address] = splitMember(text)
+    if (members.has(name)) throw new Error(`every node once, but ${name} is listed twice`)
+    const twin = [...members].find(([, other]) => other === address)
+    if (twin !== undefined)
+      throw new Error(`an address of its own for every node, but ${twin[0]} and ${name} share ${address}`)
+    members.set(name, address)
+  }
+  return Object.fromEntries(members)
+}
+
+const splitMember = (text: string): readonly [name: string, address: string] => {
+  const equals = text.indexOf("=")
+  if (equals === -1) throw new Error(`NAME=HOST:PORT, such as n1=127.0.0.1:7001, not "${text}"`)
+  try {
+    return [parseName(text.slice(0, equals)), Host.formatHostPort(parsePlace(text.slice(equals + 1)))]
+  } catch (error) {
+    throw new Error(`in "${text}": ${messageOf(error)}`, { cause: error })
+  }
+}
+
+/** Reads NAME=HOST:PORT. */
+export const memberPlace = (text: string): { readonly nodeId: NodeId; readonly address: string } => {
+  const [name, address] = splitMember(text)
+  return { nodeId: name, address }
+}
+
+/** Reads the name of a node. */
+export const nodeName = (text: string): NodeId => parseName(text)
+
+/** A flag that takes the name of a node. */
+export const nodeIdFlag = (flag: string) =>
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(nodeName, messageOf))
+
+/** An argument that is read by one of these. */
+export const argument = <A>(name: string, read: (text: string) => A) =>
+  Argument.String(name).pipe(Argument.mapTryCatch(read, messageOf))
+
+/** A node's timeouts and its heartbeat interval, in milliseconds. */
+export const timing = {
+  electionTimeoutMillis: millisAtLeast("election-timeout", 20).pipe(
+    Flag.withDescription(
+      "How long a follower waits for its leader before it starts an election: at least this time, and less than twice as long; 500 by default"
+    ),
+    Flag.withDefault(500)
+  ),
+  heartbeatIntervalMillis: millisAtLeast("heartbeat", 1).pipe(
+    Flag.withDescription("The interval of heartbeats, at most half of --election-timeout; 100 by default"),
+    Flag.withDefault(100)
+  ),
+  requestTimeoutMillis: millisAtLeast("request-timeout", 1).pipe(
+    Flag.withDescription(
+      "How long a request waits for a leader, and then for its result; 3000 by default. Keep it above twice --election-timeout, " +
+        "so that requests outlast an election"
+    ),
+    Flag.withDefault(3_000)
+  )
+}
+
+/** Why the timing flags do not fit together; `undefined` if they do. */
+export const validateTiming = (flags: {
+  readonly electionTimeoutMillis: number
+  readonly heartbeatIntervalMillis: number
+}): string | undefined =>
+  flags.heartbeatIntervalMillis * 2 <= flags.electionTimeoutMillis
+    ? undefined
+    : `--heartbeat (${flags.heartbeatIntervalMillis}) must be at most half of --election-timeout (${flags.electionTimeoutMillis})`
+
+/** Why --node-id and --member do not fit together; `undefined` if they do. */
+export const validateMembers = (flags: {
+  readonly nodeId: string
+  readonly members: Readonly<Record<string, string>>
+}): string | undefined =>
+  Object.hasOwn(flags.members, flags.nodeId)
+    ? undefined
+    : `--member does not list this node: --node-id is ${flags.nodeId}, the members are ${Object.keys(flags.members).join(", ")}`

@@ -1,0 +1,49 @@
+/**
+ * `--tls-cert`, `--tls-key` and `--tls-ca`: the certificates of a node or of a client. Both ends of a connection show a
+ * certificate, so each needs all three flags.
+ */
+import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Flag from "effect/cli/Flag"
+import { type CommandFailed, misuse } from "../ExitCode.ts"
+
+const file = (name: string, description: string) =>
+  Flag.File(name).pipe(Flag.withMetavar("FILE"), Flag.withDescription(description), Flag.optional)
+
+/** `owner` is "This node's" or "This client's". */
+export const flags = (owner: string) => ({
+  certificate: file("tls-cert", `${owner} certificate, in PEM (docs/guides/operate/tls.md)`),
+  key: file("tls-key", "The private key of --tls-cert, in PEM, without a passphrase"),
+  authority: file("tls-ca", "The certificates of the authorities to trust, in PEM")
+})
+
+export interface Flags {
+  readonly certificate: Option.Option<string>
+  readonly key: Option.Option<string>
+  readonly authority: Option.Option<string>
+}
+
+/** For nodes without certificates. */
+export const none: Flags = { certificate: Option.none(), key: Option.none(), authority: Option.none() }
+
+/** Why the flags do not fit together; `undefined` if they do. */
+export const mistake = (input: Flags): string | undefined => {
+  const missing = names.filter((_, at) => Option.isNone(inOrder(input)[at]!))
+  return missing.length === 0 || missing.length === names.length
+    ? undefined
+    : `--tls-cert, --tls-key and --tls-ca must be given together: ${missing.join(" and ")} missing`
+}
+
+/** The files of the flags; `undefined` without flags. */
+export const filesOf = ({ authority, certificate, key }: Flags): TlsFiles | undefined =>
+  Option.getOrUndefined(Option.all({ authorityFile: authority, certificateFile: certificate, keyFile: key }))
+
+/** As {@link filesOf}, for commands that check their flags when they run. */
+export const requireFiles = (input: Flags): Effect.Effect<TlsFiles | undefined, CommandFailed> => {
+  const wrong = mistake(input)
+  return wrong === undefined ? Effect.succeed(filesOf(input)) : Effect.fail(misuse(wrong))
+}
+
+const names = ["--tls-cert", "--tls-key", "--tls-ca"]
+const inOrder = ({ authority, certificate, key }: Flags) => [certificate, key, authority]

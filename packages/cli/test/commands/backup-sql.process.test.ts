@@ -1,0 +1,181 @@
+/** A state in SQLite with real files: backup, restore, a plain SQLite file, an import, a failed migration, and a full disk. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { Database } from "@effect-raft/sqlite/internal/sql/Database"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import { assert, expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import { DatabaseSync } from "node:sqlite"
+import * as Patient from "../../../../tools/vitest/Patient.ts"
+import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
+import { run } from "../../../../tests/support/InProcess.ts"
+import * as Serving from "../../../../tests/support/Serving.ts"
+
+const schema = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)"
+
+class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
+  migrations: [schema],
+  commands: {
+    Add: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (sql, { text }) => ({ success: sql.run`INSERT INTO notes (text) VALUES (${text})` })
+    }
+  },
+  queries: {
+    All: {
+      success: Schema.Array(Schema.String),
+      read: (sql) => sql.all<{ text: string }>`SELECT text FROM notes ORDER BY id`.map(({ text }) => text)
+    }
+  }
+}) {}
+
+const addressOf = ({ peerPort }: Serving.Place) => `127.0.0.1:${peerPort}`
+
+const nodeAt = (place: Serving.Place, machine = Notes) =>
+  NodeRaft.layer(machine, {
+    nodeId: "n1",
+    members: { n1: addressOf(place) },
+    directory: place.directory,
+    config: Patient.soleConfig,
+    http: `127.0.0.1:${place.httpPort}`
+  })
+
+const expectDone = (...args: Array<string>) =>
+  Effect.map(run(args), ({ code, errorLines }) => expect(code, errorLines.join()).toBe(0))
+
+scenario("the backup of a state in SQLite becomes a plain SQLite file, and is restored", () =>
+  Effect.gen(function* () {
+    const [[first], [second]] = [yield* Serving.places(1), yield* Serving.places(1)]
+    const backup = NodePath.join(yield* temporaryDirectory, "notes.backup")
+    yield* Effect.gen(function* () {
+      yield* (yield* Notes).Add({ text: "before" })
+      yield* expectDone("backup", backup, "-e", first!.url)
+    }).pipe(Effect.provide(nodeAt(first!)))
+
+    yield* expectDone("inspect", backup, "--sqlite", `${backup}.db`)
+    const db = new DatabaseSync(`${backup}.db`)
+    expect(db.prepare("SELECT name FROM sqlite_schema").all()).toEqual([{ name: "notes" }])
+    expect(db.prepare("SELECT text FROM notes").all()).toEqual([{ text: "before" }])
+    db.close()
+    const again = yield* run(["inspect", backup, "--sqlite", `${backup}.db`])
+    expect([again.code, again.errorLines]).toEqual([1, [expect.stringContaining("exists already")]])
+
+    const place = [
+      "--directory",
+      second!.directory,
+      "--node-id",
+      "n1",
+      "--member",
+      `n1=${addressOf(second!)}`
+    ]
+    yield* expectDone("restore", backup, ...place)
+    const restored = Effect.provide(nodeAt(second!))
+    yield* restored(Notes.use(({ Add }) => Add({ text: "after" })))
+    expect(yield* restored(Notes.use(({ All }) => All()))).toEqual(["before", "after"])
+    expect(NodeFs.readdirSync(second!.directory).filter((name) => name.startsWith("state"))).toEqual([
+      "state.1.db"
+    ])
+    yield* expectDone("inspect", second!.directory)
+  })
+)
+
+scenario("an existing database is imported, and its first start names what the machine's schema lacks", () =>
+  Effect.gen(function* () {
+    const [place] = yield* Serving.places(1)
+    const directory = yield* temporaryDirectory
+    const [file, backup] = [NodePath.join(directory, "app.db"), NodePath.join(directory, "app.backup")]
+    using db = new DatabaseSync(file)
+    db.exec(`CREATE TABLE "notes" ("id" integer PRIMARY KEY NOT NULL, "text" varchar(80) NOT NULL);
+      INSERT INTO notes VALUES (1, 'imported')`)
+    for (const usage of [
+      [],
+      ["--sqlite", file],
+      ["--sqlite", file, "--machine", "a"],
+      ["--sqlite", file, "--machine", "a", "--from-etcd", "http://a"]
+    ])
+      expect((yield* run(["import", ...usage, backup])).code).toBe(2)
+    const missing = yield* run([
+      "import",
+      "--sqlite",
+      `${file}2`,
+      "--machine",
+      Notes.key,
+      "--migrations",
+      "1",
+      backup
+    ])
+    expect([missing.code, missing.errorLines]).toEqual([1, [expect.stringContaining("no such file")]])
+    yield* expectDone("import", "--sqlite", file, "--machine", Notes.key, "--migrations", "1", backup)
+    expect(NodeFs.readdirSync(directory).toSorted()).toEqual(["app.backup", "app.db"])
+    const member = ["--node-id", "n1", "--member", `n1=${addressOf(place!)}`]
+    yield* expectDone("restore", backup, "--directory", place!.directory, ...member)
+
+    const Other = SqlMachine.Service<Notes>()(Notes.key, {
+      migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT); CREATE TABLE tags (name)"],
+      commands: { Add: { apply: () => {} } }
+    })
+    const refused = Effect.flip(Effect.provide(Effect.void, nodeAt(place!, Other as never)))
+    // The second start finds the database installed.
+    for (const error of [yield* refused, yield* refused])
+      expect(error).toMatchObject({
+        _tag: "IncompatibleSchema",
+        detail:
+          'the column notes.text is "TEXT NOT NULL" in the database, but "TEXT" in the machine; the table tags is only in the machine'
+      })
+    const running = Effect.provide(nodeAt(place!))
+    yield* running(Notes.use(({ Add }) => Add({ text: "after" })))
+    expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["imported", "after"])
+  })
+)
+
+scenario("status tells an operator why a migration has failed, until the operator asks for a retry", () =>
+  Effect.gen(function* () {
+    const [place] = yield* Serving.places(1)
+    const add = Notes.use(({ Add }) => Add({ text: "same" }))
+    yield* Effect.provide(Effect.andThen(add, add), nodeAt(place!))
+    const unique = { name: "unique", sql: "CREATE UNIQUE INDEX by_text ON notes (text)" }
+    const Next = SqlMachine.Service<Notes>()(Notes.key, { migrations: [schema, unique] })
+    const stopped = RaftNode.use(({ failure }) => Effect.flip(failure))
+    expect((yield* Effect.provide(stopped, nodeAt(place!, Next as never))).reason._tag).toBe(
+      "MigrationFailed"
+    )
+    yield* Effect.gen(function* () {
+      yield* add
+      expect((yield* run(["status", "-e", place!.url, ...Patient.clientFlags])).outputLines.join()).toMatch(
+        /migrations applied: 1\n.*migration 2 \(unique\) has failed.*UNIQUE constraint failed: notes.text/
+      )
+      // Everyone may ask for this, and an error may contain data.
+      const open: unknown = yield* Effect.promise(() =>
+        fetch(`${place!.url}/status`).then((answer) => answer.json())
+      )
+      expect(open).toMatchObject({ machines: [{ migrations: { applied: 1, failed: [{ error: null }] } }] })
+      const retry = (name: string) => run(["machine", "retry-migration", name, "-e", place!.url, "--json"])
+      expect((yield* retry("unknown")).code).toBe(2)
+      expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":true}'])
+      expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":false}'])
+    }).pipe(Effect.provide(nodeAt(place!)))
+  })
+)
+
+scenario("a node whose database cannot grow stops, and has every acknowledged command after a restart", () =>
+  Effect.gen(function* () {
+    const running = Effect.provide(nodeAt((yield* Serving.places(1))[0]!))
+    const large = "x".repeat(50_000)
+    yield* Effect.gen(function* () {
+      const [{ Add }, node] = [yield* Notes, yield* Notes.Node]
+      yield* Add({ text: "acknowledged" })
+      // SQLite reports this limit as a full disk.
+      yield* node.read((state) => {
+        assert(state instanceof Database)
+        state.db.exec("PRAGMA max_page_count = 1")
+      })
+      expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "unknown" })
+      expect((yield* Effect.flip((yield* RaftNode).failure)).message).toContain("disk is full")
+    }).pipe(running)
+    expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged"])
+  })
+)

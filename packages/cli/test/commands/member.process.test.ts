@@ -1,0 +1,162 @@
+/** Changing the members of a running cluster by the commands. */
+import { describe, expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as NodeFs from "node:fs"
+import { scenario, until } from "../../../../tests/support/Command.ts"
+import * as Http from "../../../../tests/support/Http.ts"
+import * as InProcess from "../../../../tests/support/InProcess.ts"
+import * as Serving from "../../../../tests/support/Serving.ts"
+
+/** The flags of a node that joins a cluster: those of its place, without `--member`. */
+const joining = ({ flags }: Serving.Place) => {
+  const members = flags.indexOf("--member")
+  return [...flags.slice(0, members), "--join"]
+}
+
+/** The rows of a table without its heading, each split into its columns. */
+const rowsOf = ({ outputLines }: InProcess.Ended) =>
+  outputLines
+    .join("\n")
+    .split("\n")
+    .filter((line) => /^n\d+ {2}/.test(line))
+    .map((line) => line.split(/ {2,}/))
+
+describe("effect-raft member", () => {
+  scenario(
+    "grows a cluster from one to three members, replaces two members in one change, and removes members",
+    () =>
+      Effect.gen(function* () {
+        const places = yield* Serving.places(4)
+        const [first, ...others] = places
+        const alone = first!.flags.slice(0, first!.flags.indexOf("--member") + 2)
+        yield* InProcess.serve({ ...first!, flags: alone })
+        yield* Effect.forEach(others, (place) => InProcess.serve({ ...place, flags: joining(place) }))
+        const endpoints = places.map(({ url }) => url).join(",")
+        const cli = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", endpoints])
+        const at = (name: string) => `${name}=127.0.0.1:${places.find(({ id }) => id === name)!.peerPort}`
+
+        yield* Http.awaitReady(first!.url)
+        expect((yield* cli("put", "k", "v")).code).toBe(0)
+        const added = yield* cli("member", "add", at("n2"))
+        expect([added.code, added.errorLines]).toEqual([0, []])
+        expect(added.outputLines).toContain("n2 is a voter")
+
+        expect((yield* cli("member", "add", at("n3"), "--learner")).code).toBe(0)
+        const withLearner = rowsOf(yield* cli("member", "list"))
+        expect(withLearner.map(([id, role]) => [id, role])).toEqual([
+          ["n1", "voter"],
+          ["n2", "voter"],
+          ["n3", "learner"]
+        ])
+        const addedAgain = yield* cli("member", "add", at("n3"), "--timeout", "1000")
+        expect(addedAgain.code).toBe(1)
+        expect(addedAgain.outputLines.join()).toContain("`effect-raft member promote n3` makes it a voter")
+        yield* Http.awaitReplicating(places[2]!.url)
+        const promoted = yield* cli("member", "promote", "n3")
+        expect([promoted.code, promoted.errorLines]).toEqual([0, []])
+
+        const replaced = yield* cli("member", "replace", at("n2"), at("n3"), at("n4"))
+        expect([replaced.code, replaced.errorLines]).toEqual([0, []])
+        const after = rowsOf(yield* cli("member", "list"))
+        expect(after.map(([id, role]) => [id, role])).toEqual([
+          ["n2", "voter"],
+          ["n3", "voter"],
+          ["n4", "voter"]
+        ])
+        expect(after.flat().filter((word) => word === "leader")).toHaveLength(1)
+        expect((yield* InProcess.run(["get", "k", "--endpoint", places[3]!.url])).bytes.toString()).toBe("v")
+
+        expect((yield* cli("member", "remove", "n4")).code).toBe(0)
+        const gone = yield* cli("member", "remove", "n4")
+        expect(gone.code).toBe(1)
+        expect(gone.errorLines.join()).toMatch(/n4 is not a member/)
+      })
+  )
+
+  scenario("adds a voter again after its directory was lost", () =>
+    Effect.gen(function* () {
+      const places = yield* Serving.places(3)
+      const [first, second, victim] = places as [Serving.Place, Serving.Place, Serving.Place]
+      yield* Effect.forEach([first, second], (place) => InProcess.serve(place), { concurrency: 2 })
+      const node = yield* InProcess.serve(victim)
+      const cli = (...args: ReadonlyArray<string>) =>
+        InProcess.run([...args, "--endpoint", `${first.url},${second.url}`])
+      expect((yield* cli("put", "k", "v")).code).toBe(0)
+
+      yield* node.stop
+      NodeFs.rmSync(victim.directory, { recursive: true })
+      const emptied = yield* InProcess.serve(victim)
+      yield* until(Effect.map(emptied.errorLines, (lines) => lines.join().includes("but its store is new")))
+      yield* emptied.stop
+      NodeFs.rmSync(victim.directory, { recursive: true })
+
+      expect((yield* cli("member", "remove", victim.id)).code).toBe(0)
+      yield* InProcess.serve({ ...victim, flags: joining(victim) })
+      const added = yield* cli("member", "add", `${victim.id}=127.0.0.1:${victim.peerPort}`)
+      expect([added.code, added.errorLines]).toEqual([0, []])
+      expect((yield* InProcess.run(["get", "k", "--endpoint", victim.url])).bytes.toString()).toBe("v")
+    })
+  )
+
+  scenario("with a node of another cluster names that cause, and does not advise to wait", () =>
+    Effect.gen(function* () {
+      const places = yield* Serving.places(2)
+      const [ours, theirs] = places.map(({ id, peerPort }) => `${id}=127.0.0.1:${peerPort}`) as [
+        string,
+        string
+      ]
+      for (const [at, member] of [ours, theirs].entries()) {
+        const flags = joining(places[at]!).toSpliced(-1, 1, "--member", member)
+        yield* InProcess.serve({ ...places[at]!, flags })
+      }
+      for (const args of [
+        ["replace", ours, theirs],
+        ["promote", "n2"]
+      ]) {
+        const { code, errorLines } = yield* InProcess.run(["member", ...args, "--endpoint", places[0]!.url])
+        expect([code, errorLines.join()]).toEqual([
+          1,
+          expect.stringMatching(/n2 gets no data: node n\d belongs to cluster \w+, node n\d to cluster/)
+        ])
+      }
+    })
+  )
+
+  scenario("removes the leader, also if only its own address is given", () =>
+    Effect.gen(function* () {
+      const places = yield* Serving.places(3)
+      yield* Effect.forEach(places, (place) => InProcess.serve(place))
+      const endpoints = places.map(({ url }) => url).join(",")
+      const listed = yield* InProcess.run(["member", "list", "--json", "--endpoint", endpoints])
+      const { leader } = JSON.parse(listed.outputLines.join("")) as { readonly leader: string }
+      const { url } = places.find(({ id }) => id === leader)!
+      const removed = yield* InProcess.run([
+        "member",
+        "remove",
+        leader,
+        "--endpoint",
+        url,
+        "--timeout",
+        "3000"
+      ])
+      expect([removed.code, removed.errorLines, rowsOf(removed).length]).toEqual([0, [], 2])
+    })
+  )
+
+  scenario("reports that there is no leader and that nothing was changed if no node runs", () =>
+    Effect.gen(function* () {
+      const [place] = yield* Serving.places(1)
+      const ended = yield* InProcess.run([
+        "member",
+        "remove",
+        "n1",
+        "--endpoint",
+        place!.url,
+        "--timeout",
+        "1000"
+      ])
+      expect(ended.code).toBe(3)
+      expect(ended.errorLines.join()).toMatch(/No leader found: .*ECONNREFUSED/)
+    })
+  )
+})

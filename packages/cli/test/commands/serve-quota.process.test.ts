@@ -1,0 +1,36 @@
+/** `serve --quota`, and the gauges of the store. */
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Stream from "effect/Stream"
+import { scenario, until } from "../../../../tests/support/Command.ts"
+import * as Http from "../../../../tests/support/Http.ts"
+import * as InProcess from "../../../../tests/support/InProcess.ts"
+import * as Serving from "../../../../tests/support/Serving.ts"
+
+scenario("a node refuses writes above --quota, and has gauges for its size, leases and watches", () =>
+  Effect.gen(function* () {
+    const [place] = yield* Serving.places(1)
+    const { url } = place!
+    yield* InProcess.serve(place!, ["--quota", "1", ...Serving.clientsFlag(place!)])
+    const gauge = (name: string) =>
+      Effect.map(Http.request("GET", `${url}/metrics`), ({ text }) =>
+        Number(new RegExp(`^${name}\\{.*\\} (\\d+)$`, "m").exec(text)?.[1])
+      )
+    const untilGauge = (name: string, value: number) => until(Effect.map(gauge(name), (now) => now === value))
+    yield* untilGauge("kv_quota_bytes", 1024 * 1024)
+
+    const value = "x".repeat(600_000)
+    yield* Http.put(url, "first", value)
+    expect((yield* Http.request("PUT", `${url}/kv/second`, value)).text).toContain("QuotaExceeded")
+    expect(yield* gauge("kv_size_bytes")).toBeGreaterThan(600_000)
+
+    const kv = yield* Serving.connect(place!)
+    yield* kv.leases.grant("1 minute")
+    expect(yield* gauge("kv_leases")).toBe(1)
+    const watch = yield* Effect.forkChild(Stream.runDrain(kv.watch({ prefix: "a" })))
+    yield* untilGauge("kv_watches", 1)
+    yield* Fiber.interrupt(watch)
+    yield* untilGauge("kv_watches", 0)
+  })
+)

@@ -1,0 +1,98 @@
+/** The files in `deploy`. They use only flags and metrics that exist, so that a renamed one is noticed. */
+import { globSync, readFileSync } from "node:fs"
+import { resolve } from "node:path"
+import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
+import { fromReason, ShuttingDown, StateDiverged } from "@effect-raft/core/RaftError"
+import { RaftMetrics } from "@effect-raft/core/unstable"
+import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
+import { Authority } from "@effect-raft/test-certificates/Authority"
+import { describe, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as HttpClient from "effect/http/HttpClient"
+import manifest from "../package.json" with { type: "json" }
+import * as ClientEndpoint from "../src/client/ClientEndpoint.ts"
+import * as NodeProcess from "../src/cluster/NodeProcess.ts"
+import * as Node from "../src/node/Node.ts"
+import { scenario, temporaryDirectory } from "../../../tests/support/Command.ts"
+import * as InProcess from "../../../tests/support/InProcess.ts"
+import * as Serving from "../../../tests/support/Serving.ts"
+
+const deploy = resolve(import.meta.dirname, "../../../deploy")
+
+/** What matches the pattern in these files, without comments. */
+const found = (files: string, pattern: RegExp): ReadonlySet<string> =>
+  new Set(
+    globSync(files, { cwd: deploy }).flatMap((file) =>
+      readFileSync(resolve(deploy, file), "utf8")
+        .split("\n")
+        .filter((line) => !/^\s*#/.test(line))
+        .flatMap((line) => line.match(pattern) ?? [])
+    )
+  )
+
+/** The metrics of a node. Some exist only after a fault; reading them here is enough. */
+const metrics = Effect.gen(function* () {
+  for (const metric of [...Object.values(RaftMetrics), ...Object.values(gauges)])
+    yield* Metric.value<number, unknown>(metric)
+  const [place] = yield* Serving.places(1)
+  const files = new Authority().issue(yield* temporaryDirectory, { name: place!.id })
+  const { authorityFile, certificateFile, keyFile } = files
+  yield* InProcess.serve(place!, [
+    `--tls-cert=${certificateFile}`,
+    `--tls-key=${keyFile}`,
+    `--tls-ca=${authorityFile}`
+  ])
+  const get = (path: string) => HttpClient.get(`https://127.0.0.1:${place!.httpPort}${path}`)
+  const text = yield* get("/kv/missing").pipe(
+    Effect.andThen(get("/metrics")),
+    Effect.flatMap((response) => response.text),
+    Effect.provide(ClientEndpoint.layerHttpWith(files))
+  )
+  return Array.from(text.matchAll(/^# TYPE (\w+)/gm), ([, name]) => name!)
+}).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
+
+describe("the files in deploy", () => {
+  scenario("name only metrics that a node has", () =>
+    Effect.gen(function* () {
+      const named = found("monitoring/*", /\b(raft|kv|tls|cluster)_\w+/g)
+      expect(named.size).toBeGreaterThan(15)
+      const existing = yield* metrics
+      const unknown = [...named].filter(
+        (name) => !existing.includes(name.replace(/_(bucket|sum|count)$/, ""))
+      )
+      expect(unknown).toEqual([])
+    })
+  )
+
+  scenario("give only flags that the command has", () =>
+    Effect.gen(function* () {
+      const given = found(
+        // `groups` runs an example, not the command.
+        "{compose.yaml,systemd/*,kubernetes/!(groups)/*}",
+        /(?<=[\s"[=])(?<!NODE_OPTIONS=)--[a-z-]+/g
+      )
+      expect(given.size).toBeGreaterThan(10)
+      const help = (yield* InProcess.run(["serve", "--help"])).outputLines.join("\n")
+      expect([...given].filter((flag) => !new RegExp(`${flag}(?![a-z-])`).test(help))).toEqual([])
+    })
+  )
+
+  it.for(["Dockerfile", "systemd/effect-raft.service"])("set the variables that `up` sets: %s", (file) => {
+    const wanted = Object.entries(NodeProcess.environmentWith({})).map(([name, value]) => `${name}=${value}`)
+    expect([...found(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
+  })
+
+  it("run the image of this version, and not whichever is the latest when a pod starts", () => {
+    expect(found("kubernetes/*/*", /(?<=newTag: )[^ ]+/)).toEqual(new Set([manifest.version]))
+  })
+
+  it("do not let systemd start a node again whose state differs from that of a majority", () => {
+    const diverged = fromReason(new StateDiverged({ machine: "Kv", index: LogIndex.zero, others: [] }))
+    const unit = readFileSync(resolve(deploy, "systemd/effect-raft.service"), "utf8")
+    expect(unit.match(/^RestartPreventExitStatus=(.*)$/m)?.[1]).toBe(
+      String(Node.failureOf(diverged).exitCode)
+    )
+    expect(Node.failureOf(fromReason(new ShuttingDown())).exitCode).toBe(1)
+  })
+})

@@ -1,0 +1,263 @@
+/** A state machine with a Schema and `allow`, called on behalf of clients. */
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { assert, it } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as Caller from "../../../src/Caller.ts"
+import type { ClientAnswer, ClientRequest } from "../../../src/RaftClientTransport.ts"
+import type { RaftError } from "../../../src/RaftError.ts"
+import * as Envelope from "../../../src/internal/machines/model/Envelope.ts"
+import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+import { clusterTestOf } from "../../../../../tests/support/ClusterTest.ts"
+import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
+import { checkProposal } from "../../../src/internal/machines/definition/Authorization.ts"
+
+/** The owner may do everything, and others may read their own note. */
+class Notes extends StateMachine.Service<Notes>()("test/Notes", {
+  state: Schema.Struct({ owner: Schema.String, notes: Schema.Record(Schema.String, Schema.String) }),
+  initial: { owner: "ann", notes: {} },
+  allow: { operate: ({ owner }, { id }) => id === owner, session: (_, { id }) => id !== null },
+  commands: {
+    HandOver: {
+      payload: { to: Schema.String },
+      apply: (state, { to }) => ({ state: { ...state, owner: to } })
+    },
+    Write: {
+      payload: { user: Schema.String, text: Schema.String },
+      allow: (_, { user }, { id }) => user === id,
+      apply: (state, { text, user }) => ({ state: { ...state, notes: { ...state.notes, [user]: text } } })
+    }
+  },
+  queries: {
+    Read: {
+      payload: { user: Schema.String },
+      success: Schema.String,
+      allow: (_, { user }, { id }) => user === id,
+      read: ({ notes }, { user }) => notes[user] ?? ""
+    }
+  }
+}) {}
+
+const as = (name: string) => Effect.provideService(Caller.Current, { kind: "client", id: name })
+
+const isAllowed = (call: Effect.Effect<unknown, RaftError>): Effect.Effect<boolean, RaftError> =>
+  Effect.matchEffect(call, {
+    onSuccess: () => Effect.succeed(true),
+    onFailure: (error) => (error.reason._tag === "AccessDenied" ? Effect.succeed(false) : Effect.fail(error))
+  })
+
+it.effect("a caller who may not do everything can use single methods, but not the whole state", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Notes)
+    const leader = yield* cluster.awaitLeader()
+    const nodeId = cluster.nodeIds.find((id) => id !== leader)!
+    const notes = cluster.at(Notes, nodeId)
+    const callsOf = (name: string) =>
+      cluster.drive(
+        Effect.forEach(
+          [
+            notes.Write({ user: "bob", text: "hello" }),
+            notes.Read({ user: "bob" }),
+            Stream.runHead(notes.Read.changes({ user: "bob" })),
+            notes.HandOver({ to: "ann" }),
+            notes.state(),
+            cluster.node(nodeId).requireOperator({ kind: "client", id: name })
+          ],
+          isAllowed
+        ).pipe(as(name))
+      )
+    assert.deepStrictEqual(yield* callsOf("ann"), [true, true, true, true, true, true])
+    assert.deepStrictEqual(yield* callsOf("bob"), [true, true, true, false, false, false])
+    assert.notInclude(yield* callsOf("eve"), true)
+
+    const followed = yield* Effect.forkChild(
+      as("ann")(isAllowed(Stream.runDrain(notes.Read.changes({ user: "bob" })))),
+      {
+        startImmediately: true
+      }
+    )
+    yield* cluster.drive(notes.HandOver({ to: "bob" }))
+    assert.isFalse(yield* cluster.drive(Fiber.join(followed)))
+  })
+)
+
+clusterTestOf(Notes)("a session serves only the caller that has opened it", { size: 1 }, (cluster) =>
+  Effect.gen(function* () {
+    const { clientService } = cluster.node(yield* cluster.awaitLeader())
+    const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
+      const answered = yield* Deferred.make<ClientAnswer>()
+      clientService
+        .accept({
+          machineName: Notes.key,
+          caller: { kind: "client", id },
+          answer: (answer) => Deferred.doneUnsafe(answered, Effect.succeed(answer))
+        })
+        .take([request])
+      const answer = yield* cluster.drive(Deferred.await(answered))
+      if (answer._tag === "Done") return SessionRecord.answerCodec.decode(answer.bytes)
+      return answer._tag === "Failed" ? answer.reason : assert.fail(answer._tag)
+    })
+    const tagFor = (id: string, record: Uint8Array) =>
+      Effect.map(send(id, { _tag: "Session", id: 1, record }), ({ _tag }) => _tag)
+
+    assert.strictEqual((yield* send(null, { _tag: "OpenSession", id: 1 }))._tag, "AccessDenied")
+    const opened = yield* send("bob", { _tag: "OpenSession", id: 1 })
+    assert(opened._tag === "Opened")
+    const { session } = opened
+    const write = (user: string) =>
+      SessionRecord.encode({
+        _tag: "Command",
+        session,
+        sequence: 1,
+        acknowledgedBelow: 0,
+        command: Notes.internals.machine.command.encode(
+          Object.assign({ _tag: "Write" }, { user, text: "hello" })
+        )
+      })
+    const close = SessionRecord.encode({ _tag: "Close", session })
+    assert.strictEqual(yield* tagFor("bob", write("eve")), "AccessDenied")
+    assert.strictEqual(yield* tagFor("bob", write("bob")), "Applied")
+    // Otherwise she would get Bob's kept reply.
+    assert.strictEqual(yield* tagFor("eve", write("eve")), "Expired")
+    assert.strictEqual(yield* tagFor("eve", close), "Expired")
+    for (const record of [write("bob"), close])
+      assert.strictEqual(
+        yield* tagFor("eve", Envelope.addOwner(record, { kind: "client", id: "bob" })),
+        "InvalidCommand"
+      )
+    assert.strictEqual(yield* tagFor("bob", close), "Done")
+  })
+)
+
+class Switch extends StateMachine.Service<Switch>()("test/Switch", {
+  state: Schema.Boolean,
+  initial: false,
+  commands: { Flip: { role: "operator", apply: (isOn) => ({ state: !isOn }) } }
+}) {}
+
+clusterTestOf(Switch)(
+  "without allow, roles are checked, and no anonymous caller is in the log",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const command = Switch.internals.machine.command.encode({ _tag: "Flip" })
+      const answers: Array<string> = []
+      for (const role of ["writer", "operator"] as const)
+        cluster
+          .node(leader)
+          .clientService.accept({
+            machineName: Switch.key,
+            caller: { kind: "client", id: null, role },
+            answer: ({ _tag }) => answers.push(`${role} ${_tag}`)
+          })
+          .take([{ _tag: "Propose", id: 1, command }])
+      yield* cluster.advance(100)
+      assert.sameMembers(answers, ["writer Failed", "operator Done"])
+      assert.deepStrictEqual(Array.from(cluster.applied(leader).at(-1)!.payload), Array.from(command))
+    })
+)
+
+class FixedSwitch extends StateMachine.Service<FixedSwitch>()("test/Switch", {
+  previous: Switch,
+  commands: { Flip: { apply: () => ({ state: true }) } }
+}) {}
+
+class NoSwitch extends StateMachine.Service<NoSwitch>()("test/Switch", {
+  previous: Switch,
+  without: ["Flip"],
+  commands: { Off: { apply: () => ({ state: false }) } }
+}) {}
+
+class OpenSwitch extends StateMachine.Service<OpenSwitch>()("test/Switch", {
+  previous: Switch,
+  commands: { Flip: { role: "writer", apply: (isOn) => ({ state: !isOn }) } }
+}) {}
+
+it.each([
+  ["defines it again", FixedSwitch, "Forbidden"],
+  ["drops it, but is not active yet", NoSwitch, "Forbidden"],
+  ["names another role", OpenSwitch, undefined]
+])("a writer calls the command of an operator, and the next version %s", (_, { internals }, expected) => {
+  const { machine } = internals
+  const flip = () => machine.command.decode(Switch.internals.machine.command.encode({ _tag: "Flip" }))
+  const denial = checkProposal(
+    machine,
+    standalone(machine).view(),
+    { kind: "client", id: "ann", role: "writer" },
+    flip
+  )
+  assert.strictEqual<string | undefined>(denial?._tag, expected)
+})
+
+class Board extends StateMachine.Service<Board>()("test/Board", {
+  state: Schema.Int,
+  initial: 0,
+  allow: { operate: () => false },
+  commands: { Post: { allow: () => true, apply: (count) => ({ state: count + 1 }) } }
+}) {}
+
+it("a client that may not forward web users cannot read their idempotency keys", () => {
+  const { machine } = Board.internals
+  const forged = { kind: "web", id: "ann", via: { kind: "client", id: "eve" } } as const
+  const denial = checkProposal(
+    machine,
+    standalone(machine).view(),
+    forged,
+    () => ({ _tag: "Post" }),
+    () => true
+  )
+  assert.strictEqual(denial?._tag, "AccessDenied")
+})
+
+class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {
+  previous: Board,
+  commands: { Post: { payload: { text: Schema.optionalKey(Schema.String) }, apply: (state) => ({ state }) } },
+  queries: { Count: { success: Schema.Int, read: (count) => count } }
+}) {}
+
+it.effect("before the switch, a caller of a new or changed method gets VersionNotActive, not a denial", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(NextBoard, { size: 1, config: { maxMachineVersion: 0 } })
+    const board = cluster.at(NextBoard, "n1")
+    const calls: ReadonlyArray<Effect.Effect<unknown, RaftError>> = [
+      board.Post({ text: "" }),
+      board.Count(),
+      Stream.runHead(board.Count.changes())
+    ]
+    for (const call of calls) {
+      const { reason } = yield* Effect.flip(
+        Effect.provideService(call, Caller.Current, { kind: "client", id: "bob" })
+      )
+      assert.strictEqual(reason._tag, "VersionNotActive")
+    }
+  })
+)
+
+clusterTestOf(Switch)(
+  "an anonymous client cannot close a session by naming its owner",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
+        const answered = yield* Deferred.make<ClientAnswer>()
+        const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
+        clientService
+          .accept({ machineName: Switch.key, caller: { kind: "client", id }, answer })
+          .take([request])
+        return yield* cluster.drive(Deferred.await(answered))
+      })
+      const first = yield* send("bob", { _tag: "OpenSession", id: 1 })
+      const opened = first._tag === "Done" ? SessionRecord.answerCodec.decode(first.bytes) : first
+      assert(opened._tag === "Opened")
+      const close = SessionRecord.encode({ _tag: "Close", session: opened.session })
+      const record = Envelope.addOwner(close, { kind: "client", id: "bob" })
+      const forged = yield* send(null, { _tag: "Session", id: 1, record })
+      assert.include(forged._tag === "Failed" ? forged.reason.message : forged._tag, "cannot name the owner")
+    })
+)

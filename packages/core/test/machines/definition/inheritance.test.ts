@@ -1,0 +1,102 @@
+/** What a version inherits. mistakes.process.test.ts has what the compiler says about it. */
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { TestClock } from "effect/testing"
+import { AccessDenied } from "../../../src/RaftError.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+
+const payload = { amount: Schema.Int }
+
+class V0 extends StateMachine.Service<V0>()("test/Account", {
+  state: Schema.Struct({ balance: Schema.Int }),
+  initial: { balance: 0 },
+  allow: { operate: () => new AccessDenied({ kind: "PermissionDenied", detail: "closed" }) },
+  jobs: { Mail: {} },
+  commands: {
+    Deposit: { payload, apply: ({ balance }, { amount }) => ({ state: { balance: balance + amount } }) },
+    Double: { apply: ({ balance }) => ({ state: { balance: balance * 2 } }) }
+  },
+  queries: { Balance: { success: Schema.Int, read: ({ balance }) => balance } }
+}) {}
+
+class V1 extends StateMachine.Service<V1>()("test/Account", {
+  previous: V0,
+  commands: {
+    Deposit: {
+      payload,
+      apply: ({ balance }, { amount }, meta) => {
+        meta.schedule("Double", {}, { after: "1 minute" })
+        meta.schedule("Mail", {})
+        return { state: { balance: balance + amount - 1 } }
+      }
+    }
+  }
+}) {}
+
+class V2 extends StateMachine.Service<V2>()("test/Account", {
+  previous: V1,
+  migrate: ({ balance }) => ({ balance: balance + 100 })
+}) {}
+
+it.effect("a version keeps the state, commands, queries and jobs that it does not replace", () =>
+  Effect.gen(function* () {
+    const account = yield* V2
+    yield* account.Deposit({ amount: 11 })
+    assert.strictEqual(yield* account.Balance(), 110)
+    yield* TestClock.adjust("1 minute")
+    yield* account.Double()
+    assert.deepStrictEqual(yield* account.state(), { balance: 440 })
+    assert.isTrue(V2.internals.machine.definition.allow !== undefined)
+  }).pipe(Effect.provide(V2.layerMemory))
+)
+
+it("without drops what it names, also for later versions", () => {
+  const define = StateMachine.Service<never>()
+  const previous = define("test/Account", {
+    previous: V0,
+    without: ["Double", "Balance", "allow"]
+  })
+  const { allow, commands, jobs, queries } = define("test/Account", { previous }).internals.machine.definition
+  assert.hasAllKeys({ ...commands, ...jobs, ...queries }, ["Deposit", "Mail"])
+  assert.isUndefined(allow)
+})
+
+const newState = { previous: V0, state: Schema.Int, migrate: () => 0 }
+
+it.each<readonly [message: string, definition: object]>([
+  ["would lose Deposit, Double, Balance, allow. Define each again", newState],
+  ['without: ["allow"]', { ...newState, without: ["Deposit", "Double", "Balance"] }],
+  ["a new state needs migrate", { previous: V0, state: Schema.Int }],
+  ["must list names of the previous version: Deposit, ", { previous: V0, without: ["Dubble"] }],
+  ['without is "Double", but must list', { previous: V0, without: "Double" }],
+  ["without needs a previous version", { state: Schema.Int, initial: 0, without: [] }],
+  ['"Double" names more than one', { previous: V0, queries: { Double: { read: () => 0 } } }]
+])("a wrong version throws in JavaScript too: %s", (message, definition) =>
+  assert.throws(() => StateMachine.Service()("test/Account", definition as never), message)
+)
+
+const to = Schema.Literals(["ann", "bob"])
+const withMail = (fields: Schema.Struct.Fields) => ({ jobs: { Mail: { payload: fields } } })
+const defineAfterMail = (definition: object) => {
+  const define = StateMachine.Service<never>()
+  const previous = define("test/Mailer", {
+    state: Schema.Int,
+    initial: 0,
+    commands: {},
+    jobs: { Mail: { payload: { to } } }
+  })
+  return define("test/Mailer", { previous, ...definition } as never)
+}
+
+it.each<readonly [message: string, definition: object]>([
+  ["Remove it from without", { without: ["Mail"] }],
+  ["payload.language differs", withMail({ to, lang: Schema.optional(to), language: Schema.String })],
+  ["payload.to differs", withMail({ to: Schema.Int })],
+  ['payload.to("bob") differs', withMail({ to: Schema.Literals(["ann", "carol"]) })]
+])("a version that could not run a job of the previous one is rejected: %s", (message, definition) =>
+  assert.throws(() => defineAfterMail(definition), message)
+)
+
+it("a version may add an optional field to a job, also one with required parts", () =>
+  assert.doesNotThrow(() => defineAfterMail(withMail({ to, copy: Schema.optional(Schema.Struct({ to })) }))))

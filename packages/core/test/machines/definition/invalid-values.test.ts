@@ -1,0 +1,221 @@
+/** Values that the types of a state machine allow, but that no node could read later. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import type { RaftError } from "../../../src/RaftError.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+
+interface List {
+  readonly next: List | null
+}
+const List: Schema.Codec<List> = Schema.Struct({
+  next: Schema.NullOr(Schema.suspend((): Schema.Codec<List> => List))
+})
+const nested = (levels: number): List => {
+  let list: List = { next: null }
+  for (let i = 0; i < levels; i++) list = { next: list }
+  return list
+}
+
+class Values extends StateMachine.Service<Values>()("test/Values", {
+  state: Schema.Struct({ count: Schema.Int, list: List, last: Schema.Unknown }),
+  initial: { count: 0, list: { next: null }, last: null },
+  commands: {
+    Add: { apply: (state) => ({ state: { ...state, count: state.count + 1 } }) },
+    Nest: { apply: (state) => ({ state: { ...state, list: { next: state.list } } }) },
+    Put: {
+      payload: { record: Schema.Record(Schema.String, Schema.Int) },
+      apply: (state) => ({ state })
+    },
+    Set: { payload: { list: List }, apply: (state, { list }) => ({ state: { ...state, list } }) },
+    Keep: {
+      payload: { id: Schema.String, more: Schema.Int.pipe(Schema.withConstructorDefault(Effect.succeed(1))) },
+      apply: (state, payload) => ({ state: { ...state, last: payload } })
+    }
+  },
+  queries: { Count: { success: Schema.Finite, read: ({ count }) => count } }
+}) {}
+
+type Call = readonly [
+  what: string,
+  call: (values: Values["Service"], options: StateMachine.CommandOptions) => Effect.Effect<unknown, RaftError>
+]
+
+const undecodableCalls: ReadonlyArray<Call> = [
+  ["a value that is nested too deeply", (values, options) => values.Set({ list: nested(600) }, options)],
+  [
+    "different keys with the same bytes",
+    (values, options) => values.Put({ record: { "\ud83d": 1, "\ud83c": 2 } }, options)
+  ],
+  ["a field of the wrong type", (values, options) => values.Keep({ id: 1 as never }, options)]
+]
+
+const invalidCalls: ReadonlyArray<Call> = [
+  ["a token that is not a whole number", (values, options) => values.Add({}, { ...options, token: 1.5 })],
+  ["the token 0", (values, options) => values.Add({}, { ...options, token: 0 })],
+  ...undecodableCalls
+]
+
+describe("a command that no node could read later", () => {
+  it.effect.each(invalidCalls)("is rejected before the log on every path: %s", ([what, call]) =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const paths = {
+        leader: cluster.at(Values, leader),
+        follower: cluster.at(Values, follower),
+        client: cluster.client(Values),
+        remote: cluster.remote(Values, follower)
+      }
+      const lastIndex = Effect.map(cluster.node(leader).status, (status) => status.lastIndex)
+      // Opens the sessions, which adds entries.
+      for (const values of Object.values(paths)) yield* cluster.drive(values.Add({}, { exactlyOnce: true }))
+      const before = yield* lastIndex
+      for (const [path, values] of Object.entries(paths)) {
+        for (const exactlyOnce of [true, false]) {
+          const error = yield* cluster.drive(Effect.flip(call(values, { exactlyOnce })))
+          const expected = what.includes("token") ? "InvalidArgument" : "InvalidCommand"
+          assert.strictEqual(error.reason._tag, expected, `${path}, exactlyOnce: ${exactlyOnce}`)
+        }
+      }
+      assert.strictEqual(yield* lastIndex, before)
+      yield* cluster.client(Values).Add()
+      assert.strictEqual((yield* cluster.client(Values).state()).count, 5)
+    })
+  )
+
+  it.effect.each(undecodableCalls)("is rejected in memory too: %s", ([, call]) =>
+    Effect.gen(function* () {
+      const error = yield* Effect.flip(call(yield* Values, {}))
+      assert.strictEqual(error.reason._tag, "InvalidCommand")
+    }).pipe(Effect.provide(Values.layerMemory))
+  )
+})
+
+class Halves extends StateMachine.Service<Halves>()("test/Halves", {
+  state: Schema.Finite,
+  initial: 3,
+  commands: { Halve: { success: Schema.Int, apply: (state) => ({ state: state / 2, success: state / 2 }) } }
+}) {}
+
+it.effect("a reply that does not match its schema fails on each node, also without a session", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Halves, { size: 3, seed: "1" })
+    yield* cluster.awaitLeader()
+    for (const nodeId of cluster.nodeIds) {
+      const error = yield* cluster.drive(Effect.flip(cluster.at(Halves, nodeId).Halve()))
+      assert.deepInclude(error.reason, { _tag: "CommandFailed", isApplied: true })
+    }
+  })
+)
+
+describe("a state machine", () => {
+  it.effect("writes no snapshot that it could not read, and keeps its log instead", () =>
+    Effect.gen(function* () {
+      const config = { snapshotEveryEntries: 100, snapshotTrailingEntries: 0 }
+      // Without the checks of `RaftTest`, which would report the command.
+      const cluster = yield* TestCluster.make(Values, { size: 1, seed: "1", config })
+      for (let i = 0; i < 600; i++) yield* cluster.at().Nest()
+      yield* cluster.at().Add()
+      yield* cluster.restart(cluster.nodeIds[0]!)
+      assert.deepInclude(yield* cluster.read((state) => state), { count: 1 })
+    })
+  )
+
+  it.effect("gets the payload with its defaults, and nothing else", () =>
+    Effect.gen(function* () {
+      const values = yield* Values
+      yield* values.Keep({ id: "a" })
+      assert.deepStrictEqual((yield* values.state()).last, { id: "a", more: 1 })
+    }).pipe(Effect.provide(Values.layerMemory))
+  )
+
+  it.effect("ends its live queries when its node stops", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
+      const [n1] = cluster.nodeIds
+      const changes = yield* Effect.forkChild(Stream.runDrain(cluster.at(Values, n1!).Count.changes()))
+      yield* cluster.advance("1 second")
+      yield* cluster.kill(n1!)
+      assert.isTrue(Exit.isFailure(yield* cluster.drive(Fiber.await(changes))))
+    })
+  )
+})
+
+class First extends StateMachine.Service<First>()("test/Versions", {
+  state: Schema.String,
+  initial: "old",
+  commands: {}
+}) {}
+
+class Versions extends StateMachine.Service<Versions>()("test/Versions", {
+  state: Schema.String,
+  previous: First,
+  migrate: () => "new",
+  commands: {
+    Append: { apply: (text) => ({ state: `${text}!` }) },
+    Fail: {
+      apply: () => {
+        throw new Error("a mistake")
+      }
+    }
+  }
+}) {}
+
+class Recursive extends StateMachine.Service<Recursive>()("test/Recursive", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Descend: {
+      apply: (state) => {
+        const descend = (depth: number): number => descend(depth + 1) + 1
+        return { state: descend(state) }
+      }
+    },
+    /** The stack ends within `meta.schedule`. */
+    Plan: {
+      apply: (state, _, meta) => {
+        const descend = (depth: number): number => descend(depth + 1) + 1
+        const options = {
+          get after() {
+            return descend(state)
+          }
+        }
+        meta.schedule("Descend", {}, options)
+        return { state }
+      }
+    }
+  }
+}) {}
+
+it.effect.each(["Descend", "Plan"] as const)(
+  "a handler that recurses without end (%s) stops the node, and the error says why and what to do",
+  (command) =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
+      const [only] = cluster.nodeIds
+      yield* Effect.ignore(cluster.at(Recursive, only!)[command]())
+      const { message } = yield* Effect.flip(cluster.node(only!).failure)
+      assert.match(
+        message,
+        new RegExp(`the handler of ${command} used up the stack .* others may have applied the command`)
+      )
+      assert.include(message, "start all nodes with the fixed binary")
+    })
+)
+
+it.effect("without a cluster a state machine has its newest version, and reports errors like a node", () =>
+  Effect.gen(function* () {
+    const versions = yield* Versions
+    yield* versions.Append()
+    const error = yield* Effect.flip(versions.Fail())
+    assert.strictEqual(error.reason._tag, "CommandFailed")
+    assert.strictEqual(yield* versions.state(), "new!")
+  }).pipe(Effect.provide(Versions.layerMemory))
+)

@@ -1,0 +1,59 @@
+import { expectTypeOf, it } from "vitest"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import type * as RaftNode from "../../../src/RaftNode.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+import { Orders } from "../../support/Orders.ts"
+
+class Bank extends StateMachine.Service<Bank>()("test/Bank", {
+  state: Schema.Int,
+  initial: 0,
+  jobs: { Notify: { payload: { to: Schema.String } }, Audit: {} },
+  commands: {
+    Deposit: {
+      payload: { by: Schema.Int },
+      apply: (total, { by }, meta) => {
+        meta.schedule("Deposit", { by }, { after: "1 day" })
+        meta.schedule("Interest", {})
+        meta.schedule("Notify", { to: "ann" })
+        meta.schedule("Audit", {})
+        // @ts-expect-error no such name
+        meta.schedule("Intrest", {})
+        // @ts-expect-error a query
+        meta.schedule("Balance", {})
+        // @ts-expect-error the payload of another name
+        meta.schedule("Notify", { by })
+        // @ts-expect-error a field of the wrong type
+        meta.schedule("Deposit", { by: "1" })
+        // @ts-expect-error not a duration
+        meta.schedule("Interest", {}, { after: "soon" })
+        return { state: total + by }
+      }
+    },
+    Interest: { apply: (total) => ({ state: total + 1 }) }
+  },
+  queries: { Balance: { success: Schema.Int, read: (total) => total } }
+}) {}
+
+class Mailer extends Context.Service<Mailer, { readonly send: (to: string) => Effect.Effect<void> }>()(
+  "Mailer"
+) {}
+
+it("the layer of the jobs needs the node and what the handlers need, except a Scope", () => {
+  const jobs = Bank.layerJobs({
+    Notify: ({ to }) => Mailer.use((mailer) => mailer.send(to)),
+    Audit: () => Effect.scope
+  })
+  expectTypeOf<Layer.Services<typeof jobs>>().toEqualTypeOf<RaftNode.Of<Bank> | Mailer>()
+})
+
+it("a list provides each machine, its Node, and one RaftNode; a client only the machines", () => {
+  const node = StateMachine.layerMemory([Bank, Orders])
+  expectTypeOf<Layer.Success<typeof node>>().toEqualTypeOf<
+    Bank | Orders | RaftNode.Of<Bank> | RaftNode.Of<Orders> | RaftNode.RaftNode
+  >()
+  const client = StateMachine.layerClient([Bank, Orders], { endpoints: [] })
+  expectTypeOf<Layer.Success<typeof client>>().toEqualTypeOf<Bank | Orders>()
+})

@@ -1,0 +1,93 @@
+/** The limits of idempotency keys, and the digest of a call. `@effect-raft/sqlite` tests clusters of both kinds of machine. */
+import { expect, it } from "@effect/vitest"
+import * as Option from "effect/Option"
+import * as Redacted from "effect/Redacted"
+import * as Codecs from "../../../src/internal/machines/definition/Codecs.ts"
+import * as IdempotencyKey from "../../../src/internal/machines/model/IdempotencyKey.ts"
+import { KeyTable } from "../../../src/internal/machines/sessions/KeyTable.ts"
+import { fromReason, QuotaExceeded, type RaftError } from "../../../src/RaftError.ts"
+import { metaAt } from "../../../../../tests/support/fixtures/Meta.ts"
+
+const mebibyte = 1024 * 1024
+const replies = Codecs.ofExit({}, Codecs.binary)
+
+/** "new", "repeated", or why the call fails. */
+const send = (table: KeyTable, owner: string, key: number, reply: Uint8Array = new Uint8Array(1024)) => {
+  const call = { owner: `[${owner}]`, isAnonymous: false, key: `${key}`, digest: 1 }
+  const verdict = table.findReply(call)
+  if (verdict !== undefined)
+    return (replies.decode(verdict).value as RaftError | undefined)?.reason ?? "repeated"
+  table.recordReply(call, { ...metaAt(1), uptimeMillis: 0 }, reply)
+  return "new"
+}
+
+it("the upper half of the table is for light callers and small replies, and a full table evicts nothing", () => {
+  const table = new KeyTable()
+  for (let user = 0; user < 33; user++) send(table, `heavy${user}`, 0, new Uint8Array(1_000_000))
+  let user = 0
+  while (table.bytes < 32 * mebibyte) send(table, `light${user++}`, 0)
+  expect(send(table, "heavy0", 1)).toMatchObject({ bound: "idempotencyKeys", limit: 32 * mebibyte })
+  expect(send(table, "ann", 0, new Uint8Array(1025))).toBe("new")
+  expect(send(table, "ann", 0)).toMatchObject({ _tag: "CommandFailed", isApplied: true })
+  while (table.bytes < 64 * mebibyte) send(table, `light${user++}`, 0)
+  expect(send(table, "bob", 0)).toMatchObject({ bound: "idempotencyKeys", limit: 64 * mebibyte })
+  expect([send(table, "heavy0", 0), send(table, "light0", 0)]).toEqual(["repeated", "repeated"])
+})
+
+it("keys expire after ten minutes, a bounded number at each entry", () => {
+  const table = new KeyTable()
+  for (let key = 0; key < 300; key++) send(table, "ann", key)
+  table.expire(599_999)
+  expect(send(table, "ann", 0)).toBe("repeated")
+  table.expire(600_000)
+  expect(send(table, "ann", 299)).toBe("repeated")
+  table.expire(600_000)
+  expect([table.bytes, table.snapshot().totals]).toEqual([0, undefined])
+})
+
+it("a full quota of the machine leaves the key unused", () => {
+  const table = new KeyTable()
+  send(
+    table,
+    "ann",
+    0,
+    replies.encode({ isError: true, value: fromReason(new QuotaExceeded({ resource: "disk" })) })
+  )
+  expect(send(table, "ann", 0)).toBe("new")
+})
+
+it("the digest tells values apart, but not the order of fields or a field that is undefined", () => {
+  const digest = (value: unknown) => IdempotencyKey.digestCall("Shop", "Buy", { value })
+  expect(digest({ a: 1, b: 2 })).toBe(digest({ b: 2, c: undefined, a: 1 }))
+  expect(digest(1)).not.toBe(IdempotencyKey.digestCall("Shop", "Sell", { value: 1 }))
+  const values = [1, 2].flatMap((n) => [
+    n,
+    `${n}`,
+    BigInt(n),
+    new Date(n),
+    Uint8Array.of(n),
+    new Map([[0, n]]),
+    new Set([n]),
+    Option.some(n)
+  ])
+  expect(new Set(values.map(digest)).size).toBe(values.length)
+})
+
+it("two secrets give one digest, wherever they are in the payload", () => {
+  const digest = (text: string) => {
+    const secret = Redacted.make(text)
+    const nested = [{ secret }, Option.some(secret), new Map([[secret, secret]]), new Set([secret])]
+    return IdempotencyKey.digestCall("Shop", "SetPassword", { secret, nested })
+  }
+  expect(digest("summer")).toBe(digest("a much longer password"))
+})
+
+it.each([
+  ["", 1],
+  ["é", 1],
+  ["a", Number.NaN],
+  ["a", -1]
+])("a forged header with the key %j and the digest %d is invalid", (key, digest) => {
+  const call = IdempotencyKey.toCall({ key, digest }, { kind: "web", id: "ann" })
+  expect(IdempotencyKey.validate(call)).toContain("expected")
+})

@@ -1,0 +1,124 @@
+/** Forwarded commands at the leader. */
+import * as Effect from "effect/Effect"
+import { expect, it } from "vitest"
+import {
+  NotLeader,
+  OutcomeUnknown,
+  Overloaded,
+  type RaftErrorReason,
+  ShuttingDown,
+  StorageFailure
+} from "../../../src/RaftError.ts"
+import { ForwardDedup } from "../../../src/internal/raft/calls/ForwardDedup.ts"
+import * as Forwarder from "../../../src/internal/raft/calls/Forwarding.ts"
+import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
+import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
+import type { ForwardProposal, RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
+import type { Term } from "../../../src/internal/raft/model/Term.ts"
+
+const [sender, term] = [NodeId.make("n4"), 2 as Term]
+
+const request = (requestId: number): ForwardProposal => ({
+  _tag: "ForwardProposal",
+  term,
+  requestId,
+  kind: "Command",
+  machine: 1,
+  payload: Uint8Array.of(requestId)
+})
+
+/** A leader that sends its replies to `sent`. */
+const makeLeader = (
+  propose: Forwarder.ProposeForwarded,
+  { isMember, sent }: { readonly isMember: (id: NodeId) => boolean; readonly sent: Array<RaftMessage> },
+  send: (message: RaftMessage) => boolean = (message) => sent.push(message) > 0
+) => {
+  const forwarder = Forwarder.make({
+    nowMillis: () => 0,
+    firstRequestId: 1,
+    dedup: new ForwardDedup(1 as Term),
+    currentTerm: () => term,
+    isLeader: () => true,
+    isMember,
+    runFork: (effect) => void Effect.runFork(effect),
+    send: (_to, message) => send(message)
+  })
+  return {
+    ...forwarder,
+    onMessage: (from: NodeId, message: ForwardProposal) => forwarder.onMessage(from, message, propose)
+  }
+}
+
+it("a command that was refused because its sender was not a member stays refused when the sender becomes a member", () => {
+  const members = new Set<NodeId>()
+  const sent: Array<RaftMessage> = []
+  const proposed: Array<Uint8Array> = []
+  const leader = makeLeader(
+    ({ payload }) =>
+      Effect.andThen(
+        Effect.sync(() => proposed.push(payload)),
+        Effect.never
+      ),
+    {
+      isMember: (id) => members.has(id),
+      sent
+    }
+  )
+
+  leader.onMessage(sender, request(7))
+  const outcome = { _tag: "Failed", reason: new NotLeader({ leader: null }) }
+  expect(sent).toEqual([{ _tag: "ForwardReply", term, requestId: 7, outcome }])
+
+  members.add(sender)
+  leader.onMessage(sender, request(7))
+  expect(proposed).toEqual([])
+  leader.onMessage(sender, request(8))
+  expect(proposed).toEqual([Uint8Array.of(8)])
+})
+
+it.each<{ readonly reason: RaftErrorReason; readonly sent: RaftErrorReason }>([
+  {
+    reason: new Overloaded({ bound: "maxUncommittedBytes", limit: 5 }),
+    sent: new Overloaded({ bound: "maxUncommittedBytes", limit: 5 })
+  },
+  {
+    reason: new OutcomeUnknown({ detail: "the leader stepped down" }),
+    sent: new OutcomeUnknown({ detail: "the leader stepped down" })
+  },
+  { reason: new ShuttingDown(), sent: new NotLeader({ leader: null }) },
+  { reason: new StorageFailure({ detail: "no space" }), sent: new NotLeader({ leader: null }) }
+])("a leader that fails with $reason._tag answers $sent._tag", ({ reason, sent: expected }) => {
+  const sent: Array<RaftMessage> = []
+  const leader = makeLeader(() => Effect.fail(reason), { isMember: () => true, sent })
+  leader.onMessage(sender, request(1))
+  const outcome = { _tag: "Failed", reason: expected }
+  expect(sent).toEqual([{ _tag: "ForwardReply", term, requestId: 1, outcome }])
+})
+
+it("a reply that the transport does not take is replaced by one without it", () => {
+  const sent: Array<RaftMessage> = []
+  const isSmall = (message: RaftMessage) =>
+    message._tag === "ForwardReply" && message.outcome._tag !== "Applied" && sent.push(message) > 0
+  const entry = { index: 5 as LogIndex, term }
+  const leader = makeLeader(
+    () => Effect.succeed({ ...entry, reply: new Uint8Array(9) }),
+    { isMember: () => true, sent },
+    isSmall
+  )
+  leader.onMessage(sender, request(1))
+  const detail = "the leader applied the command, but could not send its reply of 9 bytes"
+  const outcome = { _tag: "Failed", reason: new OutcomeUnknown({ ...entry, detail }) }
+  expect(sent).toEqual([{ _tag: "ForwardReply", term, requestId: 1, outcome }])
+})
+
+it("a forwarded command has the term that its leader led, although a newer one has begun", () => {
+  const sent: Array<RaftMessage> = []
+  const node = makeLeader(
+    () => Effect.never,
+    { isMember: () => true, sent },
+    (message) => sent.push(message) === 0
+  )
+  const led = (term - 1) as Term
+  Effect.runSync(node.forward(sender, led, { kind: "Command", machine: 1, payload: new Uint8Array() }))
+  expect(sent).toMatchObject([{ _tag: "ForwardProposal", term: led }])
+})

@@ -1,0 +1,113 @@
+/**
+ * How far a leader sends a snapshot ahead of the peer's answers.
+ */
+import { describe, expect, it } from "vitest"
+import type { TransferProgress } from "../../../src/internal/raft/consensus/Snapshotting.ts"
+import * as SnapshotSender from "../../../src/internal/raft/snapshots/SnapshotSender.ts"
+
+const terms: SnapshotSender.WindowOptions = { sizeBytes: 10_000, chunkBytes: 100, stallTimeoutMillis: 500 }
+
+/** Sends all chunks that may be sent now, as the fiber does. Returns the offset of each chunk. */
+const sendAll = (
+  window: SnapshotSender.SnapshotWindow,
+  nowMillis: number,
+  { sizeBytes }: { sizeBytes: number }
+) => {
+  const begins: Array<number> = []
+  let next = window
+  while (SnapshotSender.hasCapacity(next, { ...terms, sizeBytes })) {
+    begins.push(next.sentBytes)
+    const bytes = Math.min(terms.chunkBytes, sizeBytes - next.sentBytes)
+    next = SnapshotSender.onChunkSent(next, bytes, nowMillis)
+  }
+  return { window: next, begins }
+}
+
+/**
+ * A sender. `onProgress` reports the peer's progress to it, and returns the offsets of the chunks that it then sends.
+ */
+const sender = ({ sizeBytes } = terms) => {
+  let window = SnapshotSender.initial
+  return {
+    onProgress: (nowMillis: number, progress: Partial<TransferProgress>) => {
+      const all = { offset: 0, contactMillis: 0, isLost: false, ...progress }
+      const looked = SnapshotSender.onPeerProgress(window, all, nowMillis, { ...terms, sizeBytes })
+      const after = sendAll(looked, nowMillis, { sizeBytes })
+      window = after.window
+      return after.begins
+    }
+  }
+}
+
+describe("the window of a snapshot", () => {
+  it("begins with one chunk, which is not repeated while the peer sends nothing", () => {
+    const { onProgress } = sender()
+    expect(onProgress(1000, {})).toEqual([0])
+    for (const nowMillis of [1001, 1500, 9000]) expect(onProgress(nowMillis, {})).toEqual([])
+  })
+
+  it("repeats the first chunk when the peer answers without having it", () => {
+    const { onProgress } = sender()
+    onProgress(1000, {})
+    expect(onProgress(4000, { contactMillis: 4000 })).toEqual([0])
+    expect(onProgress(4001, { contactMillis: 4000 })).toEqual([])
+  })
+
+  it("opens when the peer acknowledges a chunk", () => {
+    const { onProgress } = sender()
+    onProgress(1000, {})
+    const begins = onProgress(1010, { offset: 100, contactMillis: 1010 })
+    expect([begins.length, begins[0], begins.at(-1)]).toEqual([16, 100, 1600])
+    expect(onProgress(1020, { offset: 300, contactMillis: 1020 })).toEqual([1700, 1800])
+  })
+
+  it("does not send what the peer has from an earlier transfer", () => {
+    const { onProgress } = sender()
+    onProgress(1000, {})
+    expect(onProgress(1010, { offset: 9900, contactMillis: 1010 })).toEqual([9900])
+  })
+
+  it("closes when the peer makes no progress, and continues from the peer's offset", () => {
+    const { onProgress } = sender()
+    onProgress(1000, {})
+    onProgress(1010, { offset: 100, contactMillis: 1010 })
+    expect(onProgress(1509, { offset: 100, contactMillis: 1010 })).toEqual([])
+    expect(onProgress(1510, { offset: 100, contactMillis: 1010 })).toEqual([100])
+    expect(onProgress(5000, { offset: 100, contactMillis: 1010 })).toEqual([])
+    expect(onProgress(6000, { offset: 100, contactMillis: 6000 })).toEqual([100])
+    expect(onProgress(6010, { offset: 200, contactMillis: 6010 })).toHaveLength(16)
+  })
+
+  it("closes at once when the connection breaks, and sends again when the peer is back", () => {
+    const { onProgress } = sender()
+    onProgress(1000, {})
+    onProgress(1010, { offset: 100, contactMillis: 1010 })
+    expect(onProgress(1020, { offset: 100, contactMillis: 1010, isLost: true })).toEqual([100])
+    expect(onProgress(1030, { offset: 100, contactMillis: 1010, isLost: true })).toEqual([])
+    expect(onProgress(1040, { offset: 100, contactMillis: 1040 })).toEqual([100])
+  })
+
+  it("begins again when the peer has lost the received part", () => {
+    const { onProgress } = sender()
+    onProgress(1000, {})
+    onProgress(1010, { offset: 100, contactMillis: 1010 })
+    onProgress(1020, { offset: 600, contactMillis: 1020 })
+    expect(onProgress(1030, { offset: 0, contactMillis: 1030 })).toEqual([0])
+    expect(onProgress(1040, { offset: 100, contactMillis: 1040 })).toHaveLength(16)
+  })
+
+  it("sends an empty snapshot as one empty chunk, and repeats it when the peer answers", () => {
+    const { onProgress } = sender({ ...terms, sizeBytes: 0 })
+    expect(onProgress(1000, {})).toEqual([0])
+    expect(onProgress(2000, {})).toEqual([])
+    expect(onProgress(4000, { contactMillis: 4000 })).toEqual([0])
+    expect(onProgress(4001, { contactMillis: 4000 })).toEqual([])
+  })
+
+  it("sends nothing after the end of the snapshot", () => {
+    const { onProgress } = sender()
+    onProgress(1000, {})
+    expect(onProgress(1010, { offset: 9800, contactMillis: 1010 })).toEqual([9800, 9900])
+    expect(onProgress(1020, { offset: 10_000, contactMillis: 1020 })).toEqual([])
+  })
+})

@@ -1,0 +1,99 @@
+/** What a node makes of its peers' introductions and refusals (`raft/peers/Handshakes`). */
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as ClusterCreation from "../../../src/internal/raft/consensus/ClusterCreation.ts"
+import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
+import * as MemoryTransport from "../../../src/internal/raft/memory/MemoryTransport.ts"
+import * as ClusterIdentity from "../../../src/internal/raft/model/ClusterIdentity.ts"
+import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
+import * as Term from "../../../src/internal/raft/model/Term.ts"
+import * as Handshakes from "../../../src/internal/raft/peers/Handshakes.ts"
+import { home } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import * as Build from "../../support/consensus/Build.ts"
+import { follower } from "../../support/consensus/Harness.ts"
+
+const [n1, n2, stranger] = [Build.id("n1"), Build.id("n2"), Build.id("stranger")]
+const membership = Build.membership({ voters: 2 })
+const cluster = { id: ClusterIdentity.ClusterId.make("c".repeat(32)), isCreated: true }
+
+const introduction: ClusterIdentity.Introduction = {
+  storeId: ClusterIdentity.StoreId.make("2".repeat(32)),
+  runId: 2,
+  location: "",
+  machines: [{ name: "test", signatureHashes: [] }],
+  cluster: null,
+  bootstrapMembers: [n1, n2],
+  restoredFrom: null,
+  peerIs: "Voter",
+  isLeader: false,
+  admits: null,
+  term: Term.zero,
+  committedConfigurationIndex: LogIndex.zero,
+  address: null
+}
+
+/** The handshakes of n1, a member of a created cluster. */
+const make = Effect.gen(function* () {
+  const { state } = follower({ term: 1, membership })
+  return Handshakes.make({
+    self: n1,
+    identity: { ...(yield* ClusterIdentity.newStore), cluster: { ...cluster, membership } },
+    runId: 1,
+    location: "",
+    machines: [{ name: "test", signatureHashes: [] }],
+    membership,
+    address: null,
+    state: () => state,
+    store: yield* MemoryStorage.make().open(home),
+    peerAddress: () => undefined,
+    onAddress: () => undefined,
+    onCreated: () => undefined
+  })
+})
+
+it.effect("a peer stays connected although its hello on a second connection is older than the cluster", () =>
+  Effect.gen(function* () {
+    const handshakes = yield* make
+    const introduce = (changed: Partial<ClusterIdentity.Introduction>, isAlsoConnected: boolean) =>
+      handshakes.onIntroduced(
+        n2,
+        ClusterIdentity.encodeIntroduction({ ...introduction, ...changed }),
+        isAlsoConnected
+      )
+    assert.isUndefined(introduce({ cluster }, false))
+    assert.isUndefined(introduce({}, true))
+    assert.isTrue(handshakes.acceptsMessagesFrom(n2))
+    assert.include(introduce({ runId: 3 }, false)?.detail, "its store is new")
+  }).pipe(Effect.scoped)
+)
+
+it.effect("only a member can tell a node that another process has its id", () =>
+  Effect.gen(function* () {
+    const handshakes = yield* make
+    const endpoint = yield* (yield* MemoryTransport.make).open({
+      ...home,
+      peers: new Map(),
+      handler: { onMessage: () => undefined, onPeerLost: () => undefined }
+    })
+    const running = yield* Effect.forkChild(Effect.flip(handshakes.run(endpoint)), { startImmediately: true })
+    const { detail } = ClusterCreation.secondProcess(
+      { nodeId: n1, introduction },
+      { nodeId: n1, introduction: { ...introduction, runId: 1 } }
+    )
+    handshakes.onRefused(stranger, detail)
+    yield* Effect.repeat(Effect.yieldNow, { times: 16 })
+    assert.isUndefined(running.pollUnsafe())
+    handshakes.onRefused(n2, detail)
+    assert.strictEqual((yield* Fiber.join(running))._tag, "DuplicateNode")
+  }).pipe(Effect.scoped)
+)
+
+it.effect("a node remembers a limited number of refused processes", () =>
+  Effect.gen(function* () {
+    const handshakes = yield* make
+    for (let count = 0; count < 1000; count++)
+      handshakes.onIntroduced(Build.id(`stranger-${count}`), ClusterIdentity.encodeIntroduction(introduction))
+    assert.lengthOf(handshakes.refusals(), 100)
+  }).pipe(Effect.scoped)
+)

@@ -1,0 +1,78 @@
+/** Sessions of remote clients: a repeated command is applied once, whatever was lost. */
+import { assert } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Result from "effect/Result"
+import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
+import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
+import { openSession } from "../../support/LocalSessions.ts"
+import { addressOf, clientTest, whileLeaderCrashes } from "../../support/ClientTest.ts"
+
+clientTest(
+  "each command of a session is applied once, although answers are lost",
+  { size: 1 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const [only] = cluster.nodeIds as [NodeId]
+      yield* cluster.awaitLeader()
+      const client = yield* remote.client()
+      const session = yield* cluster.drive(openSession(client.channel))
+      for (let i = 0; i < 20; i++) {
+        const call = yield* Effect.forkChild(session.append(`${i}`), { startImmediately: true })
+        // The connection breaks at each stage: before the request arrives, before the answer is sent, and before it
+        // arrives.
+        for (let turn = 0; turn < i; turn++) yield* Effect.yieldNow
+        remote.clientNetwork.cut(addressOf(only))
+        assert.strictEqual(yield* cluster.drive(Fiber.join(call)), i + 1)
+      }
+      // Opens a connection on which the session can be closed, because no time passes after this.
+      assert.strictEqual(yield* cluster.drive(session.append("20")), 21)
+      const applied = yield* cluster.read((state) => state, only)
+      assert.deepStrictEqual(
+        applied,
+        Array.from({ length: 21 }, (_, i) => `${i}`)
+      )
+    })
+)
+
+clientTest("a session continues after its leader was killed", { size: 3 }, (cluster, remote) =>
+  Effect.gen(function* () {
+    yield* cluster.awaitLeader()
+    const client = yield* remote.client()
+    const session = yield* cluster.drive(openSession(client.channel))
+    const outcomes = yield* whileLeaderCrashes(cluster, remote, session.append)
+    assert.isTrue(outcomes.every(Result.isSuccess))
+    const applied = yield* cluster.read((state) => state, yield* cluster.awaitLeader())
+    assert.strictEqual(applied.length, 200)
+    assert.strictEqual(new Set(applied).size, 200)
+  })
+)
+
+clientTest(
+  "a client can neither set the limits of its session nor write invalid records to the log",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const [only] = cluster.nodeIds as [NodeId]
+      yield* cluster.awaitLeader()
+      const before = cluster.state(only).log.lastIndex
+      const greedy = SessionRecord.encode({
+        _tag: "Open",
+        limits: { timeoutMillis: 1e12, maxReplies: 1e9, maxReplyBytes: 1e12 },
+        maxSessions: 1e9
+      })
+      const refusals: Array<string> = []
+      const connection = cluster.node(only).clientService.accept({
+        machineName: cluster.hosted(only).machine.name,
+        answer: (answer) => refusals.push(answer._tag === "Failed" ? answer.reason._tag : answer._tag)
+      })
+      connection.take([
+        { _tag: "Session", id: 1, record: greedy },
+        { _tag: "Session", id: 2, record: new Uint8Array([9, 9]) },
+        { _tag: "Session", id: 3, record: new Uint8Array(0) }
+      ])
+      yield* cluster.advance(100)
+      assert.deepStrictEqual(refusals, ["InvalidCommand", "InvalidCommand", "InvalidCommand"])
+      assert.strictEqual(cluster.state(only).log.lastIndex, before)
+    })
+)

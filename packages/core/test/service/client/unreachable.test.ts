@@ -1,0 +1,79 @@
+/** Clients of a cluster that cannot be reached, or that refuses them. */
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as TestClock from "effect/testing/TestClock"
+import { ConnectFailed, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
+import { StateDiverged } from "../../../src/RaftError.ts"
+import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
+import { clientTest, makeClient } from "../../support/ClientTest.ts"
+import { Tally } from "../../support/Tally.ts"
+
+it.effect("a client stops connecting when all its calls have timed out, until the next call", () =>
+  Effect.gen(function* () {
+    let dials = 0
+    const client = yield* makeClient(Tally, { endpoints: ["a", "b"], timeoutMillis: 1000 }).pipe(
+      Effect.provideService(RaftClientTransport, {
+        validateAddress: () => undefined,
+        connect: ({ endpoint }) =>
+          Effect.suspend(() => {
+            dials += 1
+            return Effect.fail(new ConnectFailed({ endpoint, detail: "it is down", isRefusal: false }))
+          })
+      })
+    )
+    const callAll = Effect.gen(function* () {
+      const calls = yield* Effect.forEach(Array.from({ length: 1000 }), () =>
+        Effect.forkChild(Effect.flip(client.Append({ text: "x" })))
+      )
+      // The last attempt to connect may begin with the last timeout.
+      yield* TestClock.adjust("2 seconds")
+      for (const call of calls) assert.strictEqual((yield* Fiber.join(call)).reason._tag, "Unreachable")
+    })
+    yield* callAll
+    const before = dials
+    yield* TestClock.adjust("1 minute")
+    assert.strictEqual(dials, before)
+    yield* callAll
+    assert.isAbove(dials, before)
+  })
+)
+
+clientTest(
+  "a client leaves a node that has stopped because its state differs",
+  { size: 1 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const reason = new StateDiverged({ machine: "Counter", index: LogIndex.make(1), others: [] })
+      yield* remote.clientNetwork.listen("diverged", {
+        ...clientService,
+        accept: ({ answer }) => ({
+          take: (requests) => {
+            for (const { id } of requests) answer({ _tag: "Failed", id, reason, leaderAt: null })
+          },
+          resume: () => undefined,
+          end: () => undefined
+        })
+      })
+      yield* remote.clientNetwork.listen("other", clientService)
+      const client = yield* remote.client({ endpoints: ["diverged", "other"] })
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
+    })
+)
+
+clientTest("a call after a refusal by all nodes tries all nodes again", { size: 1 }, (cluster, remote) =>
+  Effect.gen(function* () {
+    const { clientService } = cluster.node(yield* cluster.awaitLeader())
+    const strange = {
+      ...clientService,
+      handshake: () => ({ ...clientService.handshake(), machineNames: ["test/Other"] })
+    }
+    yield* remote.clientNetwork.listen("first", strange)
+    yield* remote.clientNetwork.listen("second", strange)
+    const client = yield* remote.client({ endpoints: ["first", "second"] })
+    yield* cluster.drive(Effect.flip(client.Append({ text: "x" })))
+    yield* remote.clientNetwork.listen("second", clientService)
+    assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
+  })
+)

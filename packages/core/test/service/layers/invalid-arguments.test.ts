@@ -1,0 +1,80 @@
+/** Arguments that get past the compiler. The fuzzer (`pnpm hunt requests`) tries many more. */
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import type { RaftError } from "../../../src/RaftError.ts"
+import type * as RaftNode from "../../../src/RaftNode.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+
+class Counter extends StateMachine.Service<Counter>()("test/Counter", {
+  state: Schema.Int,
+  initial: 0,
+  commands: { Add: { apply: (total) => ({ state: total + 1 }) } }
+}) {}
+
+type Call = (
+  node: RaftNode.RaftNode["Service"],
+  counter: Counter["Service"],
+  machineNode: (typeof Counter.Node)["Service"]
+) => Effect.Effect<unknown, RaftError>
+
+const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]> = [
+  [
+    "a transfer to an empty name",
+    (node) => node.transferLeadership({ to: "" }),
+    /^Invalid argument of transferLeadership: Expected 1 to 64 letters.*\["to"\]$/
+  ],
+  ["a name instead of options", (node) => node.transferLeadership("n2" as never), /\["options"\]$/],
+  [
+    "a learner with an invalid id",
+    (node) => node.changeMembership({ _tag: "AddLearner", nodeId: "n 4", address: "n4" }),
+    /changeMembership: .*\["nodeId"\]$/
+  ],
+  [
+    "an invalid voter",
+    (node) => node.changeMembership({ _tag: "ReplaceVoters", voters: [""] }),
+    /\["voters"\]/
+  ],
+  ["an unknown change", (node) => node.changeMembership({ _tag: "Add" } as never), /\["change"\]$/],
+  [
+    "a fraction as index",
+    (_, __, node) => Stream.runHead(node.committed({ from: 1.5 })),
+    /committed: .*\["from"\]$/
+  ],
+  [
+    "an unknown consistency",
+    (_, counter) => counter.state({ consistency: "old" as never }),
+    /state: .*"stale"/
+  ]
+]
+
+it.effect.each(calls)("%s fails with InvalidArgument, and the leader continues", ([, call, message]) =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Counter)
+    const leader = yield* cluster.awaitLeader()
+    yield* cluster.client(Counter).Add()
+    const error = yield* cluster.drive(
+      Effect.flip(
+        call(cluster.node(leader), cluster.at(Counter, leader), cluster.machineNode(Counter, leader))
+      )
+    )
+    assert.deepStrictEqual([error.reason._tag, error.outcome], ["InvalidArgument", "none"])
+    assert.match(error.message, message)
+    yield* cluster.at(Counter, leader).Add()
+    assert.strictEqual(yield* cluster.awaitLeader(), leader)
+  })
+)
+
+it.effect("a change that its caller modifies after the call is applied as it was validated", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Counter, { spares: 1 })
+    const leader = yield* cluster.awaitLeader()
+    yield* cluster.client(Counter).Add()
+    const change = { _tag: "AddLearner" as const, nodeId: "n4", address: "n4" }
+    const changed = cluster.node(leader).changeMembership(change)
+    change.nodeId = ""
+    assert.deepStrictEqual((yield* cluster.drive(changed)).learners, [{ id: "n4", address: "n4" }])
+  })
+)

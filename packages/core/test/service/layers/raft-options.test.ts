@@ -1,0 +1,40 @@
+/** Errors for options that do not fit together: which option is wrong, and what is possible. */
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as RaftOptions from "../../../src/internal/service/layers/RaftOptions.ts"
+
+const members = { n1: "memory:1", n2: "memory:2" }
+
+it.effect.each<readonly [string, RaftOptions.Options, ReadonlyArray<string>]>([
+  ["a node that is not a member", { nodeId: "n9", members }, ["members: n9 is not one of them (n1, n2)"]],
+  ["an invalid node id", { nodeId: "a b", members }, ['nodeId: invalid value "a b": Expected']],
+  ["no members", { nodeId: "n1" }, ["members: list the members of a new cluster"]],
+  ["members and join", { nodeId: "n1", members, join: true }, ["members: a node that joins a cluster"]],
+  [
+    "a heartbeat interval that is too long",
+    { nodeId: "n1", members, config: { heartbeatIntervalMillis: 300 } },
+    ["config: ", "heartbeatInterval (300 ms) must be at most half of electionTimeout (500 ms)"]
+  ],
+  [
+    "a limit of 0",
+    { nodeId: "n1", members, config: { maxAppendBytes: 0 } },
+    ["config: ", "between 1 and 67108864", "maxAppendBytes"]
+  ],
+  [
+    "leases without CheckQuorum",
+    { nodeId: "n1", members, config: { leaseReads: true, checkQuorum: false } },
+    ["config: ", "leaseReads requires checkQuorum"]
+  ]
+])("an error says what is wrong: %s", ([, options, words]) =>
+  Effect.map(Effect.flip(RaftOptions.check(options)), ({ message }) => {
+    for (const word of words) assert.include(message, word)
+  })
+)
+
+it.effect("a node that is named like a property of every object has no address unless it is given one", () =>
+  Effect.gen(function* () {
+    const checked = yield* RaftOptions.check({ nodeId: "constructor", join: true, members: {} })
+    assert.strictEqual(checked.address, null)
+    assert.isUndefined(checked.addresses?.get("toString"))
+  })
+)

@@ -1,0 +1,309 @@
+/**
+ * Nodes and clients that are composed by hand, as in the README, while the `TestClock` stands still. A wait for a timer never ends
+ * here, so each test has a short timeout of its own.
+ */
+import { assert, describe, it } from "@effect/vitest"
+import { Context, Deferred, Effect, Exit, Fiber, Layer, Logger, Schema, Scope, Stream } from "effect"
+import { TestClock } from "effect/testing"
+import { sample } from "../../../../../tools/vitest/Scale.ts"
+import {
+  Leadership,
+  RaftClientTransport,
+  type RaftConfig,
+  RaftNode,
+  RaftStorage,
+  RaftTransport,
+  StateMachine
+} from "../../../src/index.ts"
+
+class Counter extends StateMachine.Service<Counter>()("test/Counter", {
+  state: Schema.Int,
+  initial: 0,
+  jobs: { Report: { payload: {} } },
+  commands: {
+    Increment: { success: Schema.Int, apply: (total) => ({ state: total + 1, success: total + 1 }) },
+    IncrementLater: {
+      apply: (total, _, meta) => {
+        meta.schedule("Increment", {}, { after: "2 seconds" })
+        return { state: total }
+      }
+    },
+    Order: {
+      apply: (total, _, meta) => {
+        meta.schedule("Report", {})
+        return { state: total }
+      }
+    }
+  },
+  queries: { Total: { success: Schema.Int, read: (total) => total } }
+}) {}
+
+class CounterV1 extends StateMachine.Service<CounterV1>()("test/Counter", {
+  previous: Counter,
+  commands: { Double: { success: Schema.Int, apply: (total) => ({ state: 2 * total, success: 2 * total }) } }
+}) {}
+
+const memory = Layer.mergeAll(
+  RaftTransport.layerMemory,
+  RaftStorage.layerMemory,
+  RaftClientTransport.layerMemory,
+  Logger.layer([])
+)
+type Memory = Layer.Success<typeof memory>
+
+const test = <E>(name: string, body: () => Effect.Effect<void, E, Memory | Scope.Scope>) =>
+  it.effect(name, () => Effect.provide(Effect.scoped(body()), memory), 60_000)
+
+const idsOf = (size: number) => Array.from({ length: size }, (_, at) => `n${at + 1}`)
+
+const layerNode = (nodeId: string, size: number, config?: RaftConfig.RaftConfig) =>
+  CounterV1.layer({ nodeId, members: Object.fromEntries(idsOf(size).map((id) => [id, id])), config }).pipe(
+    Layer.provide(RaftClientTransport.layerMemoryServer({ listen: nodeId }))
+  )
+
+/** Builds a layer that the test can close before its end. */
+const start = Effect.fnUntraced(function* <A, E, R>(layer: Layer.Layer<A | CounterV1, E, R>) {
+  const scope = yield* Scope.fork(yield* Effect.scope)
+  const context = yield* Layer.buildWithScope(layer, scope)
+  return {
+    context,
+    counter: Context.get(context, CounterV1),
+    close: Scope.close(scope, Exit.void),
+    crash: Scope.close(scope, Exit.die("a failed assertion"))
+  }
+})
+
+const startNodes = (size: number, config?: RaftConfig.RaftConfig) =>
+  Effect.forEach(idsOf(size), (nodeId) =>
+    Effect.map(start(layerNode(nodeId, size, config)), (started) => ({
+      ...started,
+      node: Context.get(started.context, RaftNode.RaftNode)
+    }))
+  )
+
+const startClient = (endpoints: ReadonlyArray<string>) => start(CounterV1.layerClient({ endpoints }))
+
+const permutations = <A>(items: ReadonlyArray<A>): ReadonlyArray<ReadonlyArray<A>> =>
+  items.length <= 1
+    ? [items]
+    : items.flatMap((item, at) => permutations(items.toSpliced(at, 1)).map((rest) => [item, ...rest]))
+
+describe("the first call", () => {
+  for (const size of [1, 2, 3, 5])
+    for (const leaseReads of [false, true])
+      test(`succeeds on each of ${size} new nodes, with leaseReads: ${leaseReads}`, () =>
+        Effect.gen(function* () {
+          const nodes = yield* startNodes(size, { leaseReads })
+          for (const { counter } of nodes.toReversed()) yield* counter.Increment()
+          for (const { counter } of nodes) assert.strictEqual(yield* counter.Total(), size)
+          const { role, term } = yield* nodes[0]!.node.status
+          assert.deepStrictEqual([role, term], ["Leader", 1])
+        }))
+
+  for (const endpoints of [["n1"], ["n3"], ["n3", "n2", "n1"]])
+    test(`of a client with the endpoints ${endpoints.join()} succeeds`, () =>
+      Effect.gen(function* () {
+        yield* startNodes(3)
+        const { counter } = yield* startClient(endpoints)
+        assert.strictEqual(yield* counter.Increment(), 1)
+        assert.strictEqual(yield* counter.Total(), 1)
+      }))
+
+  for (const caller of ["leader", "follower", "client"] as const)
+    test(`of a ${caller} may need the newest version of the machine`, () =>
+      Effect.gen(function* () {
+        const [leader, follower] = yield* startNodes(3)
+        const { counter } = { leader, follower, client: yield* startClient(["n1"]) }[caller]!
+        assert.strictEqual(yield* counter.Double({}, { exactlyOnce: false }), 0)
+      }))
+
+  test("fails at once if it needs a version to which the group may not switch", () =>
+    Effect.gen(function* () {
+      yield* startNodes(3, { maxMachineVersion: 0 })
+      const { counter } = yield* startClient(["n1"])
+      assert.strictEqual((yield* Effect.flip(counter.Double())).reason._tag, "VersionNotActive")
+    }))
+
+  test("succeeds with layers that are merged, and built at the same time", () =>
+    CounterV1.use((counter) => counter.Increment()).pipe(
+      Effect.map((total) => assert.strictEqual(total, 1)),
+      Effect.provide(Layer.mergeAll(layerNode("n1", 3), layerNode("n2", 3), layerNode("n3", 3)))
+    ))
+})
+
+describe("closing", () => {
+  /** Each has a session, which it tries to close. */
+  const startUsed = Effect.fnUntraced(function* (size: number, config?: RaftConfig.RaftConfig) {
+    const all = [...(yield* startNodes(size, config)), yield* startClient(idsOf(size))]
+    for (const { counter } of all) yield* counter.Increment()
+    return all
+  })
+
+  const closeAt = (all: Effect.Success<ReturnType<typeof startUsed>>, positions: ReadonlyArray<number>) =>
+    Effect.forEach(positions, (at) => all[at]!.close, { concurrency: "unbounded", discard: true })
+
+  for (const order of permutations([0, 1, 2, 3])) {
+    const names = order.map((at) => ["n1", "n2", "n3", "the client"][at]).join(", ")
+    test(`ends for ${names}, one after the other`, () =>
+      Effect.gen(function* () {
+        const all = yield* startUsed(3)
+        for (const at of order) yield* all[at]!.close
+      }))
+
+    test(`ends for ${names}, all at once`, () => Effect.flatMap(startUsed(3), (all) => closeAt(all, order)))
+
+    test(`ends for ${names}, two at a time`, () =>
+      Effect.gen(function* () {
+        const all = yield* startUsed(3)
+        yield* closeAt(all, order.slice(0, 2))
+        yield* closeAt(all, order.slice(2))
+      }))
+  }
+
+  for (const order of sample(permutations([0, 1, 2, 3, 4])))
+    test(`ends for five nodes that begin a moment apart, in the order ${order.join()}`, () =>
+      Effect.gen(function* () {
+        const all = yield* startUsed(5)
+        for (const [turns, at] of order.entries()) {
+          yield* Effect.forkScoped(all[at]!.close, { uninterruptible: true })
+          yield* Effect.replicateEffect(Effect.yieldNow, order[turns]! * 3)
+        }
+        yield* all[5]!.close
+      }))
+
+  for (const [size, leaseReads] of [
+    [3, true],
+    [5, false]
+  ] as const)
+    for (const order of sample(permutations([0, 1, 2, 3])))
+      test(`ends after a failed assertion, with ${size} nodes and leaseReads: ${leaseReads}, in the order ${order.join()}`, () =>
+        Effect.gen(function* () {
+          const all = yield* startUsed(size, { leaseReads })
+          for (const { crash } of [...order.map((at) => all[at]!), ...all.toReversed()]) yield* crash
+        }))
+
+  test("a leader alone hands over, and the others and the client continue", () =>
+    Effect.gen(function* () {
+      const [leader, ...others] = yield* startUsed(3)
+      yield* leader!.close
+      for (const { counter } of others) yield* counter.Increment()
+      assert.strictEqual(yield* others[0]!.counter.Total(), 7)
+    }))
+
+  /** Like one with sockets, it takes a while to close. Meanwhile its node still gets messages. */
+  const slowListener = Layer.succeed(RaftClientTransport.RaftClientListener, {
+    address: null,
+    serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
+  })
+
+  for (let turns = 0; turns < 12; turns++)
+    test(`a leader and, ${turns} turns later, its successor leave the other three with a leader`, () =>
+      Effect.gen(function* () {
+        // Without sessions, whose closing would wait for the end of the transfer.
+        const members = Object.fromEntries(idsOf(5).map((id) => [id, id]))
+        const all = yield* Effect.forEach(idsOf(5), (nodeId) =>
+          start(Layer.provide(CounterV1.layer({ nodeId, members }), slowListener))
+        )
+        yield* all[2]!.counter.Total()
+        yield* TestClock.adjust("1 second")
+        const leaving = yield* Effect.forkChild(all[0]!.close, { startImmediately: true })
+        yield* Effect.replicateEffect(Effect.yieldNow, turns)
+        yield* all[1]!.close
+        yield* Fiber.join(leaving)
+        assert.strictEqual(yield* all[2]!.counter.Increment(), 1)
+      }))
+
+  test("a client that pauses between two attempts to connect ends", () =>
+    Effect.gen(function* () {
+      const all = yield* startUsed(3)
+      yield* closeAt(all, [0, 1, 2])
+      yield* Effect.forkChild(all[3]!.counter.Total())
+      yield* TestClock.adjust("1 second")
+      yield* all[3]!.close
+    }))
+
+  test("a node interrupts its running job and its leader task", () =>
+    Effect.gen(function* () {
+      const [job, task] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
+      const run = (begun: Deferred.Deferred<void>) =>
+        Effect.andThen(Deferred.succeed(begun, undefined), Effect.sleep("1 hour"))
+      const app = Layer.merge(
+        CounterV1.layerJobs({ Report: () => run(job) }),
+        Layer.effectDiscard(Effect.forkScoped(Leadership.run(() => run(task))))
+      )
+      const all = yield* Effect.forEach(idsOf(3), (id) =>
+        start(Layer.provideMerge(Layer.fresh(app), layerNode(id, 3)))
+      )
+      yield* all[0]!.counter.Order()
+      yield* Effect.all([Deferred.await(job), Deferred.await(task)])
+      for (const { close } of all) yield* close
+    }))
+})
+
+describe("a command with failFast", () => {
+  const failFast = { failFast: true }
+
+  test("is applied while a majority runs", () =>
+    Effect.gen(function* () {
+      const [leader, follower, other] = yield* startNodes(3)
+      const client = yield* startClient(["n3", "n2", "n1"])
+      yield* client.counter.Total()
+      yield* other!.close
+      for (const { counter } of [leader!, follower!, client]) yield* counter.Increment({}, failFast)
+      assert.strictEqual(yield* client.counter.Total(), 3)
+    }))
+
+  test("fails without effect when the majority is gone", () =>
+    Effect.gen(function* () {
+      const [leader, ...followers] = yield* startNodes(3)
+      const client = yield* startClient(idsOf(3))
+      yield* client.counter.Total()
+      for (const { close } of followers) yield* close
+      const local = yield* Effect.flip(leader!.counter.Increment({}, failFast))
+      assert.deepStrictEqual([local.reason._tag, local.outcome], ["NoLeader", "none"])
+      assert.include(local.message, "not connected to a majority")
+      const remote = yield* Effect.flip(client.counter.Increment({}, failFast))
+      assert.deepStrictEqual([remote.reason._tag, remote.outcome], ["Unreachable", "none"])
+    }))
+
+  test("has an unknown outcome if the majority goes while the command is under way", () =>
+    Effect.gen(function* () {
+      const [leader, ...followers] = yield* startNodes(3)
+      yield* leader!.counter.Total()
+      const call = yield* Effect.forkChild(leader!.counter.Increment({}, failFast), {
+        startImmediately: true
+      })
+      for (const { crash } of followers) yield* crash
+      assert.strictEqual((yield* Effect.flip(Fiber.join(call))).outcome, "unknown")
+    }))
+
+  test("is refused together with a token", () =>
+    Effect.gen(function* () {
+      const [only] = yield* startNodes(1)
+      const { message } = yield* Effect.flip(only!.counter.Increment({}, { ...failFast, token: 1 }))
+      assert.include(message, "failFast sends a command without a session")
+    }))
+})
+
+describe("when adjust returns, a subscriber has seen what a timer has changed", () => {
+  const expectSeen = Effect.fnUntraced(function* (counter: CounterV1["Service"]) {
+    const seen: Array<number> = []
+    const record = (total: number) => Effect.sync(() => seen.push(total))
+    yield* Effect.forkScoped(Stream.runForEach(counter.Total.changes(), record))
+    yield* TestClock.adjust("1 second")
+    yield* counter.IncrementLater()
+    yield* TestClock.adjust("2 seconds")
+    assert.deepStrictEqual(seen, [0, 1])
+  })
+
+  test("on layerMemory", () =>
+    Effect.flatMap(start(CounterV1.layerMemory), ({ counter }) => expectSeen(counter)))
+
+  test("on a follower", () => Effect.flatMap(startNodes(3), (nodes) => expectSeen(nodes[2]!.counter)))
+
+  test("in a client", () =>
+    Effect.andThen(
+      startNodes(3),
+      Effect.flatMap(startClient(["n2"]), ({ counter }) => expectSeen(counter))
+    ))
+})

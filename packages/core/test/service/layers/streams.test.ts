@@ -1,0 +1,207 @@
+/** The streams of a node: `committed`, `status`, `changes`, `leader`, `failure`. */
+import { assert } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Option from "effect/Option"
+import * as Stream from "effect/Stream"
+import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
+import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
+import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
+
+const at = (index: number) => LogIndex.plus(LogIndex.zero, index)
+
+clusterTest(
+  "committed emits all commands in order on every node, and then each new one",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      for (const command of ["a", "b", "c"]) yield* cluster.at(leader).Append({ text: command })
+      const readers = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
+        cluster
+          .node(nodeId)
+          .committed({ from: at(1) })
+          .pipe(
+            Stream.map(({ command, index }) => `${command.text}@${index}`),
+            Stream.take(5),
+            Stream.runCollect,
+            Effect.forkChild({ startImmediately: true })
+          )
+      )
+      yield* cluster.advance("200 millis")
+      for (const reader of readers) assert.isUndefined(reader.pollUnsafe())
+      for (const command of ["d", "e"]) yield* cluster.at(leader).Append({ text: command })
+      // Index 1 is the leader's no-op, which is not a command.
+      const expected = ["a@2", "b@3", "c@4", "d@5", "e@6"]
+      assert.deepStrictEqual(yield* cluster.drive(Fiber.joinAll(readers)), [expected, expected, expected])
+    })
+)
+
+clusterTest("committed begins at the given index, which may be in the future", { size: 1 }, (cluster) =>
+  Effect.gen(function* () {
+    yield* cluster.awaitLeader()
+    for (const command of ["a", "b", "c"]) yield* cluster.at().Append({ text: command })
+    const node = cluster.node(cluster.nodeIds[0]!)
+    const first = (from: number) =>
+      node.committed({ from: at(from) }).pipe(
+        Stream.map(({ command }) => command.text),
+        Stream.take(1),
+        Stream.runCollect
+      )
+    assert.deepStrictEqual(yield* cluster.drive(first(3)), ["b"])
+    const later = yield* Effect.forkChild(first(6), { startImmediately: true })
+    yield* cluster.at().Append({ text: "d" })
+    yield* cluster.at().Append({ text: "e" })
+    assert.deepStrictEqual(yield* cluster.drive(Fiber.join(later)), ["e"])
+  })
+)
+
+clusterTest("committed emits all commands of a long log", { size: 1 }, (cluster) =>
+  Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    const commands = Array.from({ length: 2000 }, (_, i) => `${i}`)
+    yield* cluster.drive(
+      Effect.forEach(commands, (text) => cluster.methods(leader).Append({ text }), {
+        concurrency: "unbounded"
+      })
+    )
+    const all = cluster
+      .node(leader)
+      .committed({ from: at(0) })
+      .pipe(
+        Stream.map(({ command }) => command.text),
+        Stream.take(2000),
+        Stream.runCollect
+      )
+    assert.deepStrictEqual(yield* cluster.drive(all), commands)
+  })
+)
+
+clusterTest("status has the node's role, term, leader, indexes and members", { size: 3 }, (cluster) =>
+  Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    yield* cluster.at(leader).Append({ text: "x" })
+    yield* cluster.advance("200 millis")
+    for (const nodeId of cluster.nodeIds) {
+      const status = yield* cluster.node(nodeId).status
+      assert.deepInclude(status, {
+        nodeId,
+        leader,
+        role: nodeId === leader ? "Leader" : "Follower",
+        term: cluster.state(leader).currentTerm,
+        commitIndex: at(2),
+        appliedIndex: at(2),
+        lastIndex: at(2)
+      })
+      assert.deepStrictEqual(
+        status.membership.voters.map((voter) => voter.id),
+        cluster.nodeIds
+      )
+    }
+  })
+)
+
+clusterTest("leader emits the current leader and then every change", { size: 3 }, (cluster) =>
+  Effect.gen(function* () {
+    const observer = cluster.nodeIds[0]!
+    const seen: Array<NodeId | null> = []
+    yield* Effect.forkScoped(
+      Stream.runForEach(
+        cluster.node(observer).statusChanges.pipe(
+          Stream.map(({ leader }) => leader),
+          Stream.changes
+        ),
+        (leader) => Effect.sync(() => seen.push(leader))
+      ),
+      { startImmediately: true }
+    )
+    const first = yield* cluster.awaitLeader()
+    yield* cluster.until("it knows the leader", () => seen.at(-1) === first)
+    assert.deepStrictEqual(seen, [null, first])
+
+    const others = cluster.nodeIds.filter((nodeId) => nodeId !== observer)
+    if (first === observer) cluster.network.isolate(observer)
+    else yield* cluster.kill(first)
+    const second = yield* cluster.awaitLeader({ among: first === observer ? others : cluster.nodeIds })
+    cluster.network.heal()
+    yield* cluster.until("it knows the leader", () => seen.at(-1) === second)
+    // Between two leaders there is a time without.
+    assert.deepStrictEqual(seen, [null, first, null, second])
+  })
+)
+
+clusterTest(
+  "changes emits each change of role, term or leader, and the newest state last",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      // The first node has begun its election before anybody can subscribe.
+      const node = cluster.node(cluster.nodeIds[1]!)
+      const seen: Array<string> = []
+      yield* Effect.forkScoped(
+        Stream.runForEach(node.statusChanges, ({ role, term, leader }) =>
+          Effect.sync(() => seen.push(`${role} ${term} ${leader}`))
+        ),
+        { startImmediately: true }
+      )
+      yield* cluster.awaitLeader()
+      yield* cluster.advance("300 millis")
+      assert.strictEqual(seen[0], "Follower 0 null")
+      const { role, term, leader } = yield* node.status
+      assert.strictEqual(seen.at(-1), `${role} ${term} ${leader}`)
+      assert.strictEqual(new Set(seen).size, seen.length, "the same twice")
+
+      // A proposal changes none of them.
+      const before = seen.length
+      yield* cluster.at().Append({ text: "x" })
+      assert.strictEqual(seen.length, before)
+    })
+)
+
+clusterTest(
+  "failure does not end while the node runs without errors, nor when it is closed",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const only = yield* cluster.awaitLeader()
+      const failure = yield* Effect.forkChild(cluster.node(only).failure, { startImmediately: true })
+      yield* cluster.advance("5 seconds")
+      yield* cluster.stop(only)
+      yield* cluster.advance("5 seconds")
+      assert.isUndefined(failure.pollUnsafe())
+      yield* Fiber.interrupt(failure)
+    })
+)
+
+clusterTest(
+  "changes fails with StorageFailure when the disk of a leader has failed",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const node = cluster.node(leader)
+      const roles: Array<string> = []
+      const watch = yield* Effect.forkChild(
+        Effect.flip(Stream.runForEach(node.statusChanges, ({ role }) => Effect.sync(() => roles.push(role)))),
+        { startImmediately: true }
+      )
+      yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
+      yield* Effect.ignore(cluster.drive(cluster.methods(node.nodeId).Append({ text: "x" })))
+
+      assert.strictEqual((yield* cluster.drive(Fiber.join(watch))).reason._tag, "StorageFailure")
+      assert.deepStrictEqual(roles, ["Leader", "Shutdown"])
+      assert.deepInclude(yield* node.status, { role: "Shutdown", leader: null })
+    })
+)
+
+clusterTest("changes ends when the node is closed", { size: 1 }, (cluster) =>
+  Effect.gen(function* () {
+    const only = yield* cluster.awaitLeader()
+    const last = yield* Effect.forkChild(Stream.runLast(cluster.node(only).statusChanges), {
+      startImmediately: true
+    })
+    yield* cluster.stop(only)
+    const status = Option.getOrThrow(yield* cluster.drive(Fiber.join(last)))
+    assert.deepInclude(status, { role: "Shutdown", leader: null })
+  })
+)

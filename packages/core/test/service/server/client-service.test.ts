@@ -1,0 +1,358 @@
+/** The client service of a node: limits, clients that disconnect, and invalid requests. */
+import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
+import { assert } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type { ClientAnswer, ClientRequest, Capacity } from "../../../src/RaftClientTransport.ts"
+import { Overloaded } from "../../../src/RaftError.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+import { clientAttribute } from "../../../src/internal/service/server/ClientService.ts"
+import { leaderOf } from "../../../src/internal/raft/consensus/NodeState.ts"
+import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
+import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
+import { Term } from "../../../src/internal/raft/model/Term.ts"
+import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
+import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
+import { addressOf, clientTest, clientTestOf } from "../../support/ClientTest.ts"
+import { Tally } from "../../support/Tally.ts"
+
+const connect = (cluster: Nodes, nodeId: NodeId, room: () => Capacity = () => "Now") => {
+  const answers: Array<ClientAnswer> = []
+  const connection = cluster.local(nodeId).clientService.accept({
+    machineName: cluster.hosted(nodeId).machine.name,
+    room,
+    answer: (answer) => void answers.push(answer)
+  })
+  return {
+    answers,
+    take: (requests: ReadonlyArray<ClientRequest>) => connection.take(requests),
+    resume: () => connection.resume(),
+    end: () => connection.end()
+  }
+}
+
+const command = encodeText("x")
+const count = Tally.internals.machine.query.encode({ _tag: "Count" })
+
+const propose = (id: number): ClientRequest => ({ _tag: "Propose", id, command })
+const query = (id: number): ClientRequest => ({
+  _tag: "Query",
+  id,
+  consistency: "linearizable",
+  query: count
+})
+
+const sessionCommand = (command: Uint8Array) =>
+  SessionRecord.encode({
+    _tag: "Command",
+    session: { index: LogIndex.make(1), term: Term.make(1) },
+    sequence: 1,
+    acknowledgedBelow: 1,
+    command
+  })
+
+const tagsOf = (answers: ReadonlyArray<ClientAnswer>) =>
+  answers.map((answer) => [answer.id, answer._tag === "Failed" ? answer.reason._tag : "Done"])
+
+clientTest(
+  "requests of a client beyond maxClientRequests fail immediately with Overloaded",
+  { size: 3, config: { maxClientRequests: 4 } },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const { answers, take } = connect(cluster, leader)
+      take([propose(1), query(2), propose(3), query(4), propose(5), query(6)])
+      assert.deepStrictEqual(tagsOf(answers), [
+        [5, "Overloaded"],
+        [6, "Overloaded"]
+      ])
+      yield* cluster.until("the four are answered", () => answers.length === 6)
+      take([query(7)])
+      yield* cluster.until("there is room again", () => answers.length === 7)
+      assert.deepStrictEqual(tagsOf(answers.slice(6)), [[7, "Done"]])
+    })
+)
+
+clientTest(
+  "queries wait while the client does not read its answers, and commands do not",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      let room: Capacity = "Later"
+      const { answers, resume, take } = connect(cluster, leader, () => room)
+      const stale = { _tag: "Query", id: 3, consistency: "stale", query: count } as const
+      take([query(1), propose(2), stale])
+      yield* cluster.until("the command is answered", () => answers.length > 0)
+      yield* cluster.advance(10)
+      assert.deepStrictEqual(tagsOf(answers), [[2, "Done"]])
+      resume()
+      assert.lengthOf(answers, 1)
+      room = "Now"
+      resume()
+      assert.sameDeepMembers(tagsOf(answers.slice(1)), [
+        [1, "Done"],
+        [3, "Done"]
+      ])
+      room = new Overloaded({ bound: "maxTotalUnsentBytes", limit: 1 })
+      take([stale])
+      assert.deepStrictEqual(tagsOf(answers.slice(3)), [[3, "Overloaded"]])
+    })
+)
+
+clientTest("the reads of a client that disconnects are cancelled without an answer", { size: 3 }, (cluster) =>
+  Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    cluster.network.isolate(leader)
+    const { answers, end, take } = connect(cluster, leader)
+    take([query(1), propose(2), query(3)])
+    yield* cluster.advance(20)
+    assert.strictEqual(cluster.local(leader).running.waiting().reads, 1, "a batch of queries is one read")
+    end()
+    assert.strictEqual(cluster.local(leader).running.waiting().reads, 0)
+    yield* cluster.advance(3000)
+    assert.deepStrictEqual(cluster.local(leader).running.waiting(), { proposals: 0, reads: 0, forwarded: 0 })
+    assert.deepStrictEqual(answers, [])
+  })
+)
+
+clientTest(
+  "the requests of a client that disconnects without a leader are cancelled without an answer",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      yield* cluster.awaitLeader()
+      for (const nodeId of cluster.nodeIds) cluster.network.isolate(nodeId)
+      yield* cluster.until("there is no leader", () =>
+        cluster.nodeIds.every((nodeId) => leaderOf(cluster.state(nodeId)) === null)
+      )
+      const connections = cluster.nodeIds.map((nodeId) => connect(cluster, nodeId))
+      for (const { take } of connections) take([query(1), propose(2), query(3)])
+      yield* cluster.advance(10)
+      for (const { end } of connections) end()
+      cluster.network.heal()
+      yield* cluster.advance("2 seconds")
+      const next = yield* cluster.awaitLeader()
+      assert.deepStrictEqual(
+        connections.map(({ answers }) => answers),
+        [[], [], []]
+      )
+      assert.strictEqual(yield* cluster.at(next).Append({ text: "the first that is written" }), 1)
+    })
+)
+
+clientTest(
+  "a command that the machine cannot decode is refused and changes nothing",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const { answers, take } = connect(cluster, leader)
+      const nonsense = Uint8Array.of(0xff, 0xff, 0xff, 0xff)
+      take([
+        { _tag: "Query", id: 1, consistency: "stale", query: nonsense },
+        { _tag: "Query", id: 2, consistency: "linearizable", query: nonsense },
+        { _tag: "Propose", id: 3, command: new Uint8Array(2 * 1024 * 1024) },
+        { _tag: "Propose", id: 4, command: nonsense },
+        { _tag: "Session", id: 5, record: sessionCommand(nonsense) }
+      ])
+      yield* cluster.until("all are answered", () => answers.length === 5)
+      assert.sameDeepMembers(tagsOf(answers), [
+        [1, "InvalidQuery"],
+        [2, "InvalidQuery"],
+        [3, "CommandTooLarge"],
+        [4, "InvalidCommand"],
+        [5, "InvalidCommand"]
+      ])
+      assert.strictEqual(yield* cluster.at(leader).Append({ text: "the node is well" }), 1)
+    })
+)
+
+/** Its queries throw values that are not errors. */
+class Moody extends StateMachine.Service<Moody>()("test/Moody", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (total) => ({ state: total + 1, success: total + 1 })
+    }
+  },
+  queries: {
+    Throw: {
+      payload: { thrown: Schema.NullOr(Schema.String) },
+      success: Schema.Int,
+      read: (_, { thrown }): number => {
+        throw thrown
+      }
+    }
+  }
+}) {}
+
+clientTestOf(Moody)(
+  "a query that throws anything fails, and the node continues",
+  { size: 1 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const client = yield* remote.client()
+      for (const thrown of ["not today", null]) {
+        for (const consistency of ["linearizable", "stale"] as const) {
+          const { message } = yield* cluster.drive(Effect.flip(client.Throw({ thrown }, { consistency })))
+          assert.include(message, `${thrown}`)
+        }
+      }
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
+    })
+)
+
+clientTest(
+  "a follower sends the leader's address in the handshake and in its answers",
+  { size: 3 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const leaderAt = cluster.node(follower).attributesOf(leader)[clientAttribute]
+      assert.isDefined(leaderAt)
+      assert.strictEqual(cluster.node(follower).clientService.handshake().leaderAt, leaderAt)
+      assert.isNull(cluster.node(leader).clientService.handshake().leaderAt)
+      const { answers, take } = connect(cluster, follower)
+      take([propose(1)])
+      yield* cluster.until("it is answered", () => answers.length === 1)
+      const [answer] = answers
+      assert.isTrue(answer?._tag === "Failed" && answer.reason._tag === "NotLeader")
+      assert.strictEqual(answer?._tag === "Failed" ? answer.leaderAt : null, leaderAt)
+      assert.strictEqual(remote.clientNetwork.connections(), 0)
+    })
+)
+
+const awaitLeader = (otherThan: NodeId): ClientRequest => ({ _tag: "AwaitLeader", id: 7, otherThan })
+const placesIn = (answers: ReadonlyArray<ClientAnswer>) =>
+  answers.map((answer) => ("bytes" in answer ? new TextDecoder().decode(answer.bytes) : answer.reason._tag))
+
+clientTest("a node that is not the leader answers AwaitLeader immediately", { size: 3 }, (cluster) =>
+  Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    const [one, other] = cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
+    yield* cluster.until("all know the leader", () => leaderOf(cluster.state(one)) === leader)
+    const atFollower = connect(cluster, one)
+    const atLeader = connect(cluster, leader)
+    atFollower.take([awaitLeader(other)])
+    atLeader.take([awaitLeader(other)])
+    assert.deepStrictEqual(
+      [placesIn(atFollower.answers), placesIn(atLeader.answers)],
+      [[addressOf(leader)], [""]]
+    )
+  })
+)
+
+clientTest(
+  "the leader answers AwaitLeader as soon as it knows the next leader",
+  { size: 3 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const others = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
+      const connections = others.map((nodeId) => connect(cluster, nodeId))
+      const left = connect(cluster, others[0]!)
+      for (const { take } of [...connections, left]) take([awaitLeader(leader)])
+      yield* cluster.advance("2 seconds")
+      assert.deepStrictEqual(
+        connections.map(({ answers }) => answers),
+        [[], []]
+      )
+      left.end()
+      yield* remote.kill(leader)
+      for (const [at, nodeId] of others.entries()) {
+        yield* cluster.until(`${nodeId} has answered`, () => connections[at]!.answers.length === 1)
+      }
+      const next = yield* cluster.awaitLeader()
+      assert.deepStrictEqual(
+        connections.map(({ answers }) => placesIn(answers)),
+        others.map((nodeId) => [nodeId === next ? "" : addressOf(next)])
+      )
+      assert.deepStrictEqual(left.answers, [])
+    })
+)
+
+clientTest(
+  "a leader whose disk has failed does not answer AwaitLeader as the leader",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const other = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const { answers, take } = connect(cluster, leader)
+      take([awaitLeader(leader)])
+      yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
+      yield* Effect.ignore(cluster.drive(cluster.methods(leader).Append({ text: "x" })))
+      yield* cluster.until("the query that waits is answered", () => answers.length === 1)
+      take([awaitLeader(other)])
+      assert.deepStrictEqual(placesIn(answers), ["StorageFailure", "StorageFailure"])
+    })
+)
+
+clientTest(
+  "a follower whose disk has failed does not redirect clients to the leader of that time",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const { clientService } = cluster.node(follower)
+      assert.strictEqual(clientService.handshake().leaderAt, addressOf(leader))
+      yield* cluster.disk.failNextWrite(cluster.ownerOf(follower))
+      yield* cluster.at(leader).Append({ text: "x" })
+      yield* cluster.until("the follower has stopped", () => clientService.handshake().leaderAt === null)
+    })
+)
+
+clientTest(
+  "a follower that missed a write answers a later query only after it has applied the write",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      yield* cluster.at(leader).Append({ text: "all have this" })
+      yield* cluster.advance(200)
+      cluster.network.isolate(follower)
+      yield* cluster.at(leader).Append({ text: "the follower has not heard of this" })
+      cluster.network.heal()
+      const { answers, take } = connect(cluster, follower)
+      take([query(1)])
+      yield* cluster.until("it is answered", () => answers.length === 1)
+      const [answer] = answers
+      assert.strictEqual(
+        answer?._tag === "Done" ? Tally.internals.machine.decodeAnswer("Count", answer.bytes).value : answer,
+        2
+      )
+    })
+)
+
+clientTest(
+  "the pending queries of clients that do not read are bounded in bytes, and leave room for others",
+  { size: 1, config: { maxUncommittedBytes: 1_000_000 } },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const times = { _tag: "Times", text: "x".repeat(100_000) }
+      const large = Tally.internals.machine.query.encode(times)
+      const greedy = connect(cluster, leader, () => "Later")
+      const send = (client: typeof greedy, id: number) =>
+        client.take([{ _tag: "Query", id, consistency: "stale", query: large }])
+      for (let id = 1; id <= 11; id++) send(greedy, id)
+      assert.deepStrictEqual(tagsOf(greedy.answers), [[11, "Overloaded"]])
+      const other = connect(cluster, leader)
+      other.take([query(1)])
+      yield* cluster.until("the small query is answered", () => other.answers.length === 1)
+      greedy.end()
+      yield* cluster.advance(1)
+      send(other, 2)
+      assert.deepStrictEqual(tagsOf(other.answers), [
+        [1, "Done"],
+        [2, "Done"]
+      ])
+    })
+)

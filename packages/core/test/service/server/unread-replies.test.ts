@@ -1,0 +1,65 @@
+/** A command of a few bytes can have a reply of megabytes, which the node must not hold without a bound. */
+import { assert, it, vi } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import type { ClientAnswer } from "../../../src/RaftClientTransport.ts"
+import {
+  AppendedProposals,
+  type Outcome,
+  type PendingProposal
+} from "../../../src/internal/raft/calls/Proposals.ts"
+import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
+import { Term } from "../../../src/internal/raft/model/Term.ts"
+import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
+import { clientTest } from "../../support/ClientTest.ts"
+
+const command = encodeText("x")
+
+clientTest(
+  "without memory for replies, commands are applied, and end with OutcomeUnknown",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const { machine } = cluster.hosted(leader)
+      const answers: Array<ClientAnswer> = []
+      const connection = cluster.local(leader).clientService.accept({
+        machineName: machine.name,
+        // The first reply fits, the second turns out to be too large, and then there is no room at all.
+        admitReply: (sizeBytes) => answers.length === 0 || (answers.length === 1 && sizeBytes === 0),
+        answer: (answer) => void answers.push(answer)
+      })
+      const encodeReply = vi.spyOn(machine, "encodeReply")
+      connection.take([1, 2, 3, 4].map((id) => ({ _tag: "Propose", id, command })))
+      yield* cluster.until("all are answered", () => answers.length === 4)
+      assert.deepStrictEqual(
+        answers.map((answer) => (answer._tag === "Failed" ? answer.reason._tag : answer._tag)),
+        ["Done", "OutcomeUnknown", "OutcomeUnknown", "OutcomeUnknown"]
+      )
+      assert.lengthOf(encodeReply.mock.calls, 2)
+      assert.strictEqual(yield* cluster.at().Count(), 4)
+    })
+)
+
+it.effect("a reply that was passed on is not kept while later commands of its frame are pending", () =>
+  Effect.gen(function* () {
+    const makeProposal = (): PendingProposal => ({
+      kind: "Command",
+      payload: command,
+      until: "Applied",
+      outcome: Deferred.makeUnsafe(),
+      index: undefined
+    })
+    const first = makeProposal()
+    const applied = Exit.succeed({ index: LogIndex.make(1), term: Term.make(1), reply: "large" })
+    yield* Deferred.done(first.outcome, applied)
+    const reported: Array<Outcome> = []
+    yield* Effect.forkChild(
+      new AppendedProposals().awaitEach([first, makeProposal()], (_, outcome) => void reported.push(outcome)),
+      { startImmediately: true }
+    )
+    assert.deepStrictEqual(reported, [applied])
+    assert.isTrue(Exit.hasInterrupts(yield* Effect.exit(Deferred.await(first.outcome))))
+  })
+)

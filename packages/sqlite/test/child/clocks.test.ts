@@ -1,0 +1,128 @@
+/** The waits of slow queries follow `Clock`, and the time of a statement follows the stopwatch. */
+import { QueryTooExpensive } from "@effect-raft/core/RaftError"
+import { type QueryHost, SlowQuery } from "@effect-raft/core/unstable"
+import { assert, describe, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as TestClock from "effect/testing/TestClock"
+import type { Readers } from "../../src/internal/files/Generation.ts"
+import * as SlowQueries from "../../src/internal/files/SlowQueries.ts"
+import { inMemory } from "../../src/internal/sql/Database.ts"
+import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
+
+const handler = { name: "Report", timeoutMillis: 10_000 }
+const forkNow = Effect.forkChild({ startImmediately: true })
+
+/** A table of 20,000 rows, each of which takes `rowMillis` to read through the view `slow`. */
+const makeDatabase = Effect.fnUntraced(function* (rowMillis: number) {
+  const { advance } = yield* TestStopwatch.install
+  const database = inMemory([
+    "CREATE TABLE t (v); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) INSERT INTO t SELECT i FROM n"
+  ])
+  let rows = 0
+  database.db.function("read_row", () => (advance(rowMillis), ++rows))
+  database.db.exec("CREATE VIEW slow AS SELECT read_row() AS v FROM t")
+  const scan = () => database.query((sql) => sql.get`SELECT max(v) FROM slow`, Infinity, handler)
+  return { advance, database, scan, rowsRead: () => rows }
+})
+
+describe("a slow statement without files", () => {
+  it.effect("is answered if the stopwatch stays below queryTimeout, and its statistics have that time", () =>
+    Effect.gen(function* () {
+      const { database, rowsRead, scan } = yield* makeDatabase(0.25)
+      scan()
+      expect(database.stats.list(1)).toMatchObject([{ calls: 1, totalMillis: rowsRead() / 4 }])
+    })
+  )
+
+  it.effect("ends when the stopwatch passes queryTimeout, although virtual time stands still", () =>
+    Effect.gen(function* () {
+      const { rowsRead, scan } = yield* makeDatabase(1)
+      expect(scan).toThrow("The query Report has exceeded queryTimeout")
+      // The abandoned run reads 5,000 rows, and the deadline is checked every 1,000.
+      expect(rowsRead()).toBeGreaterThanOrEqual(15_000)
+      expect(rowsRead()).toBeLessThan(16_100)
+    })
+  )
+})
+
+/** Slow queries on a node whose WAL is large, so that each one first tries the event loop. */
+const start = Effect.gen(function* () {
+  const { advance, database } = yield* makeDatabase(0)
+  const readers = { isWalLarge: () => true } as Readers
+  const onSlowQuery = yield* SlowQueries.make(database, () => ({ path: "unused", readers }))
+  const prepared = database.statements.get("SELECT max(v) FROM t", handler)
+  let queries = 0
+  /** Each query has different values. By default it finds that it cannot use the child, and runs on the event loop after all. */
+  const ask = (trialMillis: number, overrides: Partial<QueryHost<string>> = {}) => {
+    const slow = { key: `${++queries}`, prepared, values: [], isFirstOnly: false }
+    const query = onSlowQuery(handler, slow)
+    assert(query instanceof SlowQuery)
+    return query.finish<string>({
+      ask: () => {
+        if (database.continued!.giveUpAtMillis === Infinity) return Exit.succeed("without a trial")
+        advance(trialMillis)
+        return Exit.succeed("in a trial")
+      },
+      inTimeSlice: Effect.sync,
+      commit: Effect.succeed(false),
+      commitAgain: Effect.void,
+      ...overrides
+    })
+  }
+  return { advance, ask }
+})
+
+describe("on virtual time", () => {
+  it.effect("after a long trial the next one waits three times as long", () =>
+    Effect.gen(function* () {
+      const { advance, ask } = yield* start
+      yield* ask(50)
+      advance(1000)
+      yield* TestClock.adjust(100)
+      const next = yield* forkNow(ask(0))
+      yield* TestClock.adjust(49)
+      expect(next.pollUnsafe()).toBeUndefined()
+      yield* TestClock.adjust(1)
+      expect(next.pollUnsafe()).toEqual(Exit.succeed("in a trial"))
+    })
+  )
+
+  it.effect("a statement whose trial has overrun gets no trial for a thousand times as long", () =>
+    Effect.gen(function* () {
+      const { ask } = yield* start
+      yield* ask(300)
+      yield* TestClock.adjust(299_999)
+      expect(yield* ask(0)).toBe("without a trial")
+      yield* TestClock.adjust(1)
+      expect(yield* ask(0)).toBe("in a trial")
+    })
+  )
+
+  it.effect.each([
+    { waitMillis: 4000, error: "QueryTooExpensive" },
+    { waitMillis: 6000, error: "Overloaded" }
+  ])(
+    "a query that has waited $waitMillis ms of its 10 s for its turn fails with $error",
+    ({ error, waitMillis }) =>
+      Effect.gen(function* () {
+        const { ask } = yield* start
+        const tooExpensive = Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
+        const holdTurn = Effect.gen(function* () {
+          const hasTurn = yield* Latch.make()
+          const commit = Effect.andThen(hasTurn.open, Effect.never)
+          return { hasTurn, fiber: yield* forkNow(Effect.flip(ask(0, { ask: () => tooExpensive, commit }))) }
+        })
+        const first = yield* holdTurn
+        yield* first.hasTurn.await
+        const second = yield* holdTurn
+        yield* TestClock.adjust(waitMillis)
+        yield* Fiber.interrupt(first.fiber)
+        yield* second.hasTurn.await
+        yield* TestClock.adjust(handler.timeoutMillis - waitMillis)
+        expect(yield* Fiber.join(second.fiber)).toMatchObject({ _tag: error, bound: "queryTimeout" })
+      })
+  )
+})

@@ -1,0 +1,74 @@
+/** Differences of Bun and Deno, simulated in Node. The store must work there, too. */
+import Fs from "node:fs"
+import { syncBuiltinESMExports } from "node:module"
+import { DatabaseSync } from "node:sqlite"
+import { vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
+import { assert, describe, it, vi } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { segmentBytes, temporaryDirectory, withStore } from "../support/Stores.ts"
+
+const { fdatasync, fdatasyncSync, rename } = Fs
+const original = { fdatasync, fdatasyncSync, rename }
+
+/** Other functions of `node:fs`, until the scope closes. */
+const replaceFs = (functions: Partial<typeof original>) => {
+  const assign = (values: Partial<typeof original>) => {
+    Object.assign(Fs, values)
+    syncBuiltinESMExports()
+  }
+  return Effect.acquireRelease(
+    Effect.sync(() => assign(functions)),
+    () => Effect.sync(() => assign(original))
+  )
+}
+
+const writeOnce = (directory: string) =>
+  withStore(NodeLogFileSystem.layer, (store) => store.write(vote(1, "n1")), { directory, segmentBytes })
+
+describe("a store", () => {
+  it.live("works if a rename calls back without an argument, as in Deno", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const quiet = (from: Fs.PathLike, to: Fs.PathLike, done: () => void) =>
+        rename(from, to, (error) => {
+          assert.isNull(error)
+          done()
+        })
+      yield* replaceFs({ rename: quiet as typeof rename })
+      yield* writeOnce(directory)
+    })
+  )
+
+  it.live("that is in use is reported as locked if SQLite's errors have no code, as in Deno", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      yield* Effect.acquireRelease(
+        Effect.sync(() =>
+          vi.spyOn(DatabaseSync.prototype, "exec").mockImplementation(() => {
+            throw new Error("database is locked")
+          })
+        ),
+        (spy) => Effect.sync(() => spy.mockRestore())
+      )
+      const { reason } = yield* Effect.flip(writeOnce(directory))
+      assert.strictEqual(reason._tag, "StoreLocked")
+    })
+  )
+
+  it.live("that cannot fsync under Node's permission model names the option to remove", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const denied = Object.assign(new Error("fsync API is disabled when Permission Model is enabled."), {
+        code: "ERR_ACCESS_DENIED"
+      })
+      const deny = () => {
+        throw denied
+      }
+      const denyInPool = (_: number, done: Fs.NoParamCallback) => done(denied)
+      yield* replaceFs({ fdatasyncSync: deny, fdatasync: denyInPool as typeof fdatasync })
+      const { message } = yield* Effect.flip(writeOnce(`${directory}/n1`))
+      assert.match(message, /n1.*: Node's permission model forbids it.*start it without --permission/)
+    })
+  )
+})

@@ -1,0 +1,107 @@
+/** Certificates at the port for clients: which clients are accepted, and the error that each side reports. */
+import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
+import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import type { TlsFiles } from "../../src/internal/tls/Credentials.ts"
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { captureLog, logged } from "../support/Peers.ts"
+import { listen, machineName, welcome } from "../support/SilentNode.ts"
+import * as Sites from "../support/Sites.ts"
+
+const authority = new Authority()
+const otherAuthority = new Authority("another authority")
+
+const filesOf = (name: string, by = authority, wanted: Partial<Wanted> = {}) =>
+  Effect.map(Sites.temporaryDirectory, (directory) => by.issue(directory, { name, ...wanted }))
+
+/** A listener with this certificate, or without TLS, and its log. */
+const serve = Effect.fnUntraced(function* (tls: TlsFiles | undefined) {
+  const { layer, lines } = yield* captureLog
+  const address = yield* Effect.provide(listen(tls === undefined ? {} : { tls }), layer)
+  return { address, lines }
+})
+
+const connect = (address: string, tls: TlsFiles | undefined) =>
+  RaftClientTransport.use((transport) =>
+    transport.connect({
+      endpoint: address,
+      clusterName: welcome.clusterName,
+      clusterId: null,
+      groupId: welcome.groupId,
+      machineName,
+      handler: { onAnswers: () => undefined, onLost: () => undefined }
+    })
+  ).pipe(
+    Effect.provide(tls === undefined ? TcpClientTransport.layer() : TcpClientTransport.layerTls({ tls }))
+  )
+
+describe("clients with certificates", () => {
+  it.live("are accepted with a certificate of the right authority", () =>
+    Effect.gen(function* () {
+      const { address } = yield* serve(yield* filesOf("n1"))
+      const connection = yield* connect(address, yield* filesOf("me"))
+      assert.strictEqual(connection.handshake.nodeId, "n1")
+    })
+  )
+
+  it.live("are refused with a certificate of another authority, and both sides report it", () =>
+    Effect.gen(function* () {
+      const { address, lines } = yield* serve(yield* filesOf("n1"))
+      const mine = yield* filesOf("me")
+      const theirs = yield* filesOf("me", otherAuthority)
+      // The client's own certificate is from another authority, but it trusts the right one.
+      const error = yield* Effect.flip(connect(address, { ...theirs, authorityFile: mine.authorityFile }))
+      assert.match(error.message, /refuses this client: .*authority that this node does not trust/)
+      yield* logged(lines, /Closed a client's connection.*authority that this node does not trust/)
+    })
+  )
+
+  it.live("send nothing to a node of another authority", () =>
+    Effect.gen(function* () {
+      const { address } = yield* serve(yield* filesOf("n1", otherAuthority))
+      const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
+      assert.match(error.message, /authority that this node does not trust/)
+    })
+  )
+
+  it.live("send nothing to a node with another node's certificate", () =>
+    Effect.gen(function* () {
+      const { address } = yield* serve(yield* filesOf("n2"))
+      const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
+      assert.match(error.message, /its certificate is not for node n1/)
+    })
+  )
+
+  it.live("send nothing to a node with a client's certificate", () =>
+    Effect.gen(function* () {
+      const { address } = yield* serve(yield* filesOf("n1", authority, { role: "reader" }))
+      const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
+      assert.match(error.message, /has the role reader, which is not for nodes/)
+    })
+  )
+
+  it.live("without a certificate receive an error that asks for one", () =>
+    Effect.gen(function* () {
+      const { address, lines } = yield* serve(yield* filesOf("n1"))
+      const error = yield* Effect.flip(connect(address, undefined))
+      assert.match(error.message, /refuses this client: it does not use TLS/)
+      yield* logged(lines, /Closed a client's connection.*does not use TLS/)
+    })
+  )
+
+  it.live("cannot use a node without TLS, which logs the reason", () =>
+    Effect.gen(function* () {
+      const { address, lines } = yield* serve(undefined)
+      const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
+      assert.strictEqual(error._tag, "ConnectFailed")
+      yield* logged(lines, /the beginning of a TLS connection, but this end does not use TLS/)
+    })
+  )
+
+  it("unencrypted connections to other machines must be allowed explicitly", () => {
+    assert.match(TcpClientTransport.make().validateAddress("db-1:7201") ?? "", /outside this machine/)
+    assert.isUndefined(TcpClientTransport.make({ insecure: true }).validateAddress("db-1:7201"))
+    assert.isUndefined(TcpClientTransport.make().validateAddress("127.0.0.1:7201"))
+  })
+})

@@ -1,0 +1,53 @@
+/** The programs of docs/guides/machines/embedding.md, each as a cluster of one node. */
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import * as Ports from "@effect-raft/cli/cluster/Ports"
+import { scenario, start, temporaryDirectory } from "../support/Command.ts"
+import * as Http from "../support/Http.ts"
+
+const startProgram = Effect.fnUntraced(function* (program: string) {
+  const directory = NodePath.join(yield* temporaryDirectory, "n1")
+  const port = yield* Effect.orDie(Ports.reserve((from) => [from, from + 1]))
+  const running = yield* start([], "", {
+    program: NodePath.resolve(import.meta.dirname, "../../examples", program),
+    env: { NODE_ID: "n1", MEMBERS: `n1=127.0.0.1:${port + 1}`, DATA: directory, PORT: `${port}` }
+  })
+  return { directory, running, visit: Http.request("GET", `http://127.0.0.1:${port}/`) }
+})
+
+scenario("a node with options from the environment and a JSON logger logs only JSON", () =>
+  Effect.gen(function* () {
+    const { running } = yield* startProgram("embedding/main.ts")
+    yield* running.waitForOutput(/leads in term/)
+    running.kill("SIGTERM")
+    expect(yield* running.ended).toBe(0)
+    const lines = (running.stdout() + running.stderr()).trim().split("\n")
+    expect(lines.filter((line) => !line.startsWith("{"))).toEqual([])
+  })
+)
+
+scenario("a server with a ManagedRuntime starts its node before the first request, and ends at SIGTERM", () =>
+  Effect.gen(function* () {
+    const { directory, running, visit } = yield* startProgram("embedding/server.ts")
+    yield* running.waitForOutput(/listening/)
+    expect(NodeFs.readdirSync(directory)).toContain("store.lock")
+    expect(yield* visit).toMatchObject({ status: 200, text: "visit 1" })
+    running.kill("SIGTERM")
+    expect(yield* running.ended).toBe(0)
+  })
+)
+
+scenario("a server with a ManagedRuntime exits with 1 when its node fails", () =>
+  Effect.gen(function* () {
+    const { directory, running, visit } = yield* startProgram("embedding/server.ts")
+    yield* running.waitForOutput(/listening/)
+    yield* visit
+    // The store refuses all further writes, and the process may exit before it answers.
+    NodeFs.rmSync(NodePath.join(directory, "store.lock"))
+    yield* Effect.exit(visit)
+    expect(yield* running.ended).toBe(1)
+    expect(running.stdout()).toContain("its storage failed")
+  })
+)

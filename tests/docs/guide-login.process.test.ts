@@ -1,0 +1,188 @@
+/** The application of docs/guides/web/login.md on a real port. The test plays the provider and the browser. */
+import * as Caller from "@effect-raft/core/Caller"
+import { MachineAtoms, MachineWeb, WebServer } from "@effect-raft/web"
+import { assert, it } from "@effect/vitest"
+import { Context, Effect, Exit, Layer, Stream } from "effect"
+import { HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
+import { AsyncResult, AtomRegistry } from "effect/reactivity"
+import * as jose from "jose"
+import { afterEach, vi } from "vitest"
+import { contract } from "../../docs/snippets/login/contract.ts"
+import { options, Routes } from "../../docs/snippets/login/Routes.ts"
+import { Shop } from "../../docs/snippets/login/Shop.ts"
+
+const serve = (address: WebServer.Options) =>
+  Layer.provideMerge(HttpRouter.serve(Routes, { disableLogger: true }), WebServer.layer(address))
+
+const Tickets = HttpRouter.add(
+  "GET",
+  "/tickets.txt",
+  Effect.gen(function* () {
+    const caller = yield* Caller.Current
+    const seats = yield* Shop.use((shop) => shop.MySeats())
+    return HttpServerResponse.text(`Tickets of ${caller?.id}: ${seats.join(", ")}`)
+  })
+).pipe(Layer.provide(MachineWeb.layerCaller(options)))
+
+const Streamed = HttpRouter.add(
+  "GET",
+  "/streamed",
+  Shop.useSync((shop) =>
+    HttpServerResponse.stream(Stream.encodeText(Stream.fromIterableEffect(shop.MySeats())))
+  )
+).pipe(Layer.provide(MachineWeb.layerCaller(options)))
+
+vi.stubGlobal("location", new URL("https://tickets.example"))
+const shop = MachineAtoms.make(contract, { urls: ["/shop"] })
+const mySeats = shop.live("MySeats", {})
+const hold = shop.command("Hold", ({ seat }, update) => update("MySeats", {}, (all) => [...all, seat]))
+vi.unstubAllGlobals()
+afterEach(() => vi.unstubAllGlobals())
+
+const provider = await jose.generateKeyPair("RS256")
+const stranger = await jose.generateKeyPair("RS256")
+const published = { keys: [{ ...(await jose.exportJWK(provider.publicKey)), kid: "1" }] }
+const claims = { iss: "https://id.example", aud: "your-client-id", sub: "ann", exp: 2 ** 32 }
+
+const sign = (changes: object, key: jose.CryptoKey | Uint8Array = provider.privateKey, header = {}) =>
+  new jose.SignJWT({ ...claims, ...changes })
+    .setProtectedHeader({ alg: "RS256", kid: "1", ...header })
+    .sign(key)
+
+const tokens = { ann: await sign({}), bob: await sign({ sub: "bob" }) }
+const badTokens = {
+  missing: "",
+  malformed: "ann",
+  expired: await sign({ exp: 1 }),
+  endless: await sign({ exp: undefined }),
+  withoutUser: await sign({ sub: undefined }),
+  otherAudience: await sign({ aud: "another-client" }),
+  otherIssuer: await sign({ iss: "https://evil.example" }),
+  forged: await sign({}, stranger.privateKey),
+  unknownKey: await sign({}, stranger.privateKey, { kid: "2" }),
+  unsigned: new jose.UnsecuredJWT(claims).encode(),
+  publicKeyAsSecret: await sign({}, Buffer.from(await jose.exportSPKI(provider.publicKey)), { alg: "HS256" })
+}
+
+const realFetch = fetch
+const readCookie = (response: Response) => response.headers.get("set-cookie")!.split(";")[0]!
+
+const start = Effect.gen(function* () {
+  vi.stubGlobal("fetch", () => Promise.resolve(Response.json(published)))
+  const context = yield* Layer.build(Layer.provideMerge(serve({ port: 0, drainDelay: 0 }), Shop.layerMemory))
+  const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
+  const request = (path: string, init: RequestInit) => Effect.promise(() => realFetch(url + path, init))
+  return {
+    url,
+    request,
+    machine: Context.get(context, Shop),
+    logIn: (token: string) =>
+      request("/session", { method: "PUT", headers: { authorization: `Bearer ${token}` } }),
+    post: (name: string, headers: Record<string, string>) =>
+      request(`/shop/${name}`, {
+        method: "POST",
+        headers: { "content-type": "application/json", ...headers },
+        body: JSON.stringify({ seat: "a1" })
+      }).pipe(Effect.map(({ status }) => status))
+  }
+})
+
+// First, because jose then keeps the keys.
+it.live("an outage of the provider is an error of the server, not a logout", () =>
+  Effect.gen(function* () {
+    const { post } = yield* start
+    vi.stubGlobal("fetch", () => Promise.resolve(new Response(null, { status: 502 })))
+    assert.equal(yield* post("Hold", { cookie: `__Host-token=${tokens.ann}` }), 500)
+  })
+)
+
+it.live("an invalid token neither logs in nor works as a cookie", () =>
+  Effect.gen(function* () {
+    const { logIn, post } = yield* start
+    for (const [name, token] of Object.entries(badTokens)) {
+      assert.equal((yield* logIn(token)).status, 401, name)
+      assert.equal(yield* post("Hold", { cookie: `__Host-token=${token}` }), 401, name)
+    }
+  })
+)
+
+it.live("customers see and release only their own seats, until they log out", () =>
+  Effect.gen(function* () {
+    const { logIn, post, request } = yield* start
+    const login = yield* logIn(tokens.ann)
+    assert.includeMembers(login.headers.get("set-cookie")!.split("; "), ["HttpOnly", "Secure", "Path=/"])
+    const ann = { cookie: readCookie(login) }
+    const bob = { cookie: readCookie(yield* logIn(tokens.bob)) }
+    const key = { "idempotency-key": "first" }
+    assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
+    assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
+    assert.equal(yield* post("Hold", { ...bob, ...key }), 409)
+    const seats = yield* request("/shop/MySeats", { headers: bob })
+    assert.equal(yield* Effect.promise(() => seats.text()), "[]")
+    assert.equal(yield* post("Ban", bob), 404)
+    assert.equal(yield* post("Release", bob), 403)
+    assert.equal(yield* post("Release", { ...ann, origin: "https://evil.example" }), 403)
+    assert.equal(yield* post("Release", ann), 204)
+    const logout = yield* request("/session", { method: "DELETE" })
+    assert.equal(yield* post("Hold", { cookie: readCookie(logout) }), 401)
+  })
+)
+
+it.live(
+  "routes of one's own call as the web user, also in a streamed body, and leave other routes alone",
+  () =>
+    Effect.gen(function* () {
+      const { logIn, machine } = yield* start
+      const Operator = HttpRouter.add(
+        "GET",
+        "/operator",
+        Effect.map(Caller.Current, (caller) => HttpServerResponse.text(`${caller?.kind}`))
+      )
+      const context = yield* HttpRouter.serve(Layer.mergeAll(Tickets, Streamed, Operator), {
+        disableLogger: true
+      }).pipe(
+        Layer.provideMerge(WebServer.layer({ port: 0, drainDelay: 0 })),
+        Layer.provide(Layer.succeed(Shop, machine)),
+        Layer.build
+      )
+      const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
+      const get = (path: string, headers: Record<string, string>) =>
+        Effect.promise(async () => {
+          const response = await realFetch(url + path, { headers })
+          return response.ok ? response.text() : response.status
+        })
+      const ann = { cookie: readCookie(yield* logIn(tokens.ann)) }
+      yield* Effect.provideService(machine.Hold({ seat: "a1" }), Caller.Current, Caller.web("ann"))
+      assert.equal(yield* get("/tickets.txt", ann), "Tickets of ann: a1")
+      assert.equal(yield* get("/streamed", ann), "a1")
+      assert.equal(yield* get("/operator", ann), "undefined")
+      assert.equal(yield* get("/tickets.txt", {}), 401)
+      assert.equal(yield* get("/tickets.txt", { ...ann, origin: "https://evil.example" }), 403)
+      yield* machine.Ban({ id: "ann" })
+      assert.equal(yield* get("/tickets.txt", ann), 403)
+    })
+)
+
+it.live("a page shows its seat before the reply, and a ban ends its live query", () =>
+  Effect.gen(function* () {
+    const { logIn, machine, url } = yield* start
+    const headers = { cookie: readCookie(yield* logIn(tokens.ann)), origin: "https://tickets.example" }
+    class BrowserSocket extends WebSocket {
+      constructor(address: string) {
+        // Only Node's WebSocket takes headers.
+        super(address.replace("wss://tickets.example", url), { headers } as never)
+      }
+    }
+    vi.stubGlobal("WebSocket", BrowserSocket)
+    const registry = Context.get(yield* Layer.build(AtomRegistry.layer), AtomRegistry.AtomRegistry)
+    registry.mount(mySeats)
+    assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats), [])
+    const reply = registry.get(hold)({ seat: "a1" })
+    assert.deepEqual(AsyncResult.getOrThrow(registry.get(mySeats)), ["a1"])
+    assert.deepEqual(yield* Effect.promise(() => reply), Exit.void)
+    assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats, { suspendOnWaiting: true }), ["a1"])
+    yield* machine.Ban({ id: "ann" })
+    const error = yield* Effect.flip(Stream.runDrain(AtomRegistry.toStreamResult(registry, mySeats)))
+    assert.equal(error.status, 403)
+  })
+)

@@ -1,0 +1,93 @@
+/** The code of docs/guides/machines/timers-and-jobs.md. */
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+
+// guide: machine
+import { StateMachine } from "@effect-raft/core"
+import { Context, Cron, Effect, Layer, Record, Schema } from "effect"
+
+class Signups extends StateMachine.Service<Signups>()("app/Signups", {
+  state: Schema.Record(Schema.String, Schema.Literals(["pending", "confirmed"])),
+  initial: {},
+  jobs: {
+    Welcome: { payload: { email: Schema.String }, maxAttempts: 5, onFailure: "Expire" },
+    Report: {}
+  },
+  crons: { nightly: { cron: Cron.parseUnsafe("30 2 * * *", "Europe/Berlin"), run: "Report" } },
+  commands: {
+    Register: {
+      payload: { email: Schema.String },
+      apply: (users, { email }, meta) => {
+        if (users[email] === "confirmed") return { state: users }
+        meta.schedule("Expire", { email }, { after: "1 day", key: email })
+        return { state: { ...users, [email]: "pending" } }
+      }
+    },
+    Expire: {
+      payload: { email: Schema.String },
+      apply: (users, { email }) => ({ state: Record.remove(users, email) })
+    },
+    Confirm: {
+      payload: { email: Schema.String },
+      apply: (users, { email }, meta) => {
+        if (users[email] !== "pending") return { state: users }
+        meta.cancel(email)
+        meta.schedule("Welcome", { email })
+        return { state: { ...users, [email]: "confirmed" } }
+      }
+    }
+  }
+}) {}
+// guide: end
+
+// guide: jobs
+class Mailer extends Context.Service<
+  Mailer,
+  { readonly send: (to: string, idempotencyKey: string) => Effect.Effect<void, Error> }
+>()("app/Mailer") {}
+
+const Jobs = Signups.layerJobs({
+  Welcome: ({ email }, job) => Mailer.use((mailer) => mailer.send(email, job.id)),
+  Report: (_, job) => Mailer.use((mailer) => mailer.send("team@example.com", job.id))
+})
+// guide: end
+
+// guide: test
+import { assert, it } from "@effect/vitest"
+import { TestClock } from "effect/testing"
+
+it.effect("a signup expires after a day, unless it is confirmed", () => {
+  const sent: Array<string> = []
+  const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => void sent.push(to)) })
+  return Effect.gen(function* () {
+    const signups = yield* Signups
+    yield* signups.Register({ email: "ann@example.com" })
+    yield* signups.Register({ email: "bob@example.com" })
+    yield* signups.Confirm({ email: "ann@example.com" })
+    yield* TestClock.adjust("1 day")
+    assert.deepEqual(yield* signups.state(), { "ann@example.com": "confirmed" })
+    assert.deepEqual(sent, ["ann@example.com", "team@example.com"])
+  }).pipe(Effect.provide(Jobs.pipe(Layer.provide(mailer), Layer.provideMerge(Signups.layerMemory))))
+})
+// guide: end
+
+it.effect("a signup whose mail keeps failing is removed", () => {
+  const mailer = Layer.succeed(Mailer, { send: () => Effect.die("no such mailbox") })
+  return Effect.gen(function* () {
+    const signups = yield* Signups
+    yield* signups.Register({ email: "ann@example.com" })
+    yield* signups.Confirm({ email: "ann@example.com" })
+    yield* TestClock.adjust("1 minute")
+    assert.deepEqual(yield* signups.state(), {})
+  }).pipe(Effect.provide(Jobs.pipe(Layer.provide(mailer), Layer.provideMerge(Signups.layerMemory))))
+})
+
+it.effect("the same layer runs in the nodes of a test cluster", () =>
+  Effect.gen(function* () {
+    const sent: Array<string> = []
+    const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => void sent.push(to)) })
+    const cluster = yield* RaftTest.make(Signups, { app: Layer.provide(Jobs, mailer) })
+    yield* cluster.client(Signups).Register({ email: "ann@example.com" })
+    yield* cluster.client(Signups).Confirm({ email: "ann@example.com" })
+    yield* cluster.until("the mail is sent", () => sent.length > 0)
+  })
+)

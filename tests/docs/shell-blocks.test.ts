@@ -1,0 +1,64 @@
+/**
+ * Each shell block in the documentation is run by a test (see Shell.ts), or is marked with `<!-- not run: REASON -->`. Marked
+ * blocks use only commands, flags and scripts that exist.
+ */
+import { globSync, readFileSync } from "node:fs"
+import { resolve, sep } from "node:path"
+import * as NodeServices from "@effect/platform-node/NodeServices"
+import { expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Command from "effect/cli/Command"
+import * as Cli from "@effect-raft/cli/Cli"
+import { blocksOf, linesOf, root } from "../support/ShellBlocks.ts"
+
+const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
+const find = (...patterns: ReadonlyArray<string>) =>
+  globSync(patterns, { cwd: root, exclude: ["**/node_modules", "**/dist"] })
+    .map((file) => file.replaceAll(sep, "/"))
+    .toSorted()
+
+const pages = find(
+  "*.md",
+  "{docs,deploy,tests}/**/*.md",
+  "{apps,packages,tools}/*/*.md",
+  "tools/scripted/scripts/*.md"
+)
+
+it("a page with a block that is not marked is run by a test", () => {
+  const tests = find("tests/**/*.{process,smoke,e2e,faults,clients}.test.ts").map(textOf).join()
+  const unmarked = pages.filter((page) => blocksOf(page).some(({ isMarked }) => !isMarked))
+  expect(unmarked).toContain("packages/node/README.md")
+  expect(unmarked.filter((page) => !tests.includes(`Shell.page("${page}")`))).toEqual([])
+})
+
+const markedLines = pages
+  .flatMap(blocksOf)
+  .flatMap(({ code, isMarked }) => (isMarked ? linesOf(code) : []))
+  .map((line) => line.replaceAll("\\\n", " ").replace(/ +# .*/, ""))
+
+it("marked blocks name only scripts of package.json", () => {
+  const { scripts } = JSON.parse(textOf("package.json")) as { scripts: object }
+  const named = markedLines.flatMap((line) => /\bpnpm(?:@\d+)? (?:run )?(?!exec)(\S+)/.exec(line)?.[1] ?? [])
+  expect(named).toContain("demo")
+  expect(named.filter((script) => !Object.hasOwn(scripts, script))).toEqual([])
+})
+
+/** `effect-raft` is also the name of an image, a user and a StatefulSet, and `raft` is a function in the guide to Kubernetes. */
+const call =
+  /(?:^ *|^pnpm |(?:--|n1|:ro) +)(?:effect-)?raft ([a-z].*)|(?:^pnpm|src\/main\.ts) ((?:sim|chaos)\b.*)/
+
+it.effect("the command accepts the arguments in marked blocks", () =>
+  Effect.gen(function* () {
+    const withoutHandlers = Command.make("effect-raft").pipe(
+      Command.withSubcommands(yield* Cli.load([])),
+      Command.provideEffectDiscard(Effect.fail("accepted"))
+    )
+    const calls = markedLines.flatMap((line) => call.exec(line)?.slice(1).join("") ?? [])
+    expect(calls.length).toBeGreaterThan(15)
+    for (const line of calls) {
+      const args = line.replaceAll("$POD", "effect-raft-0").replace(/\$now/i, `${Date.now()}000`).split(/ +/)
+      const result = yield* Effect.flip(Command.runWith(withoutHandlers, { version: "" })(args))
+      expect(result, line).toBe("accepted")
+    }
+  }).pipe(Effect.provide(NodeServices.layer))
+)

@@ -1,0 +1,34 @@
+/** The template of `init`, with the workspace's packages. `packed.e2e.test.ts` installs it from a registry, and opens its page. */
+import * as NodeFs from "node:fs"
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Patient from "../../tools/vitest/Patient.ts"
+import * as Command from "../support/Command.ts"
+import * as Http from "../support/Http.ts"
+import * as Shell from "../support/Shell.ts"
+import { root } from "../support/ShellBlocks.ts"
+
+Command.scenario("the template builds, and its three nodes serve the page and hold a seat only once", () =>
+  Effect.gen(function* () {
+    const { address, directory, paste, withFreePorts } = yield* Shell.open([], [`${root}/node_modules/.bin`])
+    NodeFs.cpSync(`${root}/examples/shop`, directory, { recursive: true })
+    yield* paste("NODE_ENV=production npm run build")
+
+    const place = ["--directory", `${directory}/data`, "--base-port", withFreePorts("7000")]
+    const program = ["--program", `${directory}/bundle/main.mjs`]
+    const up = yield* Command.start(["up", ...program, ...place, ...Patient.flagsFor(3)])
+    const [first, second] = [`http://${address(301)}`, `http://${address(302)}`]
+    for (const url of [first, second]) {
+      yield* Http.awaitListening(`${url}/readyz`)
+      yield* Http.awaitReady(url)
+    }
+
+    const script = /<script type="module" [^>]*src="([^"]+)"/.exec((yield* Http.request("GET", first)).text)
+    expect((yield* Http.request("GET", `${first}${script?.[1]}`)).status).toBe(200)
+    expect(yield* (yield* Http.logInToShop(first))("A1")).toBe("204 ")
+    expect(yield* (yield* Http.logInToShop(second))("A1")).toMatch(/^4\d\d .*SeatTaken/)
+
+    up.kill("SIGINT")
+    expect(yield* up.ended).toBe(0)
+  })
+)

@@ -1,0 +1,51 @@
+import type { ScheduledItem } from "@effect-raft/core/RaftNode"
+import { expect } from "@effect/vitest"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Command from "../support/Command.ts"
+import * as Examples from "../support/Examples.ts"
+import * as Http from "../support/Http.ts"
+
+const numbers = [1, 2, 3]
+
+Command.scenario("a job that crashes its process is failed and named, and 1,000 good ones succeed", () =>
+  Effect.gen(function* () {
+    const { address, start, untilReady, url } = yield* Examples.install(["tests/faults/poison/node.ts"])
+    const members = Object.fromEntries(numbers.map((n) => [`n${n}`, address(n)]))
+    const processes: Array<Command.Running> = []
+    const runNode = Effect.fnUntraced(function* (n: number) {
+      const options = {
+        nodeId: `n${n}`,
+        members,
+        directory: `n${n}`,
+        http: address(100 + n)
+      }
+      const running = yield* start("node.ts", JSON.stringify(options))
+      processes.push(running)
+      yield* running.ended
+    }, Effect.scoped)
+    for (const n of numbers) yield* Effect.forkScoped(Effect.forever(runNode(n)))
+    yield* Effect.forEach(numbers, untilReady)
+
+    const upload = {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: '{"name":"Upload","payload":{}}'
+    }
+    expect((yield* Effect.promise(() => fetch(`${url(1)}/call`, upload))).status).toBe(200)
+    const log = () => processes.map(({ stderr, stdout }) => stdout() + stderr()).join("")
+    yield* Command.until(Effect.sync(() => log().includes("is failed after")))
+    yield* Effect.forEach(numbers, untilReady)
+
+    const [item] = yield* Http.request("GET", `${url(1)}/schedule`).pipe(
+      Effect.map(({ text }) => (JSON.parse(text) as { items?: ReadonlyArray<ScheduledItem> }).items ?? []),
+      Effect.delay("100 millis"),
+      Effect.repeat({ until: (items) => items.length === 1 && items[0]!.state === "Failed" })
+    )
+    expect(item!.key).toBe("500")
+    expect(log()).toContain(`the job Shrink (${item!.id}) is failed after attempt 3`)
+    const metrics = yield* Effect.forEach(numbers, (n) => Http.request("GET", `${url(n)}/metrics`))
+    expect(metrics.map(({ text }) => text).join("\n")).toMatch(/^raft_failed_items\{.*\} 1$/m)
+    yield* Console.log(`crashes: ${processes.length - numbers.length}`)
+  })
+)

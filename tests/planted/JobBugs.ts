@@ -1,0 +1,55 @@
+/** Bugs in the attempts of jobs. */
+import type { Bug } from "./Bug.ts"
+
+const claim =
+  "a job is repeated until it succeeds or has used its attempts, and then runs its onFailure (the module StateMachine)"
+
+export const jobBugs: ReadonlyArray<Bug> = [
+  {
+    name: "a job is dropped after a failed attempt",
+    seed: 3,
+    claim,
+    file: "machines/schedule/ScheduleRules.ts",
+    find: "table.put({ ...endAttempt(item, entry), dueMillis: meta.timestampMillis + entry.backoffMillis })",
+    replace: "table.remove(item)",
+    machine: "Agenda"
+  },
+  {
+    name: "a failed job does not run its onFailure",
+    claim,
+    file: "machines/schedule/ScheduleRules.ts",
+    find: "if (entry.onFailure !== undefined) table.put(makeTimer(entry.onFailure, meta))",
+    replace: "",
+    machine: "Agenda"
+  },
+  {
+    name: "an attempt during which the leader crashes is not counted",
+    claim,
+    file: "machines/schedule/ScheduleRules.ts",
+    find: "...countCrash(item, meta.term), startedTerm",
+    replace: "...item, startedTerm",
+    unseen: "no simulated job crashes its node",
+    test: "core/test/machines/schedule/crashes",
+    title: "a job that crashes every leader"
+  },
+  {
+    name: "a leader that was only cut off counts as crashed",
+    claim,
+    file: "machines/schedule/ScheduleRules.ts",
+    find: "crashes >= item.crashes) return false",
+    replace: "crashes >= 0) return false",
+    unseen: "no simulated job outlasts four elections",
+    test: "core/test/machines/schedule/crashes",
+    title: "a late report takes back"
+  },
+  {
+    name: "a late report of a failure counts after an operator's retry",
+    claim,
+    file: "machines/schedule/ScheduleRules.ts",
+    find: "item.dueMillis === dueMillis &&",
+    replace: "item.dueMillis >= dueMillis &&",
+    unseen: "no simulated operator retries a job",
+    test: "core/test/machines/schedule/crashes",
+    title: "reported after an operator's retry"
+  }
+]

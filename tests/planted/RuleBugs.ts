@@ -1,0 +1,326 @@
+/**
+ * Bugs in the rules: what a reader of the paper may get wrong, each in one line of `consensus/`.
+ */
+import * as Aims from "./Aims.ts"
+import type { Bug } from "./Bug.ts"
+
+export const ruleBugs: ReadonlyArray<Bug> = [
+  // --- terms and votes ----------------------------------------------------------------------------
+  {
+    name: "two votes in a term",
+    seed: 3,
+    claim: "each server votes for at most one candidate in a term (paper, 5.2)",
+    file: "raft/consensus/Election.ts",
+    find: "    (state.votedFor === null || state.votedFor === from) &&\n",
+    replace: ""
+  },
+  {
+    name: "a restarted node has forgotten its vote",
+    claim: "votedFor is persistent state (paper, figure 2)",
+    file: "raft/consensus/NodeState.ts",
+    find: "votedFor: options.hardState.votedFor,",
+    replace: "votedFor: null,"
+  },
+  {
+    name: "a write says that all before it is committed",
+    seed: 29,
+    claim: "an entry is committed once a majority has it (paper, 5.3)",
+    file: "raft/consensus/StableStorage.ts",
+    find: "committed: state.commitIndex,",
+    replace: "committed: kept.lastIndex,"
+  },
+  {
+    name: "a restarted node takes its whole log for committed",
+    seed: 24,
+    claim: "an entry is committed once a majority has it (paper, 5.3)",
+    file: "raft/consensus/NodeState.ts",
+    find: "LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed)",
+    replace: "log.lastIndex"
+  },
+  {
+    name: "stepping down within a term forgets the vote",
+    claim: "each server votes for at most one candidate in a term (paper, 5.2)",
+    file: "raft/consensus/Election.ts",
+    find: "options.term > state.currentTerm ? null : state.votedFor",
+    replace: "null"
+  },
+  {
+    name: "the term is not written with the vote",
+    claim: "currentTerm is persistent state (paper, figure 2)",
+    file: "raft/consensus/StableStorage.ts",
+    find: "hardState: { currentTerm, votedFor },",
+    replace: "hardState: { currentTerm: votedFor === null ? currentTerm : state.currentTerm, votedFor },"
+  },
+  {
+    name: "a vote is told before it is on disk",
+    claim: "servers update stable storage before they respond (paper, figure 2)",
+    file: "raft/consensus/Election.ts",
+    find: 'StableStorage.sendWhenTermAndVoteAreDurable(\n    voted,\n    from,\n    { _tag: "RequestVoteReply", term: voted.currentTerm, granted },\n    context.emit\n  )',
+    replace:
+      'context.emit({ _tag: "SendNow", to: from, message: { _tag: "RequestVoteReply", term: voted.currentTerm, granted } })'
+  },
+  {
+    name: "a candidate asks for votes before its own is on disk",
+    claim: "a candidate votes for itself, and a vote is persistent (paper, 5.2 and figure 2)",
+    file: "raft/consensus/Election.ts",
+    find: 'role._tag === "Candidate" && role.votes.has(state.self) && !role.votes.has(peer)',
+    replace: 'role._tag === "Candidate" && !role.votes.has(peer)'
+  },
+  {
+    name: "a vote for a shorter log",
+    seed: 4,
+    claim: "of two logs that end in the same term the longer is more up-to-date (paper, 5.4.1)",
+    file: "raft/consensus/RaftLog.ts",
+    find: "(other.lastLogTerm === log.lastTerm && other.lastLogIndex >= log.lastIndex)",
+    replace: "other.lastLogTerm === log.lastTerm"
+  },
+  {
+    name: "a vote for a longer log of an older term",
+    seed: 740,
+    claim: "the log with the later last term is more up-to-date (paper, 5.4.1)",
+    file: "raft/consensus/RaftLog.ts",
+    find: "other.lastLogTerm > log.lastTerm ||",
+    replace: "other.lastLogTerm > log.lastTerm || other.lastLogIndex > log.lastIndex ||",
+    // An isolated leader gathers entries that are never committed, and its log is then the longest.
+    aim: Aims.all(Aims.unnoticed, Aims.busy)
+  },
+  {
+    name: "pre-votes are kept as votes",
+    claim: "a pre-vote is not a vote (thesis, 9.6)",
+    file: "raft/consensus/Election.ts",
+    find: "votes: new Map(),",
+    replace:
+      'votes: new Map(state.role._tag === "PreCandidate" ? [...state.role.votes].filter(([id]) => id !== state.self) : []),'
+  },
+  {
+    name: "a late pre-vote is counted as a vote",
+    seed: 5,
+    claim: "a pre-vote is not a vote (thesis, 9.6)",
+    file: "raft/consensus/Election.ts",
+    find: 'if (role._tag !== "PreCandidate" || message.requestedTerm',
+    replace:
+      'if (role._tag === "Candidate") return countVote(state, from, message.granted, context)\n' +
+      '  if (role._tag !== "PreCandidate" || message.requestedTerm'
+  },
+  {
+    name: "a stale reply is believed after a term change",
+    seed: 39,
+    claim: "a reply is compared with the term in which it was asked for (paper, 5.1)",
+    file: "raft/consensus/Transition.ts",
+    find: "    rejectStale(state, from, message, context.emit)\n    return undefined",
+    replace:
+      "    rejectStale(state, from, message, context.emit)\n" +
+      '    return message._tag === "RequestVoteReply" || message._tag === "AppendEntriesAccepted" ? state : undefined'
+  },
+  {
+    name: "a deposed leader is obeyed",
+    seed: 69,
+    claim: "a request with a stale term number is rejected (paper, 5.1)",
+    file: "raft/consensus/Transition.ts",
+    find: "  if (message.term < state.currentTerm) {",
+    replace:
+      '  if (message._tag === "AppendEntries" && message.term < state.currentTerm && state.role._tag !== "Leader") return state\n' +
+      "  if (message.term < state.currentTerm) {"
+  },
+  {
+    name: "half of an even cluster is a majority",
+    claim: "two majorities overlap (paper, 5.2 and 5.4.3)",
+    file: "raft/consensus/Quorum.ts",
+    find: "Math.floor(size / 2) + 1",
+    replace: "Math.ceil(size / 2)"
+  },
+
+  // --- the log ------------------------------------------------------------------------------------
+  {
+    name: "entries are acknowledged before they are on disk",
+    claim: "servers update stable storage before they respond (paper, figure 2)",
+    file: "raft/consensus/LogMatching.ts",
+    find: "StableStorage.sendAfter(state, state.durability.lastTicket, to, accepted(verifiedIndex), emit)",
+    replace: 'emit({ _tag: "SendNow", to, message: accepted(verifiedIndex) })'
+  },
+  {
+    name: "a leader counts itself before its own disk has the entry",
+    seed: 6,
+    claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
+    file: "raft/consensus/Quorum.ts",
+    find: "voter === state.self ? state.durability.durableIndex",
+    replace: "voter === state.self ? state.log.lastIndex"
+  },
+  {
+    name: "a stale append cuts the log",
+    seed: 4,
+    claim: "only entries that conflict are removed (paper, 5.3 and figure 2)",
+    file: "raft/consensus/LogMatching.ts",
+    find: "if (firstNew === undefined) return state",
+    replace:
+      "const end = blocks.length === 0 ? state.log.lastIndex : LogEntry.lastIndex(blocks[blocks.length - 1]!)\n" +
+      "  if (firstNew === undefined && end < state.log.lastIndex) return StableStorage.appendBlocks(state, [], LogIndex.plus(end, 1), emit)\n" +
+      "  if (firstNew === undefined) return state"
+  },
+  {
+    name: "the term of the previous entry is not looked at",
+    seed: 24,
+    claim: "the consistency check compares index and term (paper, 5.3)",
+    file: "raft/consensus/LogMatching.ts",
+    find: "if (term === message.prevLogTerm) return undefined",
+    replace: "if (term !== undefined) return undefined"
+  },
+  {
+    name: "a conflicting entry is not removed",
+    seed: 16,
+    claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
+    file: "raft/consensus/LogMatching.ts",
+    find: "firstNew <= state.log.lastIndex ? firstNew : undefined",
+    replace: "undefined"
+  },
+  {
+    name: "what a truncation took away still counts as durable",
+    seed: 18,
+    claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
+    file: "raft/consensus/StableStorage.ts",
+    find: "LogIndex.min(state.durability.durableIndex, LogIndex.plus(truncateFrom, -1))",
+    replace: "state.durability.durableIndex"
+  },
+  {
+    name: "a write that was overtaken by a truncation counts",
+    claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
+    file: "raft/consensus/StableStorage.ts",
+    find: "event.ticket >= durability.truncationTicket",
+    replace: "true",
+    aim: Aims.all(Aims.usurped, Aims.busy, Aims.slowDisks),
+    seed: 111
+  },
+
+  // --- commitment ---------------------------------------------------------------------------------
+  {
+    name: "an entry of an old term is committed by counting",
+    seed: 4,
+    claim: "only entries of the leader's own term are committed by counting (paper, 5.4.2 and figure 8)",
+    file: "raft/consensus/Quorum.ts",
+    find: " || RaftLog.termAt(state.log, held) !== state.currentTerm",
+    replace: ""
+  },
+  {
+    name: "a commit index is believed beyond what was verified",
+    seed: 52,
+    claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
+    file: "raft/consensus/Quorum.ts",
+    find: "LogIndex.min(leaderCommit, verifiedIndex)",
+    replace: "LogIndex.min(leaderCommit, state.log.lastIndex)"
+  },
+  {
+    name: "a notice of the commit index is believed beyond what was verified",
+    test: "core/test/raft/consensus/log-matching",
+    claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
+    file: "raft/consensus/LogMatching.ts",
+    find: "Quorum.followLeaderCommit(following, message.leaderCommit, following.role.verifiedIndex)",
+    replace: "Quorum.followLeaderCommit(following, message.leaderCommit, following.log.lastIndex)",
+    unseen: "notices are sent to peers that have acknowledged everything"
+  },
+  {
+    name: "a new leader assumes that all peers have its log",
+    seed: 2,
+    claim: "matchIndex is initialized to 0 (paper, figure 2)",
+    file: "raft/consensus/Progress.ts",
+    find: "matchIndex: LogIndex.zero,\n  nextIndex: options.nextIndex,",
+    replace: "matchIndex: LogIndex.plus(options.nextIndex, -1),\n  nextIndex: options.nextIndex,"
+  },
+  {
+    name: "a leader that is refused does not back off",
+    seed: 2,
+    claim: "after a rejection the leader decrements nextIndex and retries (paper, 5.3)",
+    file: "raft/consensus/Progress.ts",
+    find: "nextIndex: LogIndex.max(nextIndex, LogIndex.plus(progress.matchIndex, 1)),",
+    replace: "nextIndex: progress.nextIndex,"
+  },
+  {
+    name: "a new leader appends no no-op",
+    seed: 2,
+    claim: "each leader commits a blank no-op entry at the start of its term (paper, 8)",
+    file: "raft/consensus/Replication.ts",
+    find: 'return appendToLog(leading, [{ kind: "NoOp", payload: new Uint8Array(0) }], context)',
+    replace: "return leading"
+  },
+  {
+    name: "time in the log goes back with the leader's clock",
+    seed: 23,
+    claim: "the timestamps of entries never decrease (docs/ARCHITECTURE.md)",
+    file: "raft/consensus/Timestamps.ts",
+    find: "RaftLog.lastTimestampMillis(state.log),",
+    replace: "0,"
+  },
+
+  // --- reads --------------------------------------------------------------------------------------
+  {
+    name: "a leader reads without asking a quorum",
+    seed: 7,
+    claim: "a leader exchanges heartbeats with a majority before it answers a read (paper, 8)",
+    file: "raft/consensus/ReadIndex.ts",
+    find: "read.round !== undefined && read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
+    replace: "read.round !== undefined",
+    aim: Aims.all(Aims.unnoticed, Aims.busy)
+  },
+  {
+    name: "a read is confirmed by an older round",
+    seed: 24,
+    claim: "the round of heartbeats begins after the read has come (thesis, 6.4)",
+    file: "raft/consensus/ReadIndex.ts",
+    find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
+    replace: "read.round - 1 <= roundConfirmedByQuorum(state, role, askerOf(read))",
+    aim: Aims.all(Aims.frozen, Aims.busy)
+  },
+  {
+    name: "a follower's read request confirms the reads of others",
+    seed: 24,
+    claim:
+      "a question was sent after its own reads had come, but maybe before others (docs/decisions/linearizable-reads.md)",
+    file: "raft/consensus/ReadIndex.ts",
+    find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
+    replace:
+      "read.round <= roundConfirmedByQuorum(state, role, role.reads.map(askerOf).find((asker) => asker !== undefined))",
+    aim: Aims.all(Aims.frozen, Aims.busy)
+  },
+  {
+    name: "a new leader reads before its first commit",
+    seed: 134,
+    claim: "a leader must know which entries are committed, at the start of its term it may not (paper, 8)",
+    file: "raft/consensus/ReadIndex.ts",
+    find: "state.commitIndex < role.termStartIndex || ",
+    replace: ""
+  },
+  {
+    name: "the refusal of an old term's append answers a round of that term",
+    test: "core/test/raft/consensus/read-index",
+    claim: "a leader must check whether it has been deposed before it answers a read (paper, 8)",
+    file: "raft/consensus/Transition.ts",
+    find: '    case "AppendEntries":\n    case "InstallSnapshot":\n      return StableStorage.sendWhenTermAndVoteAreDurable(',
+    replace:
+      '    case "AppendEntries":\n' +
+      '      if (message._tag === "AppendEntries") {\n' +
+      "        const conflict = { conflictTerm: message.prevLogTerm, conflictIndex: message.prevLogIndex }\n" +
+      "        const { prevLogIndex, round } = message\n" +
+      '        return StableStorage.sendWhenTermAndVoteAreDurable(state, from, { _tag: "AppendEntriesRejected", term: state.currentTerm, prevLogIndex, round, ...conflict }, emit)\n' +
+      "      }\n" +
+      '    case "InstallSnapshot":\n      return StableStorage.sendWhenTermAndVoteAreDurable(',
+    unseen: "a leader drops answers to rounds that it has not asked"
+  },
+  {
+    name: "a follower reads its own state without asking the leader",
+    seed: 7,
+    claim: "read-only operations return no stale data (paper, 8)",
+    file: "raft/consensus/ReadIndex.ts",
+    find: "  const request: ReadRequest = { requestId",
+    replace:
+      '  if (role.leader !== null) {\n    context.emit({ _tag: "ReadsConfirmed", readIds, readIndex: state.commitIndex })\n    return state\n  }\n' +
+      "  const request: ReadRequest = { requestId"
+  },
+  {
+    name: "reads are forgotten when the leader steps down",
+    test: "core/test/raft/consensus/read-index",
+    claim: "every call ends (AGENTS.md, rules)",
+    file: "raft/consensus/ReadIndex.ts",
+    find: 'if (readIds.length > 0) emit({ _tag: "ReadsRefused", readIds })',
+    replace: "",
+    unseen: "a read that is forgotten ends with its timeout, as others do"
+  }
+]

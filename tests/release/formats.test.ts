@@ -1,0 +1,279 @@
+/**
+ * What earlier releases have written and sent is still understood. `releases/record.ts` has made these files, one directory for each
+ * release. docs/compatibility.md says what is promised.
+ */
+import * as fs from "node:fs"
+import * as path from "node:path"
+import { NewerBackup } from "@effect-raft/core/internal/machines/backup/BackupFormat"
+import { BinaryTooOld } from "@effect-raft/core/RaftError"
+import { UnsupportedFormat } from "@effect-raft/core/RaftStorage"
+import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
+import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as CopyFormat from "@effect-raft/sqlite/internal/files/CopyFormat"
+import { addChecksum } from "@effect-raft/storage-file/internal/fs/StoreDirectory"
+import * as Preamble from "@effect-raft/transport-tcp/internal/frames/Preamble"
+import { assert, describe, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Queue from "effect/Queue"
+import { scenario as liveScenario, temporaryDirectory } from "../support/Command.ts"
+import * as InProcess from "../support/InProcess.ts"
+import * as ClientFormats from "./formats/ClientFormats.ts"
+import * as LargeState from "./formats/LargeState.ts"
+import { machines, type Recording } from "./formats/Machines.ts"
+import * as PeerFormats from "./formats/PeerFormats.ts"
+import type { Format, Recorded } from "./formats/Recorded.ts"
+import { startingAt } from "./formats/RecordingClock.ts"
+import * as App from "./formats/Shop.ts"
+import * as ShopRecording from "./formats/ShopRecording.ts"
+import * as Store from "./formats/Store.ts"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as KvCalls from "./formats/KvCalls.ts"
+
+const releases = path.join(import.meta.dirname, "formats")
+const versions = fs.readdirSync(releases).filter((name) => /^\d/.test(name))
+
+const protocols: ReadonlyArray<readonly [file: string, formats: Readonly<Record<string, Format>>]> = [
+  ["peers.json", PeerFormats.formats],
+  ["clients.json", ClientFormats.formats]
+]
+
+/** Every release records at the same time of the same day, and a test begins a minute later. */
+const scenario: typeof liveScenario = (name, test) =>
+  liveScenario(name, () => test().pipe(startingAt("2026-03-01T01:31:00Z")))
+
+const copyToTemporary = Effect.fnUntraced(function* (recorded: string) {
+  const directory = path.join(yield* temporaryDirectory, "copy")
+  fs.cpSync(recorded, directory, { recursive: true })
+  return directory
+})
+
+/** Returns a new data directory. */
+const restore = Effect.fnUntraced(function* (backup: string, { address, id }: typeof Store.member) {
+  const directory = path.join(yield* temporaryDirectory, id)
+  const flags = ["--directory", directory, "--node-id", id, "--member", `${id}=${address}`]
+  const restored = yield* InProcess.run(["restore", backup, ...flags])
+  expect([restored.code, restored.errorLines]).toEqual([0, []])
+  return directory
+})
+
+const exportShop = (archive: string, backup: string, at: number | "latest") =>
+  InProcess.run(["archive", "export", `file:${archive}`, backup, "--at", `${at}`, "--module", App.modulePath])
+
+/** Starts a node, repeats the calls with keys, and retries the failed jobs. */
+const checkShop = (directory: string, { contents, replies }: ShopRecording.Expected) =>
+  Effect.gen(function* () {
+    for (const [block, first] of Object.entries(replies))
+      expect(yield* App.callWithKeys(block)).toEqual(first)
+    expect(yield* App.contents).toMatchObject(contents)
+
+    const payments = yield* Queue.unbounded<{ id: string; orderId: number }>()
+    yield* Layer.build(
+      App.Shop.layerJobs({
+        Pay: ({ orderId }, { id }) => Queue.offer(payments, { id, orderId }),
+        Mail: () => Effect.void
+      })
+    )
+    const failed = contents.scheduled.filter(({ state }) => state === "Failed")
+    for (const [at, { orderId }] of Object.values(replies).entries()) {
+      const { id } = failed[at]!
+      expect(yield* RaftNode.use((node) => node.retryScheduled(id))).toBe(true)
+      expect(yield* Queue.take(payments)).toEqual({ id, orderId })
+    }
+  }).pipe(Effect.scoped, Effect.provide(App.layer(directory)))
+
+it("releases/KvCalls.ts has each command of the store", () => {
+  const recorded = new Set<string>(KvCalls.commands.map(({ _tag }) => _tag))
+  expect(
+    Object.keys(KvMachine.internals.machine.definition.commands).filter((tag) => !recorded.has(tag))
+  ).toEqual([])
+})
+
+for (const version of versions) {
+  const file = (name: string) => path.join(releases, version, name)
+  const read = (name: string): unknown => JSON.parse(fs.readFileSync(file(name), "utf8"))
+
+  describe(`release ${version}`, () => {
+    for (const [name, formats] of protocols)
+      it(`each message in ${name} has the same value, and the same bytes when it is sent again`, () => {
+        for (const [kind, recorded] of Object.entries(read(name) as Record<string, Recorded>))
+          expect({ kind, ...formats[kind]!.reencode(recorded) }).toEqual({ kind, ...recorded })
+      })
+
+    for (const [name, { queries, ...applied }] of Object.entries(
+      read("machines.json") as Record<string, Recording>
+    )) {
+      it(`the commands of the state machine "${name}" give the same replies and the same state`, () => {
+        expect(machines[name]!.apply(applied)).toEqual(applied)
+      })
+
+      it(`a snapshot of the state machine "${name}" is restored, and its clients get the same answers`, () => {
+        expect(machines[name]!.ask({ queries, ...applied })).toEqual({ queries })
+      })
+    }
+
+    const http = read("http.json") as Record<string, Store.Answer>
+
+    scenario("a node starts on the data directory, and has its keys, leases, sessions and schedule", () =>
+      Effect.gen(function* () {
+        const directory = yield* copyToTemporary(file("data"))
+        yield* Effect.gen(function* () {
+          expect(yield* Store.answersTo(Object.keys(http))).toMatchObject(http)
+          expect(yield* Store.reminders).toEqual(read("reminders.json"))
+          const { applied, session } = read("session.json") as Store.Once
+          const repeated = yield* Store.sendOnce({
+            index: LogIndex.make(session.index),
+            term: Term.make(session.term)
+          })
+          expect(repeated).toEqual(applied)
+        }).pipe(Effect.provide(Store.layer(directory)))
+      })
+    )
+
+    scenario("a backup is restored with all machines", () =>
+      Effect.gen(function* () {
+        const directory = yield* restore(file("all.backup"), Store.member)
+        const [answers, reminders] = yield* Effect.provide(
+          Effect.all([Store.answersTo(["/kv?prefix="]), Store.reminders]),
+          Store.layer(directory)
+        )
+        expect(reminders).toEqual(read("reminders.json"))
+        expect(answers).toMatchObject({ "/kv?prefix=": http["/kv?prefix="] })
+      })
+    )
+
+    it("a large state is decoded from its frames, and has the same digest", () => {
+      const state = LargeState.decode(fs.readFileSync(file("large-state.gz")))
+      expect(LargeState.isEqual(state, LargeState.state)).toBe(true)
+      expect({ digest: LargeState.computeDigest(state) }).toEqual(read("large-state.json"))
+    })
+
+    const shop = read("shop/expected.json") as ShopRecording.Expected
+
+    // The node itself compares the venue with its digest in store.identity.
+    scenario("the shop starts on its cleanly stopped directory, and has its rows, keys and failed jobs", () =>
+      Effect.flatMap(copyToTemporary(file("shop/data")), (directory) => checkShop(directory, shop))
+    )
+
+    // CI runs this file on two versions of Node.
+    scenario(
+      `the shop replays a log with a migration on SQLite ${shop.sqlite}, and leaves it intact on any other`,
+      () =>
+        Effect.gen(function* () {
+          const directory = yield* copyToTemporary(file("shop/data"))
+          const database = path.join(directory, "state.0.db")
+          fs.copyFileSync(file("shop/earlier.db"), database)
+          if (process.versions["sqlite"] === shop.sqlite) return yield* checkShop(directory, shop)
+
+          const { message } = yield* RaftNode.use((node) => node.failure).pipe(
+            Effect.provide(App.layer(directory)),
+            Effect.flip
+          )
+          expect(message).toMatch(new RegExp(`runs migration 2.*with Node.js ${shop.node},`))
+          expect(fs.readFileSync(database).equals(fs.readFileSync(file("shop/earlier.db")))).toBe(true)
+        })
+    )
+
+    scenario("the shop starts a day later, and its timers and its cron run", () =>
+      Effect.gen(function* () {
+        const directory = yield* copyToTemporary(file("shop/data"))
+        const { rows } = yield* App.waitUntil(
+          App.contents,
+          ({ rows }) =>
+            rows.includes("note 'report of 2026-03-02'") && !rows.some((row) => /^seat .2/.test(row))
+        ).pipe(Effect.provide(App.layer(directory)), startingAt("2026-03-02T01:31:00Z"))
+        expect(shop.contents.rows.filter((row) => !rows.includes(row))).toEqual([
+          "seat A2 ann",
+          "seat B2 ann"
+        ])
+      })
+    )
+
+    scenario("the shop's backup has the same digests, and is restored with rows, keys and failed jobs", () =>
+      Effect.gen(function* () {
+        expect(yield* ShopRecording.computeDigests(file("shop/shop.backup"))).toEqual(shop.digests)
+        yield* checkShop(yield* restore(file("shop/shop.backup"), App.member), shop)
+      })
+    )
+
+    scenario(
+      "the shop's archive is replayed to the digests in its segments, and to the state of the backup",
+      () =>
+        Effect.gen(function* () {
+          const backup = path.join(yield* temporaryDirectory, "exported.backup")
+          const { errorLines, outputLines } = yield* exportShop(file("shop/archive"), backup, shop.index)
+          const hasWarned = errorLines.some((line) =>
+            /the cluster ran migration 2 .* its result could differ/.test(String(line))
+          )
+          expect(hasWarned).toBe(process.versions["sqlite"] !== shop.sqlite)
+          expect(outputLines.join("\n")).toMatch(new RegExp(`last checked index\\D+${shop.index}\\b`))
+          expect(yield* ShopRecording.computeDigests(backup)).toEqual(shop.digests)
+        })
+    )
+  })
+}
+
+describe("a newer format", () => {
+  const refusal = "has format version 2, but this binary reads only version 1. Use "
+
+  scenario("of a data directory is refused, and its database is not opened", () =>
+    Effect.gen(function* () {
+      const directory = yield* copyToTemporary(path.join(releases, "0.1.0/shop/data"))
+      fs.writeFileSync(path.join(directory, "store.identity"), addChecksum('{"formatVersion":2}'))
+      const database = path.join(directory, "state.0.db")
+      fs.writeFileSync(database, "an unknown layout")
+      const { message } = yield* Effect.flip(Layer.build(App.layer(directory)))
+      expect(message).toContain(`store.identity ${refusal}`)
+      expect(fs.readFileSync(database, "utf8")).toBe("an unknown layout")
+    })
+  )
+
+  scenario("of an archive's segments is refused", () =>
+    Effect.gen(function* () {
+      const archive = yield* copyToTemporary(path.join(releases, "0.1.0/shop/archive"))
+      for (const name of fs.globSync("*/segments/*", { cwd: archive })) {
+        const bytes = fs.readFileSync(path.join(archive, name))
+        bytes.writeUInt32LE(2, 8)
+        fs.writeFileSync(path.join(archive, name), bytes)
+      }
+      const { code, errorLines } = yield* exportShop(archive, `${archive}.backup`, "latest")
+      expect([code, errorLines.join()]).toEqual([1, expect.stringContaining(refusal)])
+    })
+  )
+
+  it("of the copy of a database is refused", () => {
+    const header = Buffer.from(CopyFormat.header(0, 0))
+    header.writeUInt32LE(2, 8)
+    expect(() => CopyFormat.unwrap([header])).toThrow(refusal)
+  })
+})
+
+describe("the recorded state machines", () => {
+  it("have each command and query of Effect's cluster", () => {
+    const { commands, queries } = machines["cluster"]!.record()
+    const called = [...commands, ...queries].map(({ value }) => (value as { readonly _tag: string })._tag)
+    expect([...new Set(called)].toSorted()).toEqual(
+      Object.keys({
+        ...ClusterMachine.internals.machine.definition.commands,
+        ...ClusterMachine.internals.machine.definition.queries
+      }).toSorted()
+    )
+  })
+})
+
+describe("docs/compatibility.md", () => {
+  it("has the messages of a binary that meets a newer format", () => {
+    const page = fs.readFileSync(path.join(releases, "../../../docs/compatibility.md"), "utf8")
+    const location = "data/n1/00000001.wal"
+    for (const message of [
+      new UnsupportedFormat({ location, found: 2, supported: 1 }).message,
+      new NewerBackup({ found: 2, supported: 1 }).message,
+      new BinaryTooOld({ machine: "app/Bank", index: LogIndex.make(4711), version: 1, supported: 0 }).message,
+      String(Preamble.checkVersion(2, Preamble.peerProtocol)),
+      String(Preamble.checkVersion(2, Preamble.clientProtocol))
+    ])
+      assert.include(page, message)
+  })
+})

@@ -1,0 +1,364 @@
+/** Users and their permissions on every API of real nodes. */
+import type { RaftError } from "@effect-raft/core/RaftError"
+import * as Dashboard from "@effect-raft/dashboard/Dashboard"
+import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
+import * as Methods from "@effect-raft/etcd/internal/protocol/Methods"
+import * as Json from "@effect-raft/etcd/internal/protocol/Json"
+import { Kv } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
+import { expect } from "@effect/vitest"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Queue from "effect/Queue"
+import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import { writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { scenario, temporaryDirectory, until } from "../support/Command.ts"
+import * as InProcess from "../support/InProcess.ts"
+import * as KvCalls from "../release/formats/KvCalls.ts"
+import * as EtcdRequests from "./roles/EtcdRequests.ts"
+import * as Requests from "./roles/Requests.ts"
+import * as Serving from "../support/Serving.ts"
+
+const bytes = (text: string) => new TextEncoder().encode(text)
+const publicKeys = { key: bytes("public/"), range_end: bytes("public0") }
+
+const portsOf = ({ clientsPort, etcdPort }: Serving.Place) => [
+  ...["--clients", `127.0.0.1:${clientsPort}`],
+  ...["--etcd", `127.0.0.1:${etcdPort}`]
+]
+
+/** Ann may read `public/`. The key `k` is not for her, and has the lease that is returned. */
+const setUp = Effect.fnUntraced(function* ({ call }: EtcdClient.EtcdClient) {
+  yield* Effect.retry(call("Range", publicKeys), Schedule.spaced(50))
+  const { ID: lease } = yield* call("LeaseGrant", { TTL: 3600 })
+  yield* call("Put", { key: bytes("k"), value: bytes("classified"), lease })
+  yield* call("Put", { key: bytes("public/a"), value: bytes("hello") })
+  yield* call("UserAdd", { name: "root", password: "r:t" })
+  yield* call("UserGrantRole", { user: "root", role: "root" })
+  yield* call("UserAdd", { name: "ann", password: "änn" })
+  yield* call("RoleAdd", { name: "public" })
+  yield* call("RoleGrantPermission", { name: "public", perm: publicKeys })
+  yield* call("UserGrantRole", { user: "ann", role: "public" })
+  yield* call("AuthEnable", {})
+  return lease
+})
+
+const native = ({ clientsPort }: Serving.Place, tls?: Files, exactlyOnce = false) =>
+  NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], tls, exactlyOnce })
+
+/** A client of Ann with default options. */
+const logIn = ({ clientsPort }: Serving.Place, password: string) => {
+  const options = { endpoints: [`127.0.0.1:${clientsPort}`], user: { name: "ann", password } }
+  return Effect.map(
+    Layer.build(Layer.provide(Kv.layer, NodeRaft.layerClient(KvMachine, options))),
+    Context.get(Kv)
+  )
+}
+
+/** The routes that answer Ann, who names no permitted key. */
+const openRoutes = [
+  "/status",
+  "/health",
+  "/livez",
+  "/readyz",
+  "/groups",
+  "/metrics",
+  "/reports",
+  "/docs",
+  "/openapi.json"
+]
+
+const tryHttp = Effect.fnUntraced(function* (place: Serving.Place, ann: Files) {
+  const ask = Requests.makeHttp(place.httpPort, ann)
+  const refused = new Set<string>()
+  const questions = yield* Requests.httpQuestions
+  for (const question of questions) {
+    const { method, path } = question
+    const { status, text } = yield* ask(question)
+    expect(text).not.toMatch(/classified|Y2xhc3NpZmllZA/)
+    if (status === 403) refused.add(path.replace(/\?.*/, ""))
+    const mayBeAnswered = openRoutes.includes(path) && /^(GET|HEAD)$/.test(method)
+    // The others did not get as far as the check: wrong method, body or type of body.
+    if (!mayBeAnswered) expect([403, 400, 405, 415], `${method} ${path}: ${text}`).toContain(status)
+  }
+  const paths = new Set(questions.map(({ path }) => path.replace(/\?.*/, "")))
+  expect([...paths].filter((path) => !refused.has(path) && !openRoutes.includes(path))).toEqual([])
+  expect((yield* ask({ method: "GET", path: "/kv?prefix=public/&values=text" })).text).toContain("hello")
+})
+
+/** Every command, query and stream of the machine. */
+const tryMachine = Effect.fnUntraced(function* (lease: bigint) {
+  const machine = yield* KvMachine
+  const methods = machine as unknown as Record<string, (payload: object) => Effect.Effect<unknown, RaftError>>
+  const calls = [...KvCalls.commands, ...KvCalls.queries].map((call) =>
+    "lease" in call ? { ...call, lease } : call
+  )
+  expect(new Set(calls.map(({ _tag }) => _tag))).toEqual(
+    new Set(
+      Object.keys({
+        ...KvMachine.internals.machine.definition.commands,
+        ...KvMachine.internals.machine.definition.queries
+      })
+    )
+  )
+  expect(Object.keys(KvMachine.internals.machine.definition.streams!)).toEqual(["Watch"])
+  const answered: Array<string> = []
+  for (const { _tag, ...payload } of calls) {
+    const error = yield* Effect.match(methods[_tag]!(payload), {
+      onSuccess: () => undefined,
+      onFailure: (error) => error
+    })
+    if (error === undefined) answered.push(_tag)
+    else expect(error.reason, _tag).toMatchObject({ _tag: "AccessDenied", kind: "PermissionDenied" })
+  }
+  expect(answered).toEqual(["Revision", "AuthUser"])
+  const everything = { range: { from: "", to: null }, after: 0, entries: "First", previous: true } as const
+  const { reason } = yield* Effect.flip(Stream.runHead(machine.Watch(() => everything)))
+  expect(reason._tag).toBe("AccessDenied")
+  expect((yield* machine.Get({ key: "public/a" }))?.key).toBe("public/a")
+})
+
+/** Every method, by gRPC and in the JSON gateway. */
+const tryEtcd = Effect.fnUntraced(function* ({ etcdPort }: Serving.Place, ann: Files, lease: bigint) {
+  const etcd = yield* EtcdClient.make({ endpoint: `https://127.0.0.1:${etcdPort}`, tls: ann })
+  const ask = Requests.makeHttp(etcdPort, ann)
+  const requests = EtcdRequests.requests(lease)
+  const refusal = /permission denied|authentication failed/
+  const answered: Array<string> = []
+  for (const name of Methods.names) {
+    const { kind, paths, request: codec } = Methods.any(name)
+    const request = requests[name] as never
+    const response =
+      kind === "Unary"
+        ? etcd.call(name as "Range", request)
+        : Effect.flatMap(
+            Stream.runHead(etcd.stream(name as "Watch", Stream.make(request))),
+            Effect.fromOption
+          )
+    const text = yield* Effect.match(response as Effect.Effect<{ readonly cancel_reason?: string }, Error>, {
+      onSuccess: ({ cancel_reason }) => cancel_reason ?? "",
+      onFailure: ({ message }) => message
+    })
+    if (!refusal.test(text)) answered.push(name)
+    // The response to a watch has no end.
+    else if (name !== "Watch")
+      for (const path of paths) {
+        const body = JSON.stringify(Json.from(codec().descriptor, codec().decode(codec().encode(request))))
+        expect((yield* ask({ method: "POST", path: `/v3/${path}`, body })).text, path).toMatch(refusal)
+      }
+  }
+  expect(answered).toEqual(["MemberList", "Status", "Check", "Watch/health"])
+  expect((yield* etcd.call("Range", publicKeys)).count).toBe(1)
+})
+
+scenario(
+  "a user who may read one prefix reads nothing else and writes nothing, with no route and no RPC",
+  () =>
+    Effect.gen(function* () {
+      const [authority, directory] = [new Authority(), yield* temporaryDirectory]
+      const issue = (name: string, role: string) => authority.issue(directory, { name, role })
+      const place = (yield* Serving.places(1))[0]!
+      const own = issue("n1", "node")
+      const tls = ["--tls-cert", own.certificateFile, "--tls-key", own.keyFile, "--tls-ca", own.authorityFile]
+      yield* InProcess.serve(place, [...portsOf(place), ...tls])
+      // The role of her certificate must not be what stops her.
+      const [ann, root] = [issue("ann", "operator"), issue("root", "operator")]
+      const asRoot = yield* EtcdClient.make({ endpoint: `https://127.0.0.1:${place.etcdPort}`, tls: root })
+      const lease = yield* setUp(asRoot)
+      const state = Effect.all([
+        asRoot.call("Range", { key: bytes("\0"), range_end: bytes("\0"), revision: 0 }),
+        asRoot.call("LeaseLeases", {}),
+        asRoot.call("MemberList", {}),
+        asRoot.call("AuthStatus", {})
+      ])
+      const before = yield* state
+
+      yield* tryHttp(place, ann)
+      yield* tryEtcd(place, ann, lease)
+      yield* Effect.provide(tryMachine(lease), native(place, ann))
+      const inSession = (tls: Files) =>
+        Effect.provide(
+          KvMachine.use(({ Delete }) => Delete({ key: "none" })),
+          native(place, tls, true)
+        )
+      expect((yield* Effect.flip(inSession(ann))).message).toContain("may not write any key")
+      expect(yield* inSession(root)).toBe(false)
+
+      expect(yield* state).toEqual(before)
+    })
+)
+
+const basic = (user: string) => ({ authorization: `Basic ${Buffer.from(user).toString("base64")}` })
+
+const get = (url: string, headers: Record<string, string> = {}) =>
+  Effect.promise((signal) => fetch(url, { headers, signal }))
+
+const statusOf = (url: string, headers?: Record<string, string>) =>
+  Effect.flatMap(get(url, headers), ({ body, status }) =>
+    Effect.as(
+      Effect.promise(async () => body?.cancel()),
+      status
+    )
+  )
+
+/** Opens a response without an end, and returns the effect that waits for its end. */
+const follow = Effect.fnUntraced(function* (url: string, headers?: Record<string, string>) {
+  const response = yield* get(url, headers)
+  expect(response.status, url).toBe(200)
+  return Fiber.join(yield* Effect.forkChild(Effect.promise(() => response.text())))
+})
+
+const gatewayOf = ({ id, url }: Serving.Place) =>
+  Layer.build(
+    Layer.provideMerge(
+      Dashboard.layerGateway({
+        nodes: () => [{ id, url }],
+        stateOf: () => undefined,
+        cut: () => [],
+        cause: (_, authorization) => Effect.fail({ message: `caused by ${authorization}` })
+      }),
+      NodeHttp.layerServer({ listen: "127.0.0.1:0" })
+    )
+  ).pipe(Effect.map((context) => Context.get(context, NodeHttp.Server).url))
+
+scenario("passwords and tokens work on every node, and streams that are open end with their permission", () =>
+  Effect.gen(function* () {
+    const places = yield* Serving.places(2)
+    const [one, other] = places as [Serving.Place, Serving.Place]
+    yield* Effect.forEach(places, (place) => InProcess.serve(place, portsOf(place)), { concurrency: 2 })
+    const etcd = yield* EtcdClient.make({ endpoint: `127.0.0.1:${one.etcdPort}` })
+    const gateway = yield* gatewayOf(one)
+    const nativeKv = Context.get(yield* Layer.build(Layer.provide(Kv.layer, native(other))), Kv)
+    yield* Effect.retry(nativeKv.get("k"), Schedule.spaced(50))
+    const early = yield* logIn(other, "änn")
+    yield* early.get("k")
+    const anonymous = [
+      ...(yield* Effect.forEach([`${one.url}/events`, `${gateway}/events`], (url) => follow(url))),
+      Fiber.join(yield* Effect.forkChild(Effect.flip(Stream.runDrain(nativeKv.watch({ prefix: "" })))))
+    ]
+    yield* setUp(etcd)
+    yield* Effect.all(anonymous)
+    expect((yield* Effect.flip(nativeKv.put("k", bytes("")))).message).toContain("give a user and a password")
+    // It logged in while that had no meaning, and does so again after its first denial.
+    expect((yield* Effect.flip(early.get("k"))).reason._tag).toBe("AccessDenied")
+    expect(Option.isSome(yield* early.get("public/a"))).toBe(true)
+    const guessing = yield* logIn(other, "no")
+    const denial = { reason: { kind: "InvalidCredentials" } }
+    expect(yield* Effect.flip(guessing.get("public/a"))).toMatchObject(denial)
+    expect(yield* Effect.flip(guessing.put("k", bytes("")))).toMatchObject(denial)
+
+    const { token } = yield* etcd.call("Authenticate", { name: "ann", password: "änn" })
+    const [ann, root] = [basic("ann:änn"), basic("root:r:t")]
+    for (const url of [other.url, gateway]) {
+      const statuses = (path: string) =>
+        Effect.forEach([{}, basic("ann:no"), ann, { authorization: `Bearer ${token}` }, root], (as) =>
+          statusOf(url + path, as)
+        )
+      expect(yield* statuses("/kv/public/a")).toEqual([401, 401, 200, 200, 200])
+      expect(yield* statuses("/events")).toEqual([401, 401, 403, 403, 200])
+      expect((yield* get(`${url}/`)).headers.get("www-authenticate")).toMatch(/^Basic /)
+    }
+    const add = (as: Record<string, string>) =>
+      Effect.promise(async () => {
+        const headers = { ...as, "content-type": "application/json" }
+        const answer = await fetch(`${gateway}/faults`, { method: "POST", headers, body: '{"_tag":"Add"}' })
+        return { status: answer.status, text: await answer.text() }
+      })
+    expect((yield* add(ann)).status).toBe(403)
+    // The gateway adds headers, so some of these are too large only for the node, which then checks no user.
+    for (let length = 16_000; length < 16_300; length += 20)
+      expect((yield* add({ authorization: "x".repeat(length) })).status).toBeOneOf([401, 431, 503])
+    expect((yield* add(root)).text).toContain(`caused by ${root.authorization}`)
+
+    const run = (user: string, ...args: ReadonlyArray<string>) =>
+      Effect.map(InProcess.run([...args, "--endpoint", other.url, "--user", user]), ({ code }) => code)
+    const backup = join(yield* temporaryDirectory, "backup")
+    expect([yield* run("ann:änn", "get", "public/a"), yield* run("ann:änn", "get", "k")]).toEqual([0, 2])
+    expect([yield* run("ann:no", "get", "public/a"), yield* run("root:r:t", "put", "p", "v")]).toEqual([2, 0])
+    expect([yield* run("ann:änn", "transfer"), yield* run("root:r:t", "transfer")]).toEqual([2, 0])
+    expect([yield* run("ann:änn", "backup", backup), yield* run("root:r:t", "backup", backup)]).toEqual([
+      2, 0
+    ])
+
+    // With the default client, which has a session.
+    const asRoot = { token: (yield* etcd.call("Authenticate", { name: "root", password: "r:t" })).token }
+    const kv = yield* logIn(other, "änn")
+    yield* etcd.call(
+      "RoleGrantPermission",
+      { name: "public", perm: { key: bytes("own"), permType: 1 } },
+      asRoot
+    )
+    yield* kv.put("own", bytes("hers"))
+    expect((yield* Effect.flip(kv.put("k", bytes("")))).reason).toMatchObject({ kind: "PermissionDenied" })
+
+    // After the change of leader, with the same token.
+    const create = { request_union: { _tag: "create_request" as const, value: publicKeys } }
+    const watch = yield* Stream.toQueue(etcd.stream("Watch", Stream.make(create), { token }), { capacity: 1 })
+    expect(yield* Queue.take(watch)).toMatchObject({ created: true, canceled: false })
+    const followed = yield* Stream.toQueue(kv.follow({ prefix: "public/" }), { capacity: 1 })
+    yield* Queue.take(followed)
+    yield* etcd.call("UserRevokeRole", { name: "ann", role: "public" }, asRoot)
+    yield* etcd.call("Put", { key: bytes("public/late") }, asRoot)
+    expect((yield* Queue.take(watch)).cancel_reason).toContain("permission denied")
+    expect(yield* Effect.flip(Queue.take(followed))).toMatchObject({ reason: { kind: "PermissionDenied" } })
+  })
+)
+
+scenario("a native client logs in again after a denial, so it recovers once its password is valid", () =>
+  Effect.gen(function* () {
+    const place = (yield* Serving.places(1))[0]!
+    yield* InProcess.serve(place, portsOf(place))
+    const etcd = yield* EtcdClient.make({ endpoint: `127.0.0.1:${place.etcdPort}` })
+    yield* setUp(etcd)
+    const asRoot = { token: (yield* etcd.call("Authenticate", { name: "root", password: "r:t" })).token }
+    const setPassword = (password: string) =>
+      etcd.call("UserChangePassword", { name: "ann", password }, asRoot)
+    yield* etcd.call("RoleGrantPermission", { name: "public", perm: { ...publicKeys, permType: 2 } }, asRoot)
+    const kv = yield* logIn(place, "next")
+    const put = kv.put("public/a", bytes("hers"))
+    const denial = { reason: { kind: "InvalidCredentials" } }
+
+    // The application got its new password before the store did.
+    expect(yield* Effect.flip(put)).toMatchObject(denial)
+    yield* setPassword("next")
+    yield* put
+
+    // A provisioning tool sets the same password again, which ends all logins.
+    const follow = kv.follow({ prefix: "public/" })
+    const followed = yield* Stream.toQueue(follow, { capacity: 1 })
+    yield* Queue.take(followed)
+    yield* setPassword("next")
+    expect(yield* Effect.flip(put)).toMatchObject(denial)
+    yield* put
+    expect(yield* Effect.flip(Queue.take(followed))).toMatchObject(denial)
+    yield* Stream.runHead(follow)
+
+    yield* etcd.call("UserDelete", { name: "ann" }, asRoot)
+    for (const call of [put, put]) expect(yield* Effect.flip(call)).toMatchObject(denial)
+  })
+)
+
+scenario("a lost password of root is replaced when a node starts, and the other users are kept", () =>
+  Effect.gen(function* () {
+    const place = (yield* Serving.places(1))[0]!
+    const { stop } = yield* InProcess.serve(place, portsOf(place))
+    yield* Effect.scoped(Effect.flatMap(EtcdClient.make({ endpoint: `127.0.0.1:${place.etcdPort}` }), setUp))
+    yield* stop
+    const file = join(yield* temporaryDirectory, "password")
+    writeFileSync(file, "new\n")
+    const { errorLines } = yield* InProcess.serve(place, ["--reset-root-password", file])
+    yield* until(Effect.map(errorLines, (lines) => lines.join().includes("The password of root is set")))
+    const statuses = Effect.forEach(["root:r:t", "root:new", "ann:änn"], (user) =>
+      statusOf(`${place.url}/kv/k`, basic(user))
+    )
+    expect(yield* statuses).toEqual([401, 200, 403])
+  })
+)

@@ -1,0 +1,54 @@
+/**
+ * Runs the cluster tests: each with its own clock, which starts at 0, and one seed for all randomness. A failing test
+ * prints its seed and the last lines of the trace.
+ */
+import { it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Random from "effect/Random"
+import type * as Scope from "effect/Scope"
+import * as TestClock from "effect/testing/TestClock"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import type { Class } from "@effect-raft/core/StateMachine"
+import { Journal } from "./fixtures/Journal.ts"
+
+export type ClusterOptions = Omit<TestCluster.Options, "seed">
+export type JournalCluster = TestCluster.ClusterOf<typeof Journal>
+
+const traceLines = Number(process.env["RAFT_TRACE_LINES"] ?? 40)
+
+/**
+ * Runs in virtual time, with random numbers from `seed`. The clock warns late, because a long test is busy, not stuck.
+ */
+export const virtually = <A, E>(seed: string, body: Effect.Effect<A, E, Scope.Scope>): Effect.Effect<A, E> =>
+  body.pipe(
+    Effect.scoped,
+    Random.withSeed(seed),
+    Effect.provide(TestClock.layer({ warningDelay: "1 minute" }), { local: true })
+  )
+
+/** Tests on clusters of a machine. */
+export const clusterTestOf =
+  <Self, Name extends string, State, Command, Methods>(machine: Class<Self, Name, State, Command, Methods>) =>
+  <E>(
+    name: string,
+    options: ClusterOptions,
+    body: (cluster: TestCluster.Cluster<State, Command, Methods>) => Effect.Effect<void, E, Scope.Scope>
+  ): void => {
+    const seed = `${process.env["RAFT_SEED"] ?? ""}${name}`
+    it.effect(name, () =>
+      virtually(
+        seed,
+        Effect.flatMap(TestCluster.make(machine, { ...options, seed }), (cluster) =>
+          Effect.onError(body(cluster), () => show(seed, cluster.trace()))
+        )
+      )
+    )
+  }
+
+/** A test on a cluster of journals. */
+export const clusterTest = clusterTestOf(Journal)
+
+const show = (seed: string, trace: ReadonlyArray<string>) =>
+  Effect.sync(() => {
+    process.stderr.write(`${[...trace.slice(-traceLines), `seed: ${seed}`].join("\n")}\n`)
+  })

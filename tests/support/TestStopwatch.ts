@@ -1,0 +1,30 @@
+/**
+ * Replaces the real clock of statements, so that a slow host changes no result. Even the warning about a slow statement can
+ * change a simulated run, because its fiber takes part in the seeded order of fibers.
+ */
+import * as Effect from "effect/Effect"
+import * as Stopwatch from "@effect-raft/sqlite/internal/sql/Stopwatch"
+
+/** Until the Scope closes, the stopwatch moves only by `advance`. It begins far from `TestClock`, so that mixing the two shows. */
+export const install = Effect.gen(function* () {
+  let millis = 1e9
+  yield* Effect.acquireRelease(
+    Effect.sync(() => Stopwatch.replace(() => millis)),
+    (restore) => Effect.sync(restore)
+  )
+  return { advance: (byMillis: number): void => void (millis += byMillis) }
+})
+
+/** Runs an effect in which statements take no time. */
+export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
+  Effect.scoped(Effect.andThen(install, effect))
+
+/** Runs synchronous code, such as a simulation, in which statements take no time. */
+export const whileStopped = <A>(run: () => A): A => {
+  const restore = Stopwatch.replace(() => 0)
+  try {
+    return run()
+  } finally {
+    restore()
+  }
+}
