@@ -28,7 +28,7 @@ const tests = find("tests/*/*.test.ts")
 
 /** Tests often build the path of an example from parts, so it is enough that one test has all of them. */
 const isNamedByTest = (example: string) => {
-  const parts = example.slice(0, -".ts".length).split("/")
+  const parts = example.replaceAll(/^(examples|docs\/snippets)\/|\.ts$/g, "").split("/")
   return tests.some((test) => parts.every((part) => new RegExp(`["\`/ ]${part}(["\`/]|\\.ts)`).test(test)))
 }
 

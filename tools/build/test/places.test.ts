@@ -22,7 +22,7 @@ describe.for(examples.filter((file) => /^\d.*\.ts$/.test(file)))("pattern %s", (
   it.for(own)("$name in $file uses $uses, and the guide links it beside the example", (place) => {
     assert.include(codeOf(place), place.uses)
     const rows = guide.split("\n").filter((line) => line.startsWith("|") && line.includes(example))
-    assert.include(rows.join("\n"), `[\`${labelOf(place)}\`](../${place.file})`)
+    assert.include(rows.join("\n"), `[\`${labelOf(place)}\`](../../${place.file})`)
   })
 })
 

@@ -197,7 +197,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     drainJobs: Effect.void,
     retryMigration: () => unsupported,
     removeMachine: () => unsupported,
-    // Of no machine: `kv-backup.test.ts` tests the contents, on a real node.
+    // Of no machine: `machine/backup.test.ts` tests the contents, on a real node.
     backup: attempt(() => {
       const { appliedIndex: lastIndex, clusterName, groupId, membership, term: lastTerm } = status()
       const snapshot = {
