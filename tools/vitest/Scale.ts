@@ -1,6 +1,6 @@
 /**
  * `TEST_SCALE` multiplies the seeds, sizes and exhaustive loops of tests. 1 is the size that a test states, and that CI
- * runs. `vitest.config.ts` gives `pnpm test` a smaller default.
+ * runs. `vitest.config.ts` gives `pnpm test` a smaller default. A larger value searches for rare bugs.
  */
 const text = process.env["TEST_SCALE"] ?? "1"
 

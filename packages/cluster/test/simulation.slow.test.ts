@@ -1,8 +1,9 @@
-/** Runners of Effect's cluster under simulated faults. `pnpm hunt cluster` tries more seeds. */
+/** Runners of Effect's cluster under simulated faults. */
 import { assert, describe, it } from "vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as ClusterRuns from "./support/ClusterRuns.ts"
 
-const seeds = 2
+const seeds = scaled(2, 2)
 
 describe("under faults", () => {
   it(`a singleton runs once, a question has one answer, and a workflow ends, with seeds 1 to ${seeds}`, () => {

@@ -1,8 +1,9 @@
-/** The leader's task, fencing tokens and live queries under simulated faults. `pnpm hunt turns` tries more seeds. */
+/** The leader's task, fencing tokens and live queries under simulated faults. */
 import { assert, describe, it } from "@effect/vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as TurnRuns from "./support/TurnRuns.ts"
 
-const seeds = 8
+const seeds = scaled(8, 8)
 
 describe("a task of the leader and the subscribers to a live query", () => {
   it(`keep their promises under faults, with seeds 1 to ${seeds}`, () => {

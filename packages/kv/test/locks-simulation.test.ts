@@ -1,4 +1,4 @@
-/** Locks and leases under simulated faults. `pnpm hunt locks` tries more seeds. */
+/** Locks and leases under simulated faults. */
 import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as LockRuns from "./support/LockRuns.ts"

@@ -1,4 +1,4 @@
-/** What the comparison with real etcd (`pnpm test:clients`) does not reach: sizes, followers, and bad input. */
+/** What the comparison with real etcd (`tests/interop`) does not reach: sizes, followers, and bad input. */
 import { assert, it } from "@effect/vitest"
 import * as KvError from "@effect-raft/kv/KvError"
 import * as Txn from "@effect-raft/kv/Txn"

@@ -1,4 +1,4 @@
-/** `pnpm hunt agenda` does the same for longer. */
+/** Timers, crons and jobs in the simulator. */
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as AgendaRuns from "../support/simulation/AgendaRuns.ts"

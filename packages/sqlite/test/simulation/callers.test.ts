@@ -1,4 +1,4 @@
-/** `pnpm hunt callers` does the same for longer. */
+/** Callers and idempotency keys in the simulator. */
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as JournalRuns from "../support/simulation/JournalRuns.ts"

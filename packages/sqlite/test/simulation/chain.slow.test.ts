@@ -1,4 +1,4 @@
-/** `pnpm hunt chain` does the same for longer. */
+/** Evaluated commands and deploys in the simulator. */
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"

@@ -1,7 +1,4 @@
-/**
- * Leases of a state machine end neither early nor never, whatever the nodes' clocks say. `pnpm hunt leases` tries more
- * seeds.
- */
+/** Leases of a state machine end neither early nor never, whatever the nodes' clocks say. */
 import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import * as LeaseRuns from "../../support/leases/LeaseRuns.ts"
