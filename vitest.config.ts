@@ -6,6 +6,9 @@ import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 // and the failures.
 const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
+// See tools/vitest/Scale.ts. Without it, `pnpm test` runs its short form, and the other commands run at scale 1.
+const scale = process.env["TEST_SCALE"]
+
 // The guides show these under the names that a user would give them. One simulates for long, one opens sockets.
 const longExamples = ["examples/seats/faults.test.ts", "examples/transport/transport.test.ts"]
 
@@ -20,16 +23,15 @@ const project = (
 
 const gate = [
   project("test", ["**/*.test.ts"], {
-    // See tools/vitest/Scale.ts. The other projects run at scale 1 by default.
-    env: { TEST_SCALE: process.env["TEST_SCALE"] ?? "0.15" },
+    env: { TEST_SCALE: scale ?? "0.15" },
     exclude: [
       ...configDefaults.exclude,
       "packages/cli/bundle/**",
-      "**/*.{slow,process,smoke,faults,e2e,browser,clients,containers}.test.ts",
+      "**/*.{process,smoke,faults,e2e,browser,clients,containers}.test.ts",
+      ...(scale === undefined ? ["**/*.slow.test.ts"] : []),
       ...longExamples
     ]
   }),
-  project("slow", ["**/*.slow.test.ts"]),
   project("processes", ["**/*.process.test.ts"], { globalSetup: [bundle] }),
   // One at a time: each starts a cluster of processes or a browser.
   project("smoke", ["**/*.smoke.test.ts"], { globalSetup: [bundle, dashboard], maxWorkers: 1 })
@@ -63,7 +65,9 @@ const longRun = [
 ]
 
 const byHand = [
-  project("containers", ["**/*.containers.test.ts"], { globalSetup: [bundle] }),
+  project("containers", process.env["CONTAINER_ENGINE"] ? ["**/*.containers.test.ts"] : [], {
+    globalSetup: [bundle]
+  }),
   project("hunt", ["**/*.hunt.ts"])
 ]
 
@@ -78,9 +82,13 @@ export default defineConfig({
     experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: "100%",
     // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
-    testTimeout: 300_000,
+    testTimeout: 300_000 * Math.max(1, Number(scale ?? 1)),
     hookTimeout: 300_000,
     reporters: summaryFile === undefined ? [reporter] : [reporter, new SummaryReporter(summaryFile)],
-    projects: [...gate, ...longRun, ...byHand]
+    // The projects of one command run one after the other, so that none starves the clusters of another.
+    projects: [...gate, ...longRun, ...byHand].map((each, groupOrder) => ({
+      ...each,
+      test: { ...each.test, sequence: { groupOrder: groupOrder + 1 } }
+    }))
   }
 })

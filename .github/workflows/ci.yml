@@ -88,7 +88,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-      - run: npx -y pnpm@12 test:containers
+      - run: npx -y pnpm@12 test:e2e containers
+        env:
+          CONTAINER_ENGINE: docker
 
   # The README's commands and the template. docs/compatibility.md says what differs on these systems.
   platforms:
@@ -109,7 +111,8 @@ jobs:
           node-version: 26
       - run: echo "a=1" | npx -y pnpm@12 demo
       - run: npx -y pnpm@12 test
-      - run: npx -y pnpm@12 test:slow
+        env:
+          TEST_SCALE: 1
       - run: npx -y pnpm@12 packages
       - run: npx -y pnpm@12 effect-raft init ../shop
       - run: npm install && npm test && npm run build
@@ -126,4 +129,5 @@ jobs:
         run: |
           for n in 1 2 3 4 5 6 7 8 9; do sudo ifconfig lo0 alias "127.10.0.$n" up; done
           brew install bash openssl@3
-          for suite in processes smoke faults e2e; do npx -y pnpm@12 "test:$suite"; done
+          npx -y pnpm@12 test:integration
+          npx -y pnpm@12 test:e2e .faults.test.ts .e2e.test.ts

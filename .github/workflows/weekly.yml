@@ -29,11 +29,11 @@ jobs:
       - run: npx -y pnpm@12 check:types
       - if: ${{ !cancelled() }}
         run: npx -y pnpm@12 test
-      - if: ${{ !cancelled() }}
-        run: npx -y pnpm@12 test:slow
+        env:
+          TEST_SCALE: 1
       - name: Test the libraries with real sockets
         if: ${{ !cancelled() }}
-        run: npx -y pnpm@12 test:processes packages/ && npx -y pnpm@12 test:e2e packages/
+        run: npx -y pnpm@12 test:integration packages/ && npx -y pnpm@12 test:e2e load
 
   # Node brings its own SQLite, which changes even in minor releases.
   node:
@@ -52,4 +52,4 @@ jobs:
       - name: Run the SQL tests on the newest Node
         run: |
           node --print '"Node " + process.versions.node + ", SQLite " + process.versions.sqlite' >>"$GITHUB_STEP_SUMMARY"
-          node node_modules/vitest/vitest.mjs run --project test --project slow --project processes --project e2e packages/sqlite tests/release/formats.test.ts
+          TEST_SCALE=1 node node_modules/vitest/vitest.mjs run --project test --project processes --project e2e packages/sqlite sql- slow-queries tests/release/formats.test.ts

@@ -7,16 +7,13 @@ import * as Command from "../support/Command.ts"
 const findEngine = (): string => {
   if (process.platform !== "linux")
     throw new Error("The container tests need Linux, because their nodes use the network of the host")
-  const chosen = process.env["CONTAINER_ENGINE"]
-  const failures: Array<string> = []
-  for (const name of chosen === undefined ? ["docker", "podman"] : [chosen]) {
-    // Docker's client is often installed without a daemon, and `ps` needs both.
-    const { error, status, stderr } = spawnSync(name, ["ps"], { encoding: "utf8" })
-    if (status === 0) return name
-    failures.push(`${name} ps: ${error?.message ?? stderr.trim()}`)
-  }
+  // `vitest.config.ts` runs these tests only if it is set.
+  const name = process.env["CONTAINER_ENGINE"]!
+  // Docker's client is often installed without a daemon, and `ps` needs both.
+  const { error, status, stderr } = spawnSync(name, ["ps"], { encoding: "utf8" })
+  if (status === 0) return name
   throw new Error(
-    `The container tests need Docker or Podman. Install one, or start its daemon.\n${failures.join("\n")}`
+    `CONTAINER_ENGINE must be docker or podman. Install it, or start its daemon.\n${name} ps: ${error?.message ?? stderr.trim()}`
   )
 }
 

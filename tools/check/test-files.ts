@@ -9,13 +9,15 @@ import { createVitest } from "vitest/node"
 
 const notInCi: Readonly<Record<string, string>> = {
   "**/*.containers.test.ts": "they need a container engine; on GitHub they are a job of their own",
-  "**/*.hunt.ts": "most hunts only run more seeds of a test in the gate, which takes hours"
+  "**/*.hunt.ts": "they search for many minutes, and a test in the gate has a short form of each"
 }
 
 const root = path.resolve(import.meta.dirname, "../..")
 const readLines = (program: string, ...args: ReadonlyArray<string>) =>
   execFileSync(program, args, { cwd: root, encoding: "utf8" }).trim().split("\n")
 
+// Without it, the project `test` leaves out the slow files, which the step `full-size` runs.
+process.env["TEST_SCALE"] = "1"
 const vitest = await createVitest("test", { root, watch: false })
 const specifications = await vitest.globTestSpecifications()
 await vitest.close()
