@@ -138,6 +138,30 @@ export default defineConfig({
       files: ["packages/sqlite/src/**"],
       rules: { "no-restricted-globals": ["error", "performance"] }
     },
+    {
+      // No package imports an app, an example or the tests of another package. What tests share is in tests/support.
+      files: ["{packages,apps,tools}/*/test/**", "tests/support/**"],
+      rules: {
+        "no-restricted-imports": [
+          "error",
+          {
+            patterns: [
+              {
+                group: [
+                  "**/test/**",
+                  "**/apps/**",
+                  "**/examples/**",
+                  "**/docs/snippets/**",
+                  "**/tests/*/**",
+                  "!**/tests/support/**"
+                ],
+                message: "Move what you need to tests/support, or the test to tests"
+              }
+            ]
+          }
+        ]
+      }
+    },
     ...floors,
     {
       // It finds these globals in the handlers of a state machine.

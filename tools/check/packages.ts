@@ -14,7 +14,7 @@ const lint = async (manifest: string): Promise<ReadonlyArray<string>> => {
   const pkgDir = path.join(root, path.dirname(manifest))
   const { messages, pkg } = await publint({ pkgDir, pack: "pnpm", level: "warning" })
   const problems = messages.map((message) => formatMessage(message, pkg) ?? message.code)
-  return [...problems, ...exportProblems(pkgDir), ...effectProblems(pkgDir)].map(
+  return [...problems, ...exportProblems(pkgDir), ...dependencyProblems(pkgDir)].map(
     (problem) => `${manifest}: ${problem}`
   )
 }
@@ -32,16 +32,23 @@ const readManifest = (directory: string) =>
 const isEffect = (name: string) => /^(effect(@|$)|@effect\/)/.test(name)
 
 /** Effect's packages accept any later `effect`, but load only with their own minor release. So our ranges must hold them together. */
-const effectProblems = (directory: string): ReadonlyArray<string> => {
+const dependencyProblems = (directory: string): ReadonlyArray<string> => {
   const { version } = readManifest(path.join(root, "node_modules/effect"))
   const { dependencies = {}, peerDependencies = {} } = readManifest(directory)
   const find = (files: string, pattern: RegExp) =>
     globSync(files, { cwd: directory }).flatMap(
       (file) => readFileSync(path.join(directory, file), "utf8").match(pattern) ?? []
     )
-  const imported = find("src/**/*.ts", /(?<=^(?:import .*|\}) from "|import\(")@effect\/[\w-]+/gm)
+  const imported = find(
+    "src/**/*.ts",
+    /(?<=^(?:import .*|\}) from "|import\(")(@[\w-]+\/)?\w[\w-]*(?=["/])/gm
+  )
   const peers = new Set(["effect", ...imported, ...Object.keys({ ...dependencies, ...peerDependencies })])
   return [
+    // In the workspace such an import works, because Node also finds the devDependencies of the root.
+    ...Array.from(peers)
+      .filter((name) => !(name in dependencies || name in peerDependencies))
+      .map((name) => `src imports ${name}, which is neither a dependency nor a peer`),
     ...Array.from(peers)
       .filter((name) => isEffect(name) && (name in dependencies || peerDependencies[name] !== `~${version}`))
       .map((name) => `${name} must be a peer with the range ~${version}, and not a dependency`),
