@@ -7,7 +7,7 @@ import { SeatTaken } from "../../docs/snippets/web/contract.ts"
 import { describeError } from "../../docs/snippets/web/describeError.ts"
 import { holdOnce } from "../../docs/snippets/web/holdOnce.ts"
 import { holdWithRetries } from "../../docs/snippets/web/holdWithRetries.ts"
-import { Shop } from "../../docs/snippets/web/Shop.ts"
+import { SeatShop } from "../../docs/snippets/web/SeatShop.ts"
 
 const noLeader = new RaftError.NoLeader({ waitedMillis: 1 })
 const lostReply = new RaftError.OutcomeUnknown({ detail: "the reply was lost" })
@@ -15,16 +15,16 @@ const forGood = new RaftError.IdempotencyKeyReused()
 
 /** Runs `hold` on a shop whose first calls fail with `reasons`. If the outcome is unknown, the command is applied. */
 const withFaults = Effect.fnUntraced(function* <E>(
-  hold: Effect.Effect<string, E, Shop>,
+  hold: Effect.Effect<string, E, SeatShop>,
   ...reasons: Array<RaftError.RaftErrorReason>
 ) {
-  const shop = yield* Shop
+  const shop = yield* SeatShop
   const Hold = Effect.fnUntraced(function* (...args: Parameters<typeof shop.Hold>) {
     const reason = reasons.shift()
     if (reason?.outcome !== "none") yield* shop.Hold(...args)
     if (reason !== undefined) return yield* RaftError.fromReason(reason)
   })
-  const fiber = yield* Effect.forkChild(Effect.provideService(hold, Shop, { ...shop, Hold }))
+  const fiber = yield* Effect.forkChild(Effect.provideService(hold, SeatShop, { ...shop, Hold }))
   yield* TestClock.adjust("1 minute")
   return yield* Fiber.join(fiber)
 })
@@ -35,14 +35,14 @@ it.effect("one attempt tells a taken seat, no effect and an unknown outcome apar
     assert.equal(yield* holdOnce("A1"), "Sorry, A1 is taken.")
     assert.equal(yield* withFaults(holdOnce("A2"), noLeader), "The seat was not held.")
     assert.equal(yield* withFaults(holdOnce("A2"), lostReply), "The seat may have been held.")
-  }).pipe(Effect.provide(Shop.layerMemory))
+  }).pipe(Effect.provide(SeatShop.layerMemory))
 )
 
 it.effect("a retry after a lost reply gets the first result, and not SeatTaken", () =>
   Effect.gen(function* () {
     assert.equal(yield* withFaults(holdWithRetries("A1"), lostReply, noLeader), "The seat is yours.")
     assert.instanceOf(yield* Effect.flip(holdWithRetries("A1")), SeatTaken)
-  }).pipe(Effect.provide(Shop.layerMemory))
+  }).pipe(Effect.provide(SeatShop.layerMemory))
 )
 
 it.effect("when the retries end, one unknown outcome among them makes the whole unknown", () =>
@@ -54,7 +54,7 @@ it.effect("when the retries end, one unknown outcome among them makes the whole 
       yield* withFaults(holdWithRetries("A1"), lostReply, ...outage),
       "The seat may have been held."
     )
-  }).pipe(Effect.provide(Shop.layerMemory))
+  }).pipe(Effect.provide(SeatShop.layerMemory))
 )
 
 it("a page looks at the outcome of an ApiError before its status", () => {

@@ -11,7 +11,7 @@ const contract = {
   queries: { Seats: { success: Schema.Array(Schema.String) } }
 }
 
-class Shop extends StateMachine.Service<Shop>()("app/Shop", {
+class SeatShop extends StateMachine.Service<SeatShop>()("app/SeatShop", {
   state: Schema.Array(Schema.String),
   initial: [],
   commands: {
@@ -30,7 +30,7 @@ const options: MachineWeb.Options = {
   origins: ["https://tickets.example"],
   caller: ({ cookies }) => Effect.map(findUser(cookies["session"]), Caller.web)
 }
-const Routes = MachineWeb.layer("shop", contract, Shop, options)
+const Routes = MachineWeb.layer("shop", contract, SeatShop, options)
 
 it.effect("the routes are added to a router, with the OpenAPI document", () =>
   Effect.gen(function* () {
@@ -39,7 +39,7 @@ it.effect("the routes are added to a router, with the OpenAPI document", () =>
       HttpEffect.toWebHandler(app)(new Request("http://a/shop/openapi.json"))
     )
     assert.include(yield* Effect.promise(() => response.text()), "/shop/Seats/changes")
-  }).pipe(Effect.provide([Shop.layerMemory, HttpServer.layerServices]))
+  }).pipe(Effect.provide([SeatShop.layerMemory, HttpServer.layerServices]))
 )
 
 // guide: group
@@ -47,7 +47,7 @@ import { MachineHttp, MachineWeb } from "@effect-raft/web"
 import { HttpApi } from "effect/http-api"
 
 const Api = HttpApi.make("tickets").add(MachineHttp.group("shop", contract).prefix("/api"))
-const Handlers = MachineWeb.layerGroup(Api, "shop", contract, Shop, options)
+const Handlers = MachineWeb.layerGroup(Api, "shop", contract, SeatShop, options)
 // guide: end
 
 const hold = { headers: {}, payload: { seat: "a1" } }
@@ -57,7 +57,7 @@ it.effect("through the typed client, an anonymous caller reads but does not writ
     const { shop } = yield* HttpApiTest.groups(Api, ["shop"])
     assert.include(yield* Effect.flip(shop.Hold(hold)), { _tag: "ApiError", status: 401 })
     assert.deepEqual(yield* Stream.runCollect(Stream.take(yield* shop["Seats.changes"](), 1)), [[]])
-  }).pipe(Effect.provide([Layer.provide(Handlers, Shop.layerMemory), HttpServer.layerServices]))
+  }).pipe(Effect.provide([Layer.provide(Handlers, SeatShop.layerMemory), HttpServer.layerServices]))
 )
 
 class User extends Context.Service<User, string>()("app/User") {}
@@ -71,11 +71,11 @@ it.effect("the caller can come from a middleware", () =>
     assert.deepEqual(yield* shop.Seats(), ["a1"])
   }).pipe(
     Effect.provide([
-      MachineWeb.layerGroup(PrivateApi, "shop", contract, Shop, {
+      MachineWeb.layerGroup(PrivateApi, "shop", contract, SeatShop, {
         caller: () => Effect.map(User, Caller.web)
       }).pipe(
         Layer.provideMerge(Layer.succeed(Login, (handler) => Effect.provideService(handler, User, "ann"))),
-        Layer.provide(Shop.layerMemory)
+        Layer.provide(SeatShop.layerMemory)
       ),
       HttpServer.layerServices
     ])

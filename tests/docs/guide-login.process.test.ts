@@ -9,7 +9,7 @@ import * as jose from "jose"
 import { afterEach, vi } from "vitest"
 import { contract } from "../../docs/snippets/login/contract.ts"
 import { options, Routes } from "../../docs/snippets/login/Routes.ts"
-import { Shop } from "../../docs/snippets/login/Shop.ts"
+import { LoginShop } from "../../docs/snippets/login/LoginShop.ts"
 
 const serve = (address: WebServer.Options) =>
   Layer.provideMerge(HttpRouter.serve(Routes, { disableLogger: true }), WebServer.layer(address))
@@ -19,7 +19,7 @@ const Tickets = HttpRouter.add(
   "/tickets.txt",
   Effect.gen(function* () {
     const caller = yield* Caller.Current
-    const seats = yield* Shop.use((shop) => shop.MySeats())
+    const seats = yield* LoginShop.use((shop) => shop.MySeats())
     return HttpServerResponse.text(`Tickets of ${caller?.id}: ${seats.join(", ")}`)
   })
 ).pipe(Layer.provide(MachineWeb.layerCaller(options)))
@@ -27,7 +27,7 @@ const Tickets = HttpRouter.add(
 const Streamed = HttpRouter.add(
   "GET",
   "/streamed",
-  Shop.useSync((shop) =>
+  LoginShop.useSync((shop) =>
     HttpServerResponse.stream(Stream.encodeText(Stream.fromIterableEffect(shop.MySeats())))
   )
 ).pipe(Layer.provide(MachineWeb.layerCaller(options)))
@@ -69,13 +69,15 @@ const readCookie = (response: Response) => response.headers.get("set-cookie")!.s
 
 const start = Effect.gen(function* () {
   vi.stubGlobal("fetch", () => Promise.resolve(Response.json(published)))
-  const context = yield* Layer.build(Layer.provideMerge(serve({ port: 0, drainDelay: 0 }), Shop.layerMemory))
+  const context = yield* Layer.build(
+    Layer.provideMerge(serve({ port: 0, drainDelay: 0 }), LoginShop.layerMemory)
+  )
   const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
   const request = (path: string, init: RequestInit) => Effect.promise(() => realFetch(url + path, init))
   return {
     url,
     request,
-    machine: Context.get(context, Shop),
+    machine: Context.get(context, LoginShop),
     logIn: (token: string) =>
       request("/session", { method: "PUT", headers: { authorization: `Bearer ${token}` } }),
     post: (name: string, headers: Record<string, string>) =>
@@ -142,7 +144,7 @@ it.live(
         disableLogger: true
       }).pipe(
         Layer.provideMerge(WebServer.layer({ port: 0, drainDelay: 0 })),
-        Layer.provide(Layer.succeed(Shop, machine)),
+        Layer.provide(Layer.succeed(LoginShop, machine)),
         Layer.build
       )
       const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)

@@ -30,7 +30,7 @@ const serve = Effect.fnUntraced(function* (files: ReadonlyArray<string>, block: 
   return { ...shell, url, outputOf: (code: string) => Effect.map(shell.paste(code), ({ output }) => output) }
 })
 
-const web = ["web/contract.ts", "web/Shop.ts", "web/server.ts"]
+const web = ["web/contract.ts", "web/SeatShop.ts", "web/server.ts"]
 
 Command.scenario("curl calls a command and a query of the contract, and follows the query", () =>
   Effect.gen(function* () {
@@ -85,7 +85,7 @@ Command.scenario(
   () =>
     Effect.gen(function* () {
       const guide = yield* Shell.page("docs/guides/web/rest-routes.md")
-      const files = ["Shop", "route", "Bookings", "Login", "server"].map((name) => `rest/${name}.ts`)
+      const files = ["RestShop", "route", "Bookings", "Login", "server"].map((name) => `rest/${name}.ts`)
       const { outputOf, url } = yield* serve(files, guide.next())
       const booking = '{"id":1,"seat":"A1"}'
       expect(yield* outputOf(guide.next())).toBe(`{"name":"ann"}${booking}${booking}`)

@@ -1,7 +1,7 @@
 import { Effect, Layer, Schema } from "effect"
 import { HttpRouter, HttpServerRequest } from "effect/http"
 import { respond, route } from "./route.ts"
-import { Shop } from "./Shop.ts"
+import { RestShop } from "./RestShop.ts"
 
 const NewBooking = Schema.Struct({ seat: Schema.NonEmptyString.check(Schema.isMaxLength(40)) })
 const BookingPath = Schema.Struct({ id: Schema.FiniteFromString.check(Schema.isInt()) })
@@ -9,7 +9,7 @@ const BookingPath = Schema.Struct({ id: Schema.FiniteFromString.check(Schema.isI
 const createBooking = Effect.gen(function* () {
   const { seat } = yield* HttpServerRequest.schemaBodyJson(NewBooking)
   const { headers } = yield* HttpServerRequest.HttpServerRequest
-  const shop = yield* Shop
+  const shop = yield* RestShop
   const booking = yield* shop.Book({ seat }, { idempotencyKey: headers["idempotency-key"] })
   return yield* respond(201, booking)
 }).pipe(
@@ -22,7 +22,7 @@ const createBooking = Effect.gen(function* () {
 
 const getBooking = Effect.gen(function* () {
   const { id } = yield* HttpRouter.schemaPathParams(BookingPath)
-  const shop = yield* Shop
+  const shop = yield* RestShop
   const booking = yield* shop.MyBooking({ id })
   return yield* booking === null ? respond(404, { message: "No such booking" }) : respond(200, booking)
 })

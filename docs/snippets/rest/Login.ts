@@ -3,7 +3,7 @@ import { Effect, Layer, Schema } from "effect"
 import { HttpServerRequest } from "effect/http"
 import { hash, randomUUID, scrypt, timingSafeEqual } from "node:crypto"
 import { respond, route } from "./route.ts"
-import { Shop } from "./Shop.ts"
+import { RestShop } from "./RestShop.ts"
 
 const Credentials = Schema.Struct({
   name: Schema.String.check(Schema.isPattern(/^[a-z0-9]{1,40}$/)),
@@ -20,7 +20,7 @@ const toSessionId = (token: string) => hash("sha256", token)
 
 const signUp = Effect.gen(function* () {
   const { name, password } = yield* HttpServerRequest.schemaBodyJson(Credentials)
-  const shop = yield* Shop
+  const shop = yield* RestShop
   const salt = randomUUID()
   const key = yield* hashPassword(password, salt)
   yield* shop.AddUser({ name, salt, hash: key.toString("hex") })
@@ -29,7 +29,7 @@ const signUp = Effect.gen(function* () {
 
 const logIn = Effect.gen(function* () {
   const { name, password } = yield* HttpServerRequest.schemaBodyJson(Credentials)
-  const shop = yield* Shop
+  const shop = yield* RestShop
   const stored = yield* shop.PasswordOf({ name })
   const key = yield* hashPassword(password, stored?.salt ?? "")
   if (stored === null || !timingSafeEqual(key, Buffer.from(stored.hash, "hex")))
@@ -45,6 +45,6 @@ export const Login = Layer.merge(route("POST", "/users", signUp), route("POST", 
 export const caller = Effect.fn(function* ({ headers }: HttpServerRequest.HttpServerRequest) {
   const token = headers["authorization"]?.replace(/^Bearer /, "")
   if (token === undefined) return Caller.web(null)
-  const shop = yield* Shop
+  const shop = yield* RestShop
   return Caller.web(yield* shop.UserOf({ session: toSessionId(token) }))
 })

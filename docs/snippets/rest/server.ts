@@ -5,7 +5,7 @@ import { Layer } from "effect"
 import { HttpRouter } from "effect/http"
 import { Bookings } from "./Bookings.ts"
 import { caller, Login } from "./Login.ts"
-import { Shop } from "./Shop.ts"
+import { RestShop } from "./RestShop.ts"
 
 const Routes = Layer.merge(
   // These routes call the machine as the server itself.
@@ -16,6 +16,10 @@ const Routes = Layer.merge(
 
 const Web = HttpRouter.serve(Routes).pipe(Layer.provide(WebServer.layer({ port: 7300, drainDelay: 0 })))
 
-const Node = NodeRaft.layer(Shop, { nodeId: "n1", members: { n1: "127.0.0.1:7001" }, directory: "data/n1" })
+const Node = NodeRaft.layer(RestShop, {
+  nodeId: "n1",
+  members: { n1: "127.0.0.1:7001" },
+  directory: "data/n1"
+})
 
 NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Web, Node)))

@@ -1,9 +1,9 @@
 import { Effect } from "effect"
-import { Shop } from "./Shop.ts"
+import { SeatShop } from "./SeatShop.ts"
 
 export const holdOnce = Effect.fn(
   function* (seat: string) {
-    const shop = yield* Shop
+    const shop = yield* SeatShop
     yield* shop.Hold({ seat })
     return "The seat is yours."
   },

@@ -1,8 +1,8 @@
 import { Effect, Schedule } from "effect"
-import { Shop } from "./Shop.ts"
+import { SeatShop } from "./SeatShop.ts"
 
 export const holdWithRetries = Effect.fn(function* (seat: string) {
-  const shop = yield* Shop
+  const shop = yield* SeatShop
   // One key for all attempts, so that the command is applied at most once.
   const idempotencyKey = crypto.randomUUID()
   let mayBeApplied = false

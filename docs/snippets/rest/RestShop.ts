@@ -10,7 +10,7 @@ const Password = Schema.Struct({ salt: Schema.String, hash: Schema.String })
 const isUser = (_sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller.Caller) =>
   kind === "web" && id !== null
 
-export class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
+export class RestShop extends SqlMachine.Service<RestShop>()("app/RestShop", {
   migrations: [
     "CREATE TABLE bookings (id INTEGER PRIMARY KEY, seat TEXT NOT NULL UNIQUE, owner TEXT NOT NULL)",
     "CREATE TABLE users (name TEXT PRIMARY KEY, salt TEXT NOT NULL, hash TEXT NOT NULL)",

@@ -28,7 +28,7 @@ const Seats = SqlMachine.implement(contract, {
   }
 })
 
-export class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
+export class LoginShop extends SqlMachine.Service<LoginShop>()("app/LoginShop", {
   migrations: [
     "CREATE TABLE seats (seat TEXT PRIMARY KEY, owner TEXT NOT NULL)",
     "CREATE TABLE banned (id TEXT PRIMARY KEY)"

@@ -17,7 +17,7 @@ const Seats = SqlMachine.implement(contract, {
   }
 })
 
-export class Shop extends SqlMachine.Service<Shop>()("app/Shop", {
+export class SeatShop extends SqlMachine.Service<SeatShop>()("app/SeatShop", {
   migrations: ["CREATE TABLE seats (seat TEXT PRIMARY KEY)"],
   commands: Seats.commands,
   queries: Seats.queries
