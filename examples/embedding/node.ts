@@ -1,6 +1,6 @@
 import { Config, Schema } from "effect"
 import { NodeRaft } from "@effect-raft/node"
-import { Counter } from "../../docs/snippets/Counter.ts"
+import { Counter } from "./Counter.ts"
 
 export const node = NodeRaft.layerConfig(Counter, {
   nodeId: Config.String("NODE_ID"),

@@ -1,7 +1,7 @@
 import { createServer } from "node:http"
 import { Context, Effect, ManagedRuntime } from "effect"
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { Counter } from "../../docs/snippets/Counter.ts"
+import { Counter } from "./Counter.ts"
 import { node } from "./node.ts"
 
 const runtime = ManagedRuntime.make(node)

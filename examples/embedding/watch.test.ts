@@ -2,7 +2,7 @@ import { Effect, Layer } from "effect"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
-import { Counter } from "../../docs/snippets/Counter.ts"
+import { Counter } from "./Counter.ts"
 import { followLeader, report, whileUpToDate } from "./watch.ts"
 
 it.effect("after a failover, the other nodes are told the new leader", () =>

@@ -1,6 +1,6 @@
 import { Effect, Layer, Schedule, Stream } from "effect"
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { Counter } from "../../docs/snippets/Counter.ts"
+import { Counter } from "./Counter.ts"
 
 /** Calls `onLeader` with the current leader and with each later one, or with `null` while there is none. */
 export const followLeader = (onLeader: (leader: string | null) => Effect.Effect<void>) =>

@@ -3,7 +3,7 @@ import { Context, Effect, Layer } from "effect"
 import { RaftStorage, RaftTransport } from "@effect-raft/core"
 import { RaftTransportContract } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
-import { Counter } from "../../docs/snippets/Counter.ts"
+import { Counter } from "./Counter.ts"
 import * as WebSocketTransport from "./WebSocketTransport.ts"
 
 /** A transport on a free port, and the address at which peers reach it. */

@@ -2,7 +2,7 @@
  * Each shell block in the documentation is run by a test (see Shell.ts), or is marked with `<!-- not run: REASON -->`. Marked
  * blocks use only commands, flags and scripts that exist.
  */
-import { globSync, readFileSync } from "node:fs"
+import { existsSync, globSync, readFileSync } from "node:fs"
 import { resolve, sep } from "node:path"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { expect, it } from "@effect/vitest"
@@ -20,6 +20,7 @@ const find = (...patterns: ReadonlyArray<string>) =>
 const pages = find(
   "*.md",
   "{docs,deploy,tests}/**/*.md",
+  "examples/{,!(shop)/}README.md",
   "{apps,packages,tools}/*/*.md",
   "tools/scripted/scripts/*.md"
 )
@@ -41,6 +42,17 @@ it("marked blocks name only scripts of package.json", () => {
   const named = markedLines.flatMap((line) => /\bpnpm(?:@\d+)? (?:run )?(?!exec)(\S+)/.exec(line)?.[1] ?? [])
   expect(named).toContain("demo")
   expect(named.filter((script) => !Object.hasOwn(scripts, script))).toEqual([])
+})
+
+it("each example is in the index, and its README has a command that names it", () => {
+  const examples = find("examples/*/").map((folder) => folder.split("/")[1]!)
+  expect(examples).toContain("seats")
+  for (const name of examples) {
+    expect(textOf("examples/README.md")).toContain(`| [${name}](${name}) |`)
+    const [command] = blocksOf(name === "shop" ? "examples/README.md" : `examples/${name}/README.md`)
+    const path = new RegExp(`examples/${name}\\S*`).exec(command!.code)![0]
+    expect(existsSync(resolve(root, path)), path).toBe(true)
+  }
 })
 
 /** `effect-raft` is also the name of an image, a user and a StatefulSet, and `raft` is a function in the guide to Kubernetes. */

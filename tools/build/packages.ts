@@ -29,7 +29,7 @@ const manifestIn = (directory: string): Manifest =>
 
 const documentation = execFileSync(
   "git",
-  ["ls-files", "docs", "deploy", "examples", "packages/*/README.md"],
+  ["ls-files", "docs", "deploy", "examples", "apps/demo", "packages/*/README.md"],
   { cwd: root, encoding: "utf8" }
 )
   .trim()
