@@ -218,7 +218,7 @@ export const settings = (): string =>
         sources.flatMap((source) => fieldsOf(...source)).map((field) => [field.name, field])
       )
       const rows = Array.from(fields.values(), rowOf)
-      const link = `[Source](../packages/${sources[0]![0]})`
-      return `### ${title}\n\n${what}. ${link}.\n\n${table(["option", "default", "meaning"], rows)}`
+      const link = `[Source](../../packages/${sources[0]![0]})`
+      return `## ${title}\n\n${what}. ${link}.\n\n${table(["option", "default", "meaning"], rows)}`
     })
     .join("\n\n")

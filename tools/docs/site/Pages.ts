@@ -51,7 +51,7 @@ const listing = (folder: string): string =>
     .readdirSync(path.join(root, folder))
     .filter((name) => name !== "node_modules" && name !== "dist")
     .map((name) =>
-      /^deploy|examples/.test(folder)
+      /^(deploy|examples|docs\/snippets)/.test(folder)
         ? `- [${name}](${path.posix.basename(folder)}/${name})`
         : `- \`${name}\``
     )
@@ -118,7 +118,7 @@ export const sidebar = () =>
     .slice(1)
     .map((section, at) => ({
       text: section.split("\n", 1)[0]!,
-      // The three paths are open.
+      // Tutorials, concepts and the first guides are open.
       collapsed: at > 2,
       items: Array.from(section.matchAll(/^- \[(.*?)\]\((.*?)\)/gm), ([, text, link]) => ({
         text: text!,

@@ -88,22 +88,18 @@ it.each([
   await page.close()
 })
 
-it("leads from the first page of a path to the second", async () => {
+it("leads from a page to the next one of the index", async () => {
   const page = await newPage()
   await page.goto(`${home}docs/tutorials/start-an-application.html`)
   expect(await page.locator(".pager-link.next").getAttribute("href")).toBe(
-    `${base}docs/guides/sql/write-a-sql-machine.html`
+    `${base}docs/concepts/kinds-of-state.html`
   )
   await page.close()
 })
 
-it("lists the three paths first in llms.txt, whose links all lead to Markdown", async () => {
+it("lists the tutorials first in llms.txt, whose links all lead to Markdown", async () => {
   const text = await (await fetch(`${home}llms.txt`)).text()
-  expect(text.match(/(?<=^## ).*/gm)?.slice(0, 3)).toEqual([
-    "Learn Raft",
-    "Build an application",
-    "Operate a cluster"
-  ])
+  expect(text.match(/(?<=^## ).*/gm)?.slice(0, 3)).toEqual(["Tutorials", "Concepts", "State machines"])
   for (const [, link] of text.matchAll(/\]\((.*?)\)/g))
     expect(await (await fetch(new URL(link!, home))).text(), link).toMatch(/^# /)
 })

@@ -25,7 +25,7 @@ export default {
       { text: "Learn", link: "/docs/tutorials/see-raft-work" },
       { text: "Build", link: "/docs/tutorials/start-an-application" },
       { text: "Operate", link: "/docs/guides/operate/run-a-cluster" },
-      { text: "Reference", link: "/docs/reference" },
+      { text: "Reference", link: "/docs/reference/settings" },
       { text: "API", link: "/api/", target: "_self" },
       { text: "Stories", link: "/learn/", target: "_self" }
     ],
