@@ -51,7 +51,7 @@ const neverInCore = {
   group: [
     "**/index.ts",
     "**/unstable.ts",
-    "../../**/src/**",
+    "../../*/**/src/**",
     "@effect/platform-*",
     "@effect/platform-*/**",
     "@effect-raft/**"

@@ -1,7 +1,7 @@
 /** Short constructors for messages and joint memberships, in addition to those of the scripts. */
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
-import * as Membership from "../../../src/internal/raft/model/Membership.ts"
+import type * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import type * as RaftMessage from "../../../src/internal/raft/model/RaftMessage.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 import { blocks, id, type Place, snapshot } from "@effect-raft/scripted/Build"
