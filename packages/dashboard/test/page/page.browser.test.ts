@@ -9,7 +9,7 @@ import { checkAccess, it, looks, phone, resize } from "../../../../tests/support
 import * as FakeServer from "../support/FakeServer.ts"
 import * as moments from "../support/moments.ts"
 
-const screenshots = path.resolve(import.meta.dirname, "../screenshots")
+const screenshots = path.resolve(import.meta.dirname, "../../screenshots")
 
 const writes = [
   ["config/checkout", '{ "tax": 0.19 }', 12],
