@@ -90,6 +90,28 @@ export default defineConfig({
       }
     },
     {
+      // The demo shows what an application can do with the public modules alone.
+      files: ["apps/demo/src/**"],
+      rules: {
+        "no-restricted-imports": [
+          "error",
+          {
+            paths: [{ name: "@effect/platform-node", message: "The barrel loads Redis; import by path" }],
+            patterns: [
+              {
+                group: [
+                  "../**",
+                  "@effect-raft/*/internal/**",
+                  "@effect-raft/*/unstable",
+                  "@effect-raft/cli/**"
+                ]
+              }
+            ]
+          }
+        ]
+      }
+    },
+    {
       // The template of `init` has a folder `src` of its own.
       files: ["examples/{shop/page,shop/test,shop-workflow}/**"],
       rules: {

@@ -283,6 +283,37 @@ importers:
         specifier: 26.15.1
         version: 26.15.1
 
+  apps/demo:
+    dependencies:
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../../packages/core
+      '@effect-raft/kv':
+        specifier: workspace:*
+        version: link:../../packages/kv
+      '@effect-raft/storage-file':
+        specifier: workspace:*
+        version: link:../../packages/storage-file
+      '@effect-raft/transport-tcp':
+        specifier: workspace:*
+        version: link:../../packages/transport-tcp
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(redis@6.3.1)
+      effect:
+        specifier: 'catalog:'
+        version: 4.2.2
+    devDependencies:
+      '@effect/vitest':
+        specifier: 'catalog:'
+        version: 4.2.2(effect@4.2.2)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
+      '@types/node':
+        specifier: 'catalog:'
+        version: 26.6.12
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+
   apps/learn:
     dependencies:
       '@effect-raft/core':

@@ -45,7 +45,8 @@ running.add("examples/shop/page/Page.tsx")
 // web-guides.e2e.test.ts renders this one.
 running.add("docs/snippets/web/Page.tsx")
 
-const isRun = (file: string) => running.has(file) || /^packages\/[^/]+\/src\/|\.test\.ts$/.test(file)
+const isRun = (file: string) =>
+  running.has(file) || /^(packages\/[^/]+|apps\/demo)\/src\/|\.test\.ts$/.test(file)
 
 const block =
   /^(?: *<!-- (fragment|example:|lines of) ?(\S*) -->\n+)? *```(?:[tj]sx?|(?:type|java)script)\b.*\n([^]*?)^ *```/gm

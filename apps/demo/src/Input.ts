@@ -1,0 +1,68 @@
+/** The keys that the demo writes: `key=value` lines from standard input, or a built-in list. */
+import { isUtf8 } from "node:buffer"
+import * as Key from "@effect-raft/kv/Key"
+import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
+import { Console, Data, Effect, Stdio, Stream } from "effect"
+
+export type Entries = ReadonlyMap<string, Uint8Array>
+
+export class InvalidInput extends Data.TaggedError("InvalidInput")<{ readonly message: string }> {}
+
+const builtIn = `paper/title=In Search of an Understandable Consensus Algorithm
+paper/authors=Diego Ongaro and John Ousterhout
+paper/year=2014`
+
+const maxInputBytes = 16 * 1024 * 1024
+
+export const read = Effect.gen(function* () {
+  const stdio = yield* Stdio.Stdio
+  const chunks: Array<Uint8Array> = []
+  let bytes = 0
+  const readAll = Stream.runForEach(stdio.stdin, (chunk) => {
+    chunks.push(chunk)
+    bytes += chunk.length
+    if (bytes <= maxInputBytes) return Effect.void
+    return new InvalidInput({
+      message: `Standard input is too long: at most ${maxInputBytes} bytes are allowed`
+    })
+  })
+  // Some callers leave a pipe open and never write to it.
+  const silence = Effect.flatMap(Effect.sleep("2 seconds"), () => (bytes === 0 ? Effect.void : Effect.never))
+  if (!(yield* stdio.stdinIsTerminal)) yield* Effect.raceFirst(readAll, silence)
+
+  const entries = yield* parse(Buffer.concat(chunks))
+  if (entries.size > 0) return entries
+  yield* Console.log("No key=value lines came on standard input, so the demo writes a built-in list.\n")
+  return yield* parse(Buffer.from(builtIn))
+})
+
+/** Skips blank lines. If a key occurs twice, its last value counts. */
+const parse = Effect.fnUntraced(function* (input: Buffer) {
+  const entries = new Map<string, Uint8Array>()
+  // Latin-1 has one character for each byte, so values that are not text stay as they are.
+  for (const [index, text] of input.toString("latin1").split(/\r?\n/).entries()) {
+    if (text.trim() === "") continue
+    const refuse = (why: string) =>
+      new InvalidInput({ message: `Line ${index + 1} of standard input ${why}` })
+    const line = Buffer.from(text, "latin1")
+    const equals = line.indexOf("=")
+    if (equals < 1 || !isUtf8(line.subarray(0, equals)))
+      return yield* refuse(`is not key=value: ${show(line)}`)
+    const key = new TextDecoder().decode(line.subarray(0, equals))
+    const value = line.subarray(equals + 1)
+    const problem = Key.validate(key) ?? validateSize(value)
+    if (problem !== undefined) return yield* refuse(`cannot be stored: ${problem}`)
+    entries.set(key, value)
+  }
+  return entries
+})
+
+const validateSize = ({ length }: Uint8Array) =>
+  length > defaultMaxValueBytes
+    ? `the value takes ${length} bytes, at most ${defaultMaxValueBytes} are allowed`
+    : undefined
+
+/** Bytes as quoted text, cut to fit on a line. */
+export const show = (bytes: Uint8Array) =>
+  JSON.stringify(new TextDecoder().decode(bytes.subarray(0, 60))) +
+  (bytes.length > 60 ? `… (${bytes.length} bytes)` : "")

@@ -1,0 +1,36 @@
+/** The process of one node: `node NodeProcess.ts ID DIRECTORY ADDRESS_1 ADDRESS_2 ADDRESS_3`. */
+import { RaftNode } from "@effect-raft/core"
+import { TcpClientServer } from "@effect-raft/transport-tcp"
+import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import { Console, Effect, Layer, Logger, References, Schema, Stream } from "effect"
+import * as Node from "./Node.ts"
+
+const [id, directory, n1, n2, n3] = Schema.decodeUnknownSync(
+  Schema.Tuple([Schema.Literals(Node.ids), Schema.String, Schema.String, Schema.String, Schema.String])
+)(process.argv.slice(2))
+const members = { n1, n2, n3 }
+
+const node = Node.layer(id, members).pipe(
+  Layer.provide(Node.tcpAndFiles(members[id], directory)),
+  Layer.provideMerge(TcpClientServer.layer({ listen: "127.0.0.1:0" }))
+)
+
+const printStatuses = Effect.gen(function* () {
+  const clientAddress = yield* TcpClientServer.ClientAddress
+  const { statusChanges } = yield* RaftNode.RaftNode
+  yield* Stream.runForEach(statusChanges, ({ role, term }) =>
+    Console.log(JSON.stringify({ clientAddress, role, term }))
+  )
+})
+
+// Standard input and output are pipes to the demo. They close however the demo ends, even by `kill -9`.
+process.stdout.on("error", () => process.exit())
+process.stdin.on("close", () => process.exit()).resume()
+
+printStatuses.pipe(
+  Effect.provide(node),
+  Effect.tapCause(Effect.logError),
+  Effect.provideService(References.MinimumLogLevel, "Error"),
+  Effect.provideService(Logger.LogToStderr, true),
+  NodeRuntime.runMain({ disableErrorReporting: true })
+)

@@ -1,0 +1,79 @@
+/** The story: a cluster loses its leader, and no write. It knows nothing of sockets, files or processes. */
+import { Kv } from "@effect-raft/kv/Kv"
+import { Bytes, Clock, Console, Data, Effect, Option, Schedule } from "effect"
+import { Cluster, type RunningNode } from "./Cluster.ts"
+import { type Entries, show } from "./Input.ts"
+
+export class CheckFailed extends Data.TaggedError("CheckFailed")<{ readonly message: string }> {}
+
+export const tell = Effect.fnUntraced(function* (entries: Entries) {
+  const nodes = yield* Effect.all([start("n1"), start("n2"), start("n3")], { concurrency: "unbounded" })
+  yield* awaitLeader(nodes)
+  yield* write(nodes[1], entries)
+  yield* check(nodes[2], entries)
+
+  // Ask again, because there may have been an election meanwhile.
+  const leader = yield* awaitLeader(nodes)
+  const survivors = nodes.filter((node) => node !== leader)
+  yield* leader.kill
+  const killedMillis = yield* Clock.currentTimeMillis
+  yield* narrate("kill", `${leader.id}, the leader, is dead`)
+
+  // Two of three nodes are a majority, so they elect a leader and accept writes.
+  const successor = yield* awaitLeader(survivors)
+  const news: Entries = new Map([
+    [`missed-by/${leader.id}`, new TextEncoder().encode("written while it was down")]
+  ])
+  yield* write(successor, news)
+  yield* narrate("", `${(yield* Clock.currentTimeMillis) - killedMillis} ms after the kill`)
+
+  // The old leader reads its log, and gets the entries that it has missed from the new one.
+  const restarted = yield* start(leader.id)
+  for (const node of [...survivors, restarted]) yield* check(node, new Map([...entries, ...news]))
+}, Effect.scoped)
+
+const narrate = (step: string, text: string) => Console.log(`${step.padEnd(7)} ${text}`)
+
+const start = Effect.fnUntraced(function* (id: RunningNode["id"]) {
+  const node = yield* Cluster.use((cluster) => cluster.start(id))
+  yield* narrate("start", `${id} runs in ${node.place}`)
+  return node
+})
+
+/** Waits for a leader in the highest term. A leader of an earlier term has not yet heard that it was replaced. */
+const awaitLeader = Effect.fnUntraced(
+  function* (nodes: ReadonlyArray<RunningNode>) {
+    const statuses = yield* Effect.forEach(nodes, (node) => node.status)
+    const term = Math.max(...statuses.map((status) => status.term))
+    const leader = nodes[statuses.findIndex((status) => status.role === "Leader" && status.term === term)]
+    if (leader === undefined)
+      return yield* new CheckFailed({ message: "No leader was elected within a minute" })
+    yield* narrate("leader", `${leader.id} leads in term ${term}`)
+    return leader
+  },
+  Effect.retry(Schedule.spaced("20 millis").pipe(Schedule.upTo({ duration: "1 minute" })))
+)
+
+const write = (node: RunningNode, entries: Entries) =>
+  Effect.gen(function* () {
+    const kv = yield* Kv
+    for (const [key, value] of entries) {
+      yield* kv.put(key, value)
+      yield* narrate("write", `${key} = ${show(value)}, through ${node.id}`)
+    }
+  }).pipe(Effect.provide(node.kv))
+
+/** Reads are linearizable, so each must see every finished write at the first attempt, on any node. */
+const check = (node: RunningNode, entries: Entries) =>
+  Effect.gen(function* () {
+    const kv = yield* Kv
+    for (const [key, value] of entries) {
+      const found = Option.getOrUndefined(yield* kv.get(key))?.value
+      if (found !== undefined && Bytes.Equivalence(found, value)) continue
+      const actual = found === undefined ? "nothing" : show(found)
+      return yield* new CheckFailed({
+        message: `${node.id} has ${actual} for ${key}; expected ${show(value)}`
+      })
+    }
+    yield* narrate("read", `${node.id} has ${entries.size} of ${entries.size} keys as written`)
+  }).pipe(Effect.provide(node.kv))
