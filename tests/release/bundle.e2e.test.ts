@@ -136,7 +136,6 @@ scenario("every command of the bundle works without the sources", () =>
     expect([init.code, init.stderr]).toEqual([1, expect.stringContaining("run `pnpm packages`")])
     tried.add("init")
 
-    yield* expectDone(["demo"], /all checks passed\n$/, "a=1\n")
     yield* expectDone(
       ["chaos", "--nodes", "3", "--duration", "1s", "--faults", "transfer"],
       /^linearizable: /m

@@ -1,10 +1,10 @@
-/** `demo` and `up` with the refusals of Windows, and without `sh` or any other program on the PATH. */
+/** The demo and `up` with the refusals of Windows, and without `sh` or any other program on the PATH. */
 import { readdirSync, writeFileSync } from "node:fs"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import { compileCache, run, scenario, start, temporaryDirectory } from "../support/Command.ts"
+import { compileCache, root, run, scenario, start, temporaryDirectory } from "../support/Command.ts"
 
 const onWindows = {
   shell: 'PATH=/nowhere exec "$@"',
@@ -16,9 +16,10 @@ const onWindows = {
 
 // The simulation reads /proc.
 describe.runIf(process.platform === "linux")("on a simulated Windows", () => {
-  scenario("the demo kills its leader, and stops the other nodes in order", () =>
+  scenario("the demo kills its leader, and loses no write", () =>
     Effect.gen(function* () {
-      const { code, stdout } = yield* run(["demo"], "a=1\n", onWindows)
+      const program = `${root}/apps/demo/src/main.ts`
+      const { code, stdout } = yield* run([], "a=1\n", { ...onWindows, program })
       expect([code, stdout]).toEqual([0, expect.stringContaining("all checks passed")])
     })
   )

@@ -20,7 +20,7 @@ export const soleConfig = { requestTimeout: callTimeout } as const
 /** The `config` of a node in a cluster of this size. */
 export const configFor = (size: number) => (size === 1 ? soleConfig : config)
 
-/** The same as flags of `effect-raft serve`, `up` and `demo`. */
+/** The same as flags of `effect-raft serve` and `up`. */
 export const flagsFor = (size: number): ReadonlyArray<string> => [
   ...(size === 1 ? [] : ["--election-timeout", `${electionTimeout}`]),
   ...["--request-timeout", `${callTimeout}`]

@@ -17,7 +17,7 @@ import { type CommandFailed, misuse, misuseAsNotRun } from "./ExitCode.ts"
 const withCommands = (commands: ReadonlyArray<Any>) =>
   Command.make("effect-raft").pipe(
     Command.withDescription(
-      "Run a replicated key-value store, or an application of your own. `effect-raft init` writes one; `effect-raft up` starts a cluster on this machine; `effect-raft demo` shows a failover."
+      "Run a replicated key-value store, or an application of your own. `effect-raft init` writes one; `effect-raft up` starts a cluster on this machine."
     ),
     Command.withSubcommands(commands)
   )
@@ -80,7 +80,6 @@ const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, Command
 const loaders = {
   init: async () => (await import("./commands/Init.ts")).init,
   up: async () => (await import("./commands/Up.ts")).up,
-  demo: async () => (await import("./commands/Demo.ts")).demo,
   serve: async () => (await import("./commands/Serve.ts")).serve,
   put: async () => (await import("./commands/Keys.ts")).put,
   get: async () => (await import("./commands/Keys.ts")).get,

@@ -12,7 +12,7 @@ import * as CliError from "effect/cli/CliError"
 
 /** Done. */
 const ok = 0
-/** The key does not exist, a check of the demo failed, or a node failed. */
+/** The key does not exist, a check failed, or a node failed. */
 export const failed = 1
 /** A flag, a key or a value is invalid, or the nodes refuse this client. A retry does not help. */
 export const usage = 2

@@ -30,7 +30,6 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     ["a count that is not a number", ["up", "--nodes", "many"], "--nodes"],
     ["too many nodes", ["up", "--nodes", "10"], "at most 9 nodes"],
     ["a base port that is too high", ["up", "--base-port", "65500"], "--base-port"],
-    ["a demo with too few nodes", ["demo", "--nodes", "2"], "--nodes must be at least 3"],
     ["a page at a port that browsers refuse", ["learn", "--port", "6000"], "to which browsers connect"],
     ["an endpoint without a scheme", ["get", "k", "--endpoint", "localhost:7101"], "--endpoint"],
     ["neither a key nor a prefix", ["get"], "Give either KEY or --prefix TEXT"],

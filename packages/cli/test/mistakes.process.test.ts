@@ -202,14 +202,13 @@ describe.skipIf(process.platform !== "linux")("a directory that cannot be create
     })
   )
 
-  for (const command of ["up", "demo"])
-    scenario(`is refused by ${command}, before a node is started`, () =>
-      Effect.gen(function* () {
-        const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
-        const ended = yield* run([command, "--directory", nowhere, "--base-port", String(base)])
-        expectPlain(ended, 1, /\/proc\/effect-raft cannot be used for a cluster: .*allows no new directory/)
-      })
-    )
+  scenario("is refused by up, before a node is started", () =>
+    Effect.gen(function* () {
+      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
+      const ended = yield* run(["up", "--directory", nowhere, "--base-port", String(base)])
+      expectPlain(ended, 1, /\/proc\/effect-raft cannot be used for a cluster: .*allows no new directory/)
+    })
+  )
 })
 
 const isNot = (unwanted: string) => (flag: string, at: number, all: ReadonlyArray<string>) =>

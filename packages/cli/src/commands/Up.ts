@@ -12,8 +12,7 @@ import * as Flags from "../flags/Flags.ts"
 import * as ClusterPlan from "../cluster/ClusterPlan.ts"
 import * as RunningCluster from "../cluster/RunningCluster.ts"
 
-/** The flags of a local cluster, also for `demo`. */
-export const flags = {
+const flags = {
   nodes: Flags.intAtLeast("nodes", 1).pipe(
     Flag.withMetavar("COUNT"),
     Flag.withDescription(`The number of nodes, at most ${ClusterPlan.maxNodes}; 3 by default`),
@@ -25,8 +24,7 @@ export const flags = {
   ),
   directory: Flags.directory.pipe(
     Flag.withDescription(
-      "The directory for data and logs. If it has data of a cluster, that cluster continues. By default .effect-raft; " +
-        "`demo` without a terminal uses a temporary directory"
+      "The directory for data and logs. If it has data of a cluster, that cluster continues. By default .effect-raft"
     ),
     Flag.optional
   ),
@@ -54,56 +52,50 @@ export const flags = {
 }
 
 /** The values of these flags. */
-export interface LocalCluster {
+interface LocalCluster {
   readonly nodes: Option.Option<number>
   readonly directory: Option.Option<string>
   readonly basePort: Option.Option<number>
   readonly clusterName: Option.Option<string>
   readonly restart: boolean
+  readonly program: Option.Option<string>
   readonly electionTimeoutMillis: number
   readonly heartbeatIntervalMillis: number
   readonly requestTimeoutMillis: number
 }
 
 /** Checks flags that depend on each other. */
-export const validateTiming = (input: LocalCluster) => {
+const validateTiming = (input: LocalCluster) => {
   const mistake = Flags.validateTiming(input)
   return mistake === undefined ? Effect.void : Effect.fail(new CliError.ValidationError({ message: mistake }))
 }
 
-/** The cluster that the flags describe. Its ports are free. */
-export const planOf = (
-  input: LocalCluster,
-  defaults: { readonly directory: string; readonly basePort: ClusterPlan.ChooseBasePort }
-) =>
-  ClusterPlan.claim(
-    {
-      directory: Option.getOrElse(input.directory, () => defaults.directory),
-      nodes: Option.getOrUndefined(input.nodes),
-      basePort: Option.getOrUndefined(input.basePort),
-      clusterName: Option.getOrUndefined(input.clusterName)
-    },
-    defaults.basePort
-  )
-
 /** The flags that every node of the cluster is started with. */
-export const serveFlags = (input: LocalCluster): ReadonlyArray<string> => [
+const serveFlags = (input: LocalCluster): ReadonlyArray<string> => [
   ...["--election-timeout", String(input.electionTimeoutMillis)],
   ...["--heartbeat", String(input.heartbeatIntervalMillis)],
   ...["--request-timeout", String(input.requestTimeoutMillis)]
 ]
 
 /** Starts and shows the cluster, until it is stopped. */
-export const upHandler = Effect.fnUntraced(
-  function* (input: LocalCluster & { readonly program?: Option.Option<string> }) {
-    const file = Option.getOrUndefined(input.program ?? Option.none())
+const upHandler = Effect.fnUntraced(
+  function* (input: LocalCluster) {
+    const file = Option.getOrUndefined(input.program)
     const config = {
       electionTimeout: input.electionTimeoutMillis,
       heartbeatInterval: input.heartbeatIntervalMillis,
       requestTimeout: input.requestTimeoutMillis
     }
     const command = file === undefined ? serveFlags(input) : { file, config }
-    const plan = yield* planOf(input, { directory: ".effect-raft", basePort: () => Effect.succeed(7_000) })
+    const plan = yield* ClusterPlan.claim(
+      {
+        directory: Option.getOrElse(input.directory, () => ".effect-raft"),
+        nodes: Option.getOrUndefined(input.nodes),
+        basePort: Option.getOrUndefined(input.basePort),
+        clusterName: Option.getOrUndefined(input.clusterName)
+      },
+      () => Effect.succeed(7_000)
+    )
     return yield* RunningCluster.run({ plan, restart: input.restart, command })
   },
   Effect.scoped,

@@ -1,4 +1,4 @@
-/** The variables with which `up`, `demo` and `chaos` start their nodes. */
+/** The variables with which `up` and `chaos` start their nodes. */
 import { execFileSync } from "node:child_process"
 import { expect, it } from "@effect/vitest"
 import * as NodeProcess from "../../src/cluster/NodeProcess.ts"
