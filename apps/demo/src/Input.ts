@@ -6,7 +6,7 @@ import { Console, Data, Effect, Stdio, Stream } from "effect"
 
 export type Entries = ReadonlyMap<string, Uint8Array>
 
-export class InvalidInput extends Data.TaggedError("InvalidInput")<{ readonly message: string }> {}
+class InvalidInput extends Data.TaggedError("InvalidInput")<{ readonly message: string }> {}
 
 const builtIn = `paper/title=In Search of an Understandable Consensus Algorithm
 paper/authors=Diego Ongaro and John Ousterhout

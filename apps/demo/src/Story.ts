@@ -4,7 +4,7 @@ import { Bytes, Clock, Console, Data, Effect, Option, Schedule } from "effect"
 import { Cluster, type RunningNode } from "./Cluster.ts"
 import { type Entries, show } from "./Input.ts"
 
-export class CheckFailed extends Data.TaggedError("CheckFailed")<{ readonly message: string }> {}
+class CheckFailed extends Data.TaggedError("CheckFailed")<{ readonly message: string }> {}
 
 export const tell = Effect.fnUntraced(function* (entries: Entries) {
   const nodes = yield* Effect.all([start("n1"), start("n2"), start("n3")], { concurrency: "unbounded" })

@@ -9,9 +9,7 @@ import * as Story from "./Story.ts"
 import * as TcpCluster from "./TcpCluster.ts"
 
 const transport = Flag.Literals("transport", ["tcp", "memory"]).pipe(
-  Flag.withDescription(
-    "tcp, the default: three processes with files, and kill -9. memory: all in one process"
-  ),
+  Flag.withDescription("tcp: three processes with files, and kill -9. memory: all in one process"),
   Flag.withDefault("tcp")
 )
 

@@ -18,7 +18,7 @@ const program = `${root}/apps/demo/src/main.ts`
 const startDemo = Effect.fnUntraced(function* (
   args: ReadonlyArray<string>,
   input: string,
-  shell = 'exec "$@"'
+  shell: string = 'exec "$@"'
 ) {
   const directory = yield* temporaryDirectory
   const proxy = { HTTP_PROXY: "http://127.0.0.1:9", NODE_USE_ENV_PROXY: "1" }
