@@ -3,6 +3,7 @@ import * as Net from "node:net"
 import { TLSSocket } from "node:tls"
 import type { NodeId } from "@effect-raft/core/Identity"
 import { ListenFailed, TransportError } from "@effect-raft/core/RaftTransport"
+import { BoundedLog } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
@@ -16,7 +17,6 @@ import * as Connection from "./Connection.ts"
 import { makeSlots, type Slot } from "./ConnectionLimit.ts"
 import * as Handshake from "./Handshake.ts"
 import { MemoryBudget, type Share } from "./MemoryBudget.ts"
-import * as RateLimitedWarning from "./RateLimitedWarning.ts"
 
 /**
  * Where a listener listens, and its limits.
@@ -101,7 +101,8 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
       (security._tag === "Tls" && nodeId !== undefined ? security.credentials.requireNode(nodeId) : undefined)
     if (problem !== undefined) return yield* failed(problem)
 
-    const warn = RateLimitedWarning.make()
+    const log = BoundedLog.make("Warn", 1)
+    const warn = (message: string) => log(message, message)
     const memory = new MemoryBudget(options.maxHeldBytes ?? Infinity)
     const connections = yield* FiberSet.make<void>()
     const fork = yield* FiberSet.runtime(connections)()

@@ -6,7 +6,7 @@
  * certificate does not belong to the node, it is an error. After each read, connections are closed whose other end has a
  * certificate that has expired, or whose authority was removed.
  */
-import { ErrorText } from "@effect-raft/core/unstable"
+import { BoundedLog, ErrorText } from "@effect-raft/core/unstable"
 import * as NodeCrypto from "node:crypto"
 import type { X509Certificate } from "node:crypto"
 import * as NodeFs from "node:fs/promises"
@@ -23,7 +23,6 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
-import * as RateLimitedWarning from "../net/RateLimitedWarning.ts"
 import { toCaller } from "./CertificateCaller.ts"
 import * as Chain from "./Chain.ts"
 
@@ -197,7 +196,7 @@ const dayMillis = 24 * 60 * 60 * 1000
 const expiryWarningMillis = 30 * dayMillis
 
 /** Shared by the whole process, because its listeners and clients read the same files. */
-const warnDaily = RateLimitedWarning.make(dayMillis)
+const warnDaily = BoundedLog.make("Warn", 1, dayMillis)
 
 const expirySeconds = Metric.gauge("tls_certificate_expiry_seconds", {
   description: "Seconds until the first of the certificates in this file expires"
@@ -216,6 +215,7 @@ const reportExpiry = Effect.fnUntraced(function* (files: TlsFiles, { authorities
     yield* Metric.update(Metric.withAttributes(expirySeconds, { file }), Math.floor(leftMillis / 1000))
     if (leftMillis < Math.min(expiryWarningMillis, lifetimeMillis / 3))
       yield* warnDaily(
+        `${file} ${validTo}`,
         `The certificate in ${file} is valid until ${validTo} (${namesOf(earliest)}). Replace it before then, or new connections fail`
       )
   }

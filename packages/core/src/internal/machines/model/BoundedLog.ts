@@ -2,11 +2,12 @@
 import * as Effect from "effect/Effect"
 import * as Monotonic from "../../../Monotonic.ts"
 import * as ErrorText from "../../raft/model/ErrorText.ts"
+import * as LogThrottle from "../../raft/model/LogThrottle.ts"
 
 const maxMessageLength = 2000
 const maxFrames = 20
 
-/** Each `topic` has its own allowance and stays in memory, so it must not come from a caller. `cause` adds its stack trace. */
+/** Each `topic` has its own allowance, so a caller who can choose it escapes the limit. `cause` adds its stack trace. */
 export type BoundedLog = (topic: string, message: string, cause?: unknown) => Effect.Effect<void>
 
 const shorten = (message: string): string => {
@@ -15,18 +16,13 @@ const shorten = (message: string): string => {
 }
 
 /** The first message of a topic after a gap says how many were omitted. */
-export const make = (level: "Warn" | "Error", maxPerMinute = 5): BoundedLog => {
+export const make = (level: "Warn" | "Error", maxMessages = 5, intervalMillis = 60_000): BoundedLog => {
   const [log, plural] = level === "Warn" ? [Effect.logWarning, "warnings"] : [Effect.logError, "errors"]
-  const minutes = new Map<string, { readonly sinceMillis: number; count: number }>()
+  const throttle = LogThrottle.make(intervalMillis, maxMessages)
   return (topic, message, cause) =>
     Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {
-      let minute = minutes.get(topic)
-      const omitted = (minute?.count ?? 0) - maxPerMinute
-      if (minute === undefined || nowMillis - minute.sinceMillis >= 60_000) {
-        minute = { sinceMillis: nowMillis, count: 0 }
-        minutes.set(topic, minute)
-      }
-      if (++minute.count > maxPerMinute) return Effect.void
+      const omitted = throttle(topic, nowMillis)
+      if (omitted === undefined) return Effect.void
       const note = omitted > 0 ? ` (${omitted} similar ${plural} were omitted)` : ""
       const frames = ErrorText.listFrames(cause).slice(0, maxFrames)
       return log([shorten(message) + note, ...frames.map(shorten)].join("\n"))

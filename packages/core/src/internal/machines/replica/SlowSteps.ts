@@ -3,6 +3,7 @@
  * of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks cause elections.
  */
 import { lastHandler, type Subscribe } from "../model/Handler.ts"
+import * as LogThrottle from "../../raft/model/LogThrottle.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import { type Machine, intercept } from "../definition/Machine.ts"
 import type { Replica } from "./Replica.ts"
@@ -25,10 +26,9 @@ export const make = (options: {
   readonly warn: (message: string) => void
 }): SlowSteps => {
   const { electionTimeoutMillis, nowMillis } = options
-  const warnedAtMillis = new Map<string, number>()
+  const throttle = LogThrottle.make(quietMillis)
   const report = (name: string, millis: number): void => {
-    if (nowMillis() - (warnedAtMillis.get(name) ?? -Infinity) < quietMillis) return
-    warnedAtMillis.set(name, nowMillis())
+    if (throttle(name, nowMillis()) === undefined) return
     options.warn(
       `${name} blocked the event loop for ${Math.round(millis)} ms. Blocks near the election timeout ` +
         `(${electionTimeoutMillis} ms) cause elections: do less work in it, or raise electionTimeout`

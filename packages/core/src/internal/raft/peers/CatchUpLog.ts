@@ -7,6 +7,7 @@ import * as Metric from "effect/Metric"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Action } from "../consensus/Action.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
+import * as LogThrottle from "../model/LogThrottle.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
 
@@ -16,23 +17,16 @@ const logIntervalMillis = 10_000
 export type CatchUpLog = (action: Action, state: NodeState) => Effect.Effect<void> | undefined
 
 export const make = (nowMillis: () => number): CatchUpLog => {
-  const makeReporter = (counter: Metric.Counter<number>) => {
-    let loggedMillis = Number.NEGATIVE_INFINITY
-    let skipped = 0
-    return (line: string): Effect.Effect<void> => {
-      const count = Metric.update(counter, 1)
-      if (nowMillis() - loggedMillis < logIntervalMillis) {
-        skipped += 1
-        return count
-      }
-      const more = skipped === 0 ? "" : ` (and ${skipped} more since the previous line)`
-      loggedMillis = nowMillis()
-      skipped = 0
-      return Effect.andThen(count, Effect.logInfo(line + more))
-    }
+  const throttle = LogThrottle.make(logIntervalMillis)
+  const makeReporter = (topic: string, counter: Metric.Counter<number>) => (line: string) => {
+    const count = Metric.update(counter, 1)
+    const omitted = throttle(topic, nowMillis())
+    if (omitted === undefined) return count
+    const more = omitted === 0 ? "" : ` (and ${omitted} more since the previous line)`
+    return Effect.andThen(count, Effect.logInfo(line + more))
   }
-  const onRejected = makeReporter(RaftMetrics.appendsRejected)
-  const onInstalled = makeReporter(RaftMetrics.snapshotsInstalled)
+  const onRejected = makeReporter("rejected", RaftMetrics.appendsRejected)
+  const onInstalled = makeReporter("installed", RaftMetrics.snapshotsInstalled)
 
   return (action, { currentTerm }) => {
     if (action._tag === "RestoreMachine") {

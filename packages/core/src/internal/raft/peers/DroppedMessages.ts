@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { DropReason, MessageDropped } from "../consensus/Action.ts"
+import * as LogThrottle from "../model/LogThrottle.ts"
 
 const logIntervalMillis = 60_000
 
@@ -19,17 +20,14 @@ export interface DroppedMessages {
 
 export const make = (nowMillis: () => number): Effect.Effect<DroppedMessages> =>
   Effect.contextWith((context: Context.Context<never>) => {
-    const loggedMillis = new Map<DropReason, number>()
+    const throttle = LogThrottle.make(logIntervalMillis)
     const count = (reason: DropReason | "QueueFull") =>
       Metric.withAttributes(RaftMetrics.messagesDropped, { reason }).updateUnsafe(1, context)
     return Effect.succeed({
       onFailedCheck: (dropped) => {
         const { reason } = dropped
         count(reason)
-        const last = loggedMillis.get(reason)
-        if (reason === "ReplyFromNonMember" || (last !== undefined && nowMillis() - last < logIntervalMillis))
-          return undefined
-        loggedMillis.set(reason, nowMillis())
+        if (reason === "ReplyFromNonMember" || throttle(reason, nowMillis()) === undefined) return undefined
         return Effect.logWarning(describeDrop(dropped))
       },
       onQueueFull: () => count("QueueFull")
