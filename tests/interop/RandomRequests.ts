@@ -1,4 +1,5 @@
 /** Random requests over a few keys, so that they meet each other. Revisions and leases are those of real etcd. */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import type { RequestInit } from "@effect-raft/etcd/EtcdClient"
 
 export type Name =
@@ -26,10 +27,10 @@ export class RandomRequests {
   /** The revisions and leases of this round. */
   revisions: Array<number> = []
   leases: Array<bigint> = []
-  private state: number
+  readonly rng: Rng
 
   constructor(seed: number) {
-    this.state = seed
+    this.rng = makeRng(seed)
   }
 
   next(): Request {
@@ -39,116 +40,111 @@ export class RandomRequests {
       () => ["Txn", this.txn(0)]
     ]
     const rarely: ReadonlyArray<() => Request> = [
-      () => ["DeleteRange", { ...this.span(), prev_kv: this.chance(0.5) }],
+      () => ["DeleteRange", { ...this.span(), prev_kv: this.rng.happens(0.5) }],
       () => [
         "LeaseGrant",
         {
           TTL: 600,
-          ID: this.chance(0.1)
+          ID: this.rng.happens(0.1)
             ? this.lease()
-            : BigInt.asIntN(64, BigInt(this.below(2 ** 24) + 1) * 0x9e3779b97f4a7c15n)
+            : BigInt.asIntN(64, BigInt(this.rng.below(2 ** 24) + 1) * 0x9e3779b97f4a7c15n)
         }
       ],
       () => ["LeaseTimeToLive", { ID: this.lease(), keys: true }],
       () =>
-        this.chance(0.7) ? ["LeaseRevoke", { ID: this.lease() }] : ["Compact", { revision: this.revision() }]
+        this.rng.happens(0.7)
+          ? ["LeaseRevoke", { ID: this.lease() }]
+          : ["Compact", { revision: this.revision() }]
     ]
-    return this.pick(this.chance(0.82) ? often : rarely)()
+    return this.rng.oneOf(this.rng.happens(0.82) ? often : rarely)()
   }
 
   watch() {
-    return { ...this.span(), prev_kv: this.chance(0.5), filters: this.chance(0.2) ? [this.below(2)] : [] }
-  }
-
-  pick<A>(items: ReadonlyArray<A>): A {
-    return items[this.below(items.length)]!
-  }
-
-  private below(end: number): number {
-    this.state = (Math.imul(this.state, 1664525) + 1013904223) >>> 0
-    return Math.floor((this.state / 2 ** 32) * end)
-  }
-
-  private chance(probability: number): boolean {
-    return this.below(1000) < probability * 1000
+    return {
+      ...this.span(),
+      prev_kv: this.rng.happens(0.5),
+      filters: this.rng.happens(0.2) ? [this.rng.below(2)] : []
+    }
   }
 
   private some<A>(most: number, make: () => A): ReadonlyArray<A> {
-    return Array.from({ length: this.below(most + 1) }, make)
+    return Array.from({ length: this.rng.below(most + 1) }, make)
   }
 
   private key(): Uint8Array {
-    return this.chance(0.003) ? Buffer.of() : this.pick(keys)
+    return this.rng.happens(0.003) ? Buffer.of() : this.rng.oneOf(keys)
   }
 
   private value(): Uint8Array {
-    return Buffer.from(this.pick(["", "x", "y", "zz"]))
+    return Buffer.from(this.rng.oneOf(["", "x", "y", "zz"]))
   }
 
   private revision(): number {
-    return this.chance(0.05) ? this.revisions.at(-1)! + 5 : this.pick(this.revisions)
+    return this.rng.happens(0.05) ? this.revisions.at(-1)! + 5 : this.rng.oneOf(this.revisions)
   }
 
   private lease(): bigint {
-    return this.leases.length === 0 || this.chance(0.05) ? 404n : this.pick(this.leases)
+    return this.leases.length === 0 || this.rng.happens(0.05) ? 404n : this.rng.oneOf(this.leases)
   }
 
   private span(): { readonly key: Uint8Array; readonly range_end?: Uint8Array } {
     const key = this.key()
     const afterPrefix = key.map((byte, at) => (at === key.length - 1 ? byte + 1 : byte))
-    const range_end = this.pick([this.pick(keys), zero, afterPrefix])
-    return this.pick([{ key }, { key }, { key, range_end }, { key: zero, range_end: zero }])
+    const range_end = this.rng.oneOf([this.rng.oneOf(keys), zero, afterPrefix])
+    return this.rng.oneOf([{ key }, { key }, { key, range_end }, { key: zero, range_end: zero }])
   }
 
   private range(hasPast: boolean): RequestInit<"Range"> {
-    const filter = this.pick(["min_mod", "max_mod", "min_create", "max_create"])
+    const filter = this.rng.oneOf(["min_mod", "max_mod", "min_create", "max_create"])
     return {
       ...this.span(),
-      limit: this.chance(0.4) ? this.below(4) : 0,
-      revision: hasPast && this.chance(0.25) ? this.revision() : 0,
+      limit: this.rng.happens(0.4) ? this.rng.below(4) : 0,
+      revision: hasPast && this.rng.happens(0.25) ? this.revision() : 0,
       // With a target and no order, etcd applies the limit before it sorts.
-      ...(this.chance(0.4) && { sort_order: 1 + this.below(2), sort_target: this.below(5) }),
-      keys_only: this.chance(0.2),
-      count_only: this.chance(0.1),
-      ...(this.chance(0.2) && { [`${filter}_revision`]: this.revision() })
+      ...(this.rng.happens(0.4) && { sort_order: 1 + this.rng.below(2), sort_target: this.rng.below(5) }),
+      keys_only: this.rng.happens(0.2),
+      count_only: this.rng.happens(0.1),
+      ...(this.rng.happens(0.2) && { [`${filter}_revision`]: this.revision() })
     }
   }
 
   private put(): RequestInit<"Put"> {
-    const ignore_value = this.chance(0.06)
+    const ignore_value = this.rng.happens(0.06)
     return {
       key: this.key(),
       ignore_value,
-      value: ignore_value && this.chance(0.9) ? Buffer.of() : this.value(),
-      lease: this.chance(this.leases.length > 0 ? 0.25 : 0.02) ? this.lease() : 0n,
-      ignore_lease: this.chance(0.04),
-      prev_kv: this.chance(0.4)
+      value: ignore_value && this.rng.happens(0.9) ? Buffer.of() : this.value(),
+      lease: this.rng.happens(this.leases.length > 0 ? 0.25 : 0.02) ? this.lease() : 0n,
+      ignore_lease: this.rng.happens(0.04),
+      prev_kv: this.rng.happens(0.4)
     }
   }
 
   private comparison(): Comparison {
-    const target = this.below(5)
+    const target = this.rng.below(5)
     const target_union = (
       [
-        { _tag: "version", value: this.below(4) - 1 },
-        { _tag: "create_revision", value: this.pick([0, this.revision()]) },
-        { _tag: "mod_revision", value: this.pick([0, this.revision()]) },
+        { _tag: "version", value: this.rng.below(4) - 1 },
+        { _tag: "create_revision", value: this.rng.oneOf([0, this.revision()]) },
+        { _tag: "mod_revision", value: this.rng.oneOf([0, this.revision()]) },
         { _tag: "value", value: this.value() },
-        { _tag: "lease", value: this.pick([0n, this.lease()]) }
+        { _tag: "lease", value: this.rng.oneOf([0n, this.lease()]) }
       ] as const
     )[target]
-    return { ...this.span(), target, result: this.below(4), target_union }
+    return { ...this.span(), target, result: this.rng.below(4), target_union }
   }
 
   private operation(depth: number): Operation {
-    switch (this.below(5)) {
+    switch (this.rng.below(5)) {
       case 0:
-        return { request: { _tag: "request_range", value: this.range(this.chance(0.2)) } }
+        return { request: { _tag: "request_range", value: this.range(this.rng.happens(0.2)) } }
       case 1: {
         const span = this.span()
         // etcd does not see a put within a deletion that has no end. That difference would end most rounds early.
         if (span.range_end?.[0] === 0) return this.operation(depth)
-        return { request: { _tag: "request_delete_range", value: { ...span, prev_kv: this.chance(0.5) } } }
+        return {
+          request: { _tag: "request_delete_range", value: { ...span, prev_kv: this.rng.happens(0.5) } }
+        }
       }
       case 2:
         return depth < 2

@@ -169,7 +169,7 @@ scenario(
           if (!isInStep) return
         }
         // At the compacted revision itself, etcd has lost the previous entries.
-        const start_revision = random.pick(
+        const start_revision = random.rng.oneOf(
           random.revisions.slice(1).filter((revision) => revision !== compacted)
         )
         watches.push(yield* watchBoth({ ...random.watch(), start_revision }))

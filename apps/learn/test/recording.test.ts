@@ -1,4 +1,5 @@
 /** Recordings of scripts and of simulated runs, from which the pages about Raft draw their pictures. */
+import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { readdirSync, readFileSync } from "node:fs"
@@ -7,7 +8,6 @@ import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as Recording from "../src/recording/Recording.ts"
 import * as ScriptRecording from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
-import { Rng } from "../../../tests/support/Rng.ts"
 
 const [n1, n2] = [NodeId.make("n1"), NodeId.make("n2")]
 
@@ -86,11 +86,11 @@ const { defaultSettings: settings } = SimulatedRun
 
 /** A run with acts at random times, in which the time passes in portions like those of a page. */
 const playWith = (seed: number): SimulatedRun.SimulatedRun => {
-  const rng = new Rng(seed)
+  const rng = makeRng(seed)
   const run = SimulatedRun.start({ seed: `${seed}`, settings, acts: [] })
   const anyNode = () => NodeId.make(`n${1 + rng.below(settings.size)}`)
   const anyAct = (): SimulatedRun.Act =>
-    rng.pick<SimulatedRun.Act>([
+    rng.oneOf<SimulatedRun.Act>([
       { _tag: "Propose", node: anyNode(), command: `c${rng.below(100)}` },
       { _tag: "Propose", node: anyNode(), command: `c${rng.below(100)}` },
       { _tag: "Crash", node: anyNode() },
@@ -99,8 +99,8 @@ const playWith = (seed: number): SimulatedRun.SimulatedRun => {
       { _tag: "Heal" }
     ])
   while (run.nowMillis < 8_000) {
-    run.runUntil(run.nowMillis + 1000 / 60 + rng.fraction())
-    if (rng.oneIn(20)) run.act(anyAct())
+    run.runUntil(run.nowMillis + 1000 / 60 + rng.next())
+    if (rng.happens(1 / 20)) run.act(anyAct())
   }
   return run
 }

@@ -1,8 +1,8 @@
 /** Keys as any bytes, compared with `Buffer`. */
+import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, it } from "@effect/vitest"
 import * as Key from "../src/Key.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
-import { makeRng } from "./support/Rng.ts"
 
 const rng = makeRng(1)
 // The borders of well-formed UTF-8, and the bytes of U+FFFD and of the byte order mark.
@@ -12,8 +12,10 @@ const bytes = [
 ]
 const texts = ["\ud7ff", "\ue000", "\ufffd", "\ufeff", "\uffff", "😀", "\u{1f480}", "\u{10ffff}"]
 const part = () =>
-  rng(4) === 0 ? Buffer.from(texts[rng(texts.length)]!) : Buffer.of(bytes[rng(bytes.length)]!)
-const random = (maxParts: number) => Buffer.concat(Array.from({ length: rng(maxParts + 1) }, part))
+  rng.below(4) === 0
+    ? Buffer.from(texts[rng.below(texts.length)]!)
+    : Buffer.of(bytes[rng.below(bytes.length)]!)
+const random = (maxParts: number) => Buffer.concat(Array.from({ length: rng.below(maxParts + 1) }, part))
 
 it("any bytes have a string that returns them, and UTF-8 has its text", () => {
   for (let round = 0; round < 10_000; round++) {
@@ -41,7 +43,7 @@ it("order and prefixes are those of the bytes", () => {
 it("a string is a key only if its bytes return it", () => {
   const units = ["a", "é", "\ud83d", "\ude00", "\udc7f", "\udc80", "\udca9", "\udcc3", "\udce0", "\udcf0"]
   for (let round = 0; round < 10_000; round++) {
-    const text = Array.from({ length: 1 + rng(5) }, () => units[rng(units.length)]).join("")
+    const text = Array.from({ length: 1 + rng.below(5) }, () => units[rng.below(units.length)]).join("")
     const isKey = Key.fromBytes(Key.toBytes(text)) === text
     assert.strictEqual(Key.validate(text) === undefined, isKey, JSON.stringify(text))
   }

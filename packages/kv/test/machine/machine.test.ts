@@ -1,4 +1,5 @@
 /** The key-value machine: replies compared with a plain Map, and snapshots. */
+import { makeRng } from "@effect-raft/testing/Faults"
 import { restoreFrom } from "@effect-raft/core/internal/machines/model/Handler"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
@@ -8,7 +9,6 @@ import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand, KvState } from "../../src/KvMachine.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
-import { makeRng } from "../support/Rng.ts"
 import * as Commands from "../support/Commands.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
@@ -197,7 +197,7 @@ describe("the machine", () => {
     const taken: Array<Uint8Array> = []
     for (const chunk of instance.snapshot()) {
       taken.push(chunk)
-      for (let writes = 0; writes < 2000; writes++) write(instance, rng(keys))
+      for (let writes = 0; writes < 2000; writes++) write(instance, rng.below(keys))
     }
     assert.isTrue(Buffer.concat(taken).equals(before))
 

@@ -1,10 +1,10 @@
 /** A hash table that can be forked behaves like a `Map`, also if many keys have the same hash. */
+import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { HashIndex } from "../../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../../src/internal/store/KvKey.ts"
 import { Page } from "../../src/internal/store/Page.ts"
-import { makeRng } from "../support/Rng.ts"
 import { recordsOf } from "../support/Records.ts"
 
 const value = new Uint8Array(1)
@@ -62,9 +62,9 @@ describe("a table of records", () => {
       const model = new Map<string, number>()
       const forks: Array<readonly [HashIndex, ReadonlyMap<string, number>]> = []
       for (let i = 1; i <= 6 * keys; i++) {
-        const key = `key ${rng(keys)}`
+        const key = `key ${rng.below(keys)}`
         // It grows, and then shrinks to almost nothing.
-        if (rng(8) < (i < 3 * keys ? 1 : 7)) {
+        if (rng.below(8) < (i < 3 * keys ? 1 : 7)) {
           assert.strictEqual(tested.delete(key), model.delete(key))
         } else {
           const isNew = !model.has(key)
@@ -83,8 +83,8 @@ describe("a table of records", () => {
       const rng = makeRng(8)
       const one = tableOf(hashOf)
       for (let i = 0; i < 20_000; i++) {
-        if (rng(4) === 0) one.delete(`key ${rng(9000)}`)
-        else one.set(`key ${rng(9000)}`, i)
+        if (rng.below(4) === 0) one.delete(`key ${rng.below(9000)}`)
+        else one.set(`key ${rng.below(9000)}`, i)
       }
       const other = tableOf(hashOf)
       for (const [key, revision] of sorted(contentsOf(one.table))) other.set(key, revision)

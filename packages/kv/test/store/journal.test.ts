@@ -1,4 +1,5 @@
 /** The journal of changes, compared with an array of all changes. */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import * as Key from "../../src/Key.ts"
 import type { Entry } from "../../src/internal/store/Entry.ts"
@@ -6,7 +7,6 @@ import { Journal } from "../../src/internal/store/Journal.ts"
 import { ByteRange } from "../../src/internal/store/JournalPage.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
-import { makeRng } from "../support/Rng.ts"
 
 const recordOf = (entry: Entry): Uint8Array => {
   const key = Key.toBytes(entry.key)
@@ -35,7 +35,7 @@ interface Change {
 const keys = ["a", "a/1", "a/2", "b", "ключ", "\u{1F511}", "\udcff"]
 
 /** A store that writes all changes to a journal and to an array. */
-const storeWith = (maxBytes: number, rng: (sides: number) => number) => {
+const storeWith = (maxBytes: number, rng: Rng) => {
   const journal = new Journal(maxBytes, 0)
   const entries = new Map<string, Entry>()
   const changes: Array<Change> = []
@@ -60,11 +60,12 @@ const storeWith = (maxBytes: number, rng: (sides: number) => number) => {
 
   /** Changes one or several keys at one revision. */
   const write = (maxValueBytes: number) => {
-    revision += 1 + rng(3)
-    const first = rng(keys.length)
-    const count = rng(4) === 0 ? 1 + rng(keys.length) : 1
+    revision += 1 + rng.below(3)
+    const first = rng.below(keys.length)
+    const count = rng.below(4) === 0 ? 1 + rng.below(keys.length) : 1
     for (let at = first; at < first + count; at++) {
-      const value = rng(4) === 0 ? undefined : new Uint8Array(rng(maxValueBytes)).fill(rng(256))
+      const value =
+        rng.below(4) === 0 ? undefined : new Uint8Array(rng.below(maxValueBytes)).fill(rng.below(256))
       change(keys[at % keys.length]!, value)
     }
   }
@@ -99,10 +100,10 @@ describe("the journal", () => {
     const { changes, journal, write } = storeWith(maxBytes, rng)
     for (let round = 0; round < 1000; round++) {
       write(maxValueBytes)
-      if (rng(10) > 0) continue
+      if (rng.below(10) > 0) continue
       const last = changes.at(-1)?.revision ?? 0
-      const after = journal.oldest + rng(last - journal.oldest + 2)
-      const range = KeyRange.from([{}, { prefix: "a" }, { prefix: "a/" }, "a", { from: "b" }][rng(5)]!)
+      const after = journal.oldest + rng.below(last - journal.oldest + 2)
+      const range = KeyRange.from([{}, { prefix: "a" }, { prefix: "a/" }, "a", { from: "b" }][rng.below(5)]!)
       const expected = changes.filter(
         (change) => change.revision > after && KeyRange.contains(range, change.key)
       )

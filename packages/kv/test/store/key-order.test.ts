@@ -1,16 +1,16 @@
 /** Keys in the order of their UTF-8 bytes, and ranges of them, compared with sorted arrays of bytes. */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { KeyOrder } from "../../src/internal/store/KeyOrder.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import * as KvKey from "../../src/internal/store/KvKey.ts"
-import { makeRng } from "../support/Rng.ts"
 
 // In the order of UTF-16 code units, the characters above U+FFFF come before U+E000.
 const characters = ["\0", "a", "b", "\u007f", "é", "\ud7ff", "\ue000", "\uffff", "\u{10000}", "\u{10ffff}"]
 
-const textFrom = (rng: (sides: number) => number, maxLength: number): string =>
-  Array.from({ length: rng(maxLength + 1) }, () => characters[rng(characters.length)]!).join("")
+const textFrom = (rng: Rng, maxLength: number): string =>
+  Array.from({ length: rng.below(maxLength + 1) }, () => characters[rng.below(characters.length)]!).join("")
 
 const compareBytes = (one: string, other: string) => Buffer.compare(Buffer.from(one), Buffer.from(other))
 
@@ -24,7 +24,7 @@ describe("the order of keys", () => {
     const keys = new Set<string>()
     const forks: Array<readonly [KeyOrder, ReadonlySet<string>]> = []
     const check = (order: KeyOrder, keys: ReadonlySet<string>) => {
-      const bounds = { from: textFrom(rng, 2), to: rng(4) === 0 ? null : textFrom(rng, 2) }
+      const bounds = { from: textFrom(rng, 2), to: rng.below(4) === 0 ? null : textFrom(rng, 2) }
       const expected = Array.from(keys)
         .filter((key) => isWithin(bounds, key))
         .toSorted(compareBytes)
@@ -35,7 +35,7 @@ describe("the order of keys", () => {
     }
     check(order, keys)
     for (let round = 0; round < scaled(4000, 2000); round++) {
-      const key = textFrom(rng, 4).repeat(rng(10) === 0 ? 60 : 1)
+      const key = textFrom(rng, 4).repeat(rng.below(10) === 0 ? 60 : 1)
       if (KvKey.validate(key) !== undefined) continue
       if (keys.has(key)) {
         order.delete(key)
@@ -44,9 +44,9 @@ describe("the order of keys", () => {
         order.add(key)
         keys.add(key)
       }
-      if (rng(20) === 0) check(order, keys)
-      if (rng(400) === 0) forks.push([order.fork(), new Set(keys)])
-      if (rng(40) === 0 && forks.length > 0) check(...forks[rng(forks.length)]!)
+      if (rng.below(20) === 0) check(order, keys)
+      if (rng.below(400) === 0) forks.push([order.fork(), new Set(keys)])
+      if (rng.below(40) === 0 && forks.length > 0) check(...forks[rng.below(forks.length)]!)
     }
     assert.isAbove(forks.length, 3)
   })

@@ -1,9 +1,9 @@
 /** The leases of the store, compared with a simple model, also after restores from snapshots. */
+import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as Leases from "../../src/internal/store/Leases.ts"
-import { makeRng } from "../support/Rng.ts"
 
 const restored = (store: KvStore): KvStore => {
   const reading = new KvSnapshot.Decoder()
@@ -43,13 +43,13 @@ describe("leases", () => {
     let store = new KvStore()
     let [nowMillis, termStartMillis, ended, restores] = [0, 0, 0, 0]
     for (let revision = 1; revision <= 20_000; revision++) {
-      nowMillis += rng(300)
-      const key = `k${rng(30)}`
-      const lease = model.leases[rng(model.leases.length + 1)]?.id ?? null
-      switch (rng(8)) {
+      nowMillis += rng.below(300)
+      const key = `k${rng.below(30)}`
+      const lease = model.leases[rng.below(model.leases.length + 1)]?.id ?? null
+      switch (rng.below(8)) {
         case 0:
           if (model.leases.length === 10) break
-          store.leases.grant(BigInt(revision), 1000 * (1 + rng(9)), nowMillis)
+          store.leases.grant(BigInt(revision), 1000 * (1 + rng.below(9)), nowMillis)
           model.leases = [
             ...model.leases,
             {
@@ -69,7 +69,7 @@ describe("leases", () => {
           )
           break
         case 2:
-          if (lease === null || rng(5) > 0) break
+          if (lease === null || rng.below(5) > 0) break
           store.endLease(store.leases.get(lease)!, revision)
           model.end([lease])
           break
@@ -96,8 +96,8 @@ describe("leases", () => {
           store.put(key, value, revision, lease)
           model.keys.set(key, lease)
       }
-      if (rng(100) === 0) termStartMillis = nowMillis
-      if (rng(50) === 0) {
+      if (rng.below(100) === 0) termStartMillis = nowMillis
+      if (rng.below(50) === 0) {
         store = restored(store)
         restores++
       }

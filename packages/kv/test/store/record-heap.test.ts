@@ -2,6 +2,7 @@
  * Records in pages: a value that was returned never changes, and live records never keep much more memory than it has
  * bytes.
  */
+import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
@@ -9,7 +10,6 @@ import type { HashIndex } from "../../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../../src/internal/store/KvKey.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import type { Records } from "../../src/internal/store/Records.ts"
-import { makeRng } from "../support/Rng.ts"
 import { created, heldBytes, recordsOf } from "../support/Records.ts"
 
 const valueBytes = 1024
@@ -132,8 +132,8 @@ describe("RecordHeap", () => {
       assert.isAtMost(heldBytes(records.current.index), 2 * liveBytes + 16 * pageBytes)
     }
     for (let revision = 1; revision <= 40_000; revision++) {
-      const key = `key ${rng(3000)}`
-      const bytes = [40, 300, 4000, 9000][rng(4)]!
+      const key = `key ${rng.below(3000)}`
+      const bytes = [40, 300, 4000, 9000][rng.below(4)]!
       put(records, key, revision, bytes)
       live.set(key, bytes)
       if (revision % 8000 === 0) check()
@@ -158,7 +158,7 @@ describe("RecordHeap", () => {
       const records = new KvStore()
       const model = new Map<string, number>()
       for (let revision = 1; revision <= scaled(20_000); revision++) {
-        const key = `k${rng(keys)}`
+        const key = `k${rng.below(keys)}`
         put(records, key, revision, bytes)
         model.set(key, revision)
       }
@@ -184,23 +184,25 @@ describe("RecordHeap", () => {
     }
     for (let revision = 1; revision < scaled(40_000, 6000); revision++) {
       // Some keys are written often, some sometimes, and some once.
-      const key = [`hot ${rng(20)}`, `warm ${rng(2000)}`, `cold ${revision}`][Math.floor(rng(30) / 14)]!
+      const key = [`hot ${rng.below(20)}`, `warm ${rng.below(2000)}`, `cold ${revision}`][
+        Math.floor(rng.below(30) / 14)
+      ]!
       put(records, key, revision, bytesOf(revision))
       model.set(key, revision)
-      if (rng(500) === 0) {
-        const [some] = Array.from(model.keys()).slice(rng(model.size))
+      if (rng.below(500) === 0) {
+        const [some] = Array.from(model.keys()).slice(rng.below(model.size))
         shown.push(records.current.get(some!)!)
       }
-      if (rng(900) === 0) {
-        const [some] = Array.from(model.keys()).slice(rng(model.size))
+      if (rng.below(900) === 0) {
+        const [some] = Array.from(model.keys()).slice(rng.below(model.size))
         assert.isTrue(records.delete(some!, revision))
         model.delete(some!)
       }
       // Most forks end soon, while older ones are still read.
-      if (rng(500) === 0) records.endFork(records.fork())
-      if (rng(1000) === 0) forks.push([records.fork(), new Map(model)])
+      if (rng.below(500) === 0) records.endFork(records.fork())
+      if (rng.below(1000) === 0) forks.push([records.fork(), new Map(model)])
       if (forks.length > 3) {
-        const [[ended, then]] = forks.splice(rng(forks.length), 1) as [(typeof forks)[number]]
+        const [[ended, then]] = forks.splice(rng.below(forks.length), 1) as [(typeof forks)[number]]
         expectForked(ended, then)
         records.endFork(ended)
       }

@@ -10,7 +10,7 @@
  * - After a holder has written with `held.condition`, no holder before it does, also if it was suspended.
  * - When the faults are over, all leases of processes that have crashed end, and the lock can be had.
  */
-import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
@@ -115,8 +115,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
 
     const runProgram = Effect.fnUntraced(function* (at: number) {
       const name = `program ${at}`
-      const rng = new Rng()
-      rng.reset(hashText(`${seed}/${name}`), 0)
+      const rng = makeRng(`${seed}/${name}`)
       const clock = new NodeClock(world, rng.within([-10, 10]))
       // If the run ends without a quorum, a suspended process would wait for ever for the end of its lease.
       yield* Scope.addFinalizer(

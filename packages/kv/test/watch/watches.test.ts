@@ -2,6 +2,7 @@
  * Watches of several nodes that apply the same writes at different times and restore snapshots, compared with a naive model. Clients read slowly,
  * stop reading, and continue at other nodes.
  */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import type { Subscription } from "@effect-raft/core/internal/machines/model/Handler"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
@@ -11,10 +12,7 @@ import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as WatchCodec from "../../src/internal/watch/WatchCodec.ts"
 import { Watches } from "../../src/internal/watch/Watches.ts"
-import { makeRng } from "../support/Rng.ts"
 import { HistoryModel, type Write } from "../support/HistoryModel.ts"
-
-type Rng = (sides: number) => number
 
 const keys = ["a", "a/1", "a/2", "b", "b/1", "ключ", "\u{1F511}", "\udcd0", "\udcd0\udcff", "\udcff"]
 const ranges: ReadonlyArray<KeyRange.KeyRange> = [
@@ -139,11 +137,12 @@ class Client {
 }
 
 const writeOf = (rng: Rng, revision: number, maxValueBytes: number): Write => {
-  const count = rng(4) === 0 ? 1 + rng(5) : 1
-  const value = () => (rng(4) === 0 ? undefined : new Uint8Array(rng(maxValueBytes)).fill(rng(256)))
+  const count = rng.below(4) === 0 ? 1 + rng.below(5) : 1
+  const value = () =>
+    rng.below(4) === 0 ? undefined : new Uint8Array(rng.below(maxValueBytes)).fill(rng.below(256))
   return {
     revision,
-    values: new Map(Array.from({ length: count }, () => [keys[rng(keys.length)]!, value()]))
+    values: new Map(Array.from({ length: count }, () => [keys[rng.below(keys.length)]!, value()]))
   }
 }
 
@@ -151,30 +150,30 @@ const run = (seed: number, historyBytes: number, maxValueBytes: number) => {
   const rng = makeRng(seed)
   const model = new HistoryModel()
   const nodes = Array.from({ length: 3 }, () => new Node(historyBytes))
-  const anyNode = () => nodes[rng(nodes.length)]!
+  const anyNode = () => nodes[rng.below(nodes.length)]!
   const clients = (["None", "IfCompacted", "First"] as const).flatMap((entries) =>
     ranges.map((range, at) => new Client(model, range, 0, { entries, previous: at % 2 === 0 }))
   )
   for (const client of clients) client.connect(anyNode())
   let revision = 0
   for (let round = 0; round < scaled(2000, 500); round++) {
-    revision += 1 + rng(3)
+    revision += 1 + rng.below(3)
     model.write(writeOf(rng, revision, maxValueBytes))
     for (const node of nodes)
-      while (node.applied < model.writes.length && rng(5) > 0) node.apply(model.writes[node.applied]!)
-    const client = clients[rng(clients.length)]!
+      while (node.applied < model.writes.length && rng.below(5) > 0) node.apply(model.writes[node.applied]!)
+    const client = clients[rng.below(clients.length)]!
     // Some do not read for a long time.
-    if (rng(3) === 0) while (client.read()) continue
-    if (rng(10) === 0) client.read(true)
-    if (rng(100) === 0) client.connect(anyNode())
-    if (rng(10) === 0) {
+    if (rng.below(3) === 0) while (client.read()) continue
+    if (rng.below(10) === 0) client.read(true)
+    if (rng.below(100) === 0) client.connect(anyNode())
+    if (rng.below(10) === 0) {
       const node = anyNode()
       const { journal, store } = node.watches
-      const past = rng(store.current.revision - journal.oldestState + 5)
+      const past = rng.below(store.current.revision - journal.oldestState + 5)
       checkPast(model, node, client.range, store.current.revision + 2 - past)
     }
     const [one, other] = [anyNode(), anyNode()]
-    if (rng(100) === 0 && one.applied > other.applied) other.restoreFrom(one)
+    if (rng.below(100) === 0 && one.applied > other.applied) other.restoreFrom(one)
   }
   for (const node of nodes) while (node.applied < model.writes.length) node.apply(model.writes[node.applied]!)
   for (const client of clients) {

@@ -2,6 +2,7 @@
  * Histories derived from a seed: small ones that may be linearizable or not, and long ones that are, because a
  * sequential store answered them.
  */
+import { makeRng, type Rng } from "../../src/Faults.ts"
 import type { Outcome } from "../../src/internal/linearizability/History.ts"
 import type { KvInput, KvOperation, KvOutput } from "../../src/internal/linearizability/KvModel.ts"
 
@@ -26,24 +27,9 @@ export const mixes = {
   everything: { get: 4, put: 2, append: 2, cas: 1, delete: 1, unknown: 0.1 }
 } satisfies Record<string, Mix>
 
-type Random = () => number
-
-/** Mulberry32: a number from 0 to 1, the same every time for the same seed. */
-const randomFrom = (seed: number): Random => {
-  let state = seed | 0
-  return () => {
-    state = (state + 0x6d2b79f5) | 0
-    let mixed = Math.imul(state ^ (state >>> 15), 1 | state)
-    mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32
-  }
-}
-
-const pick = <A>(random: Random, values: ReadonlyArray<A>): A => values[Math.floor(random() * values.length)]!
-
-const pickOp = (random: Random, mix: Mix): KvInput["op"] => {
+const pickOp = (rng: Rng, mix: Mix): KvInput["op"] => {
   const ops = ["get", "put", "append", "cas", "delete"] as const
-  let left = random() * ops.reduce((sum, op) => sum + mix[op], 0)
+  let left = rng.next() * ops.reduce((sum, op) => sum + mix[op], 0)
   return ops.find((op) => (left -= mix[op]) < 0) ?? "get"
 }
 
@@ -62,27 +48,27 @@ const inputOf = (op: KvInput["op"], value: string, expected: string | null): KvI
 
 /** At most seven operations with few values and times that often touch. */
 export const smallHistory = (seed: number, mix: Mix): Array<KvOperation> => {
-  const random = randomFrom(seed)
+  const rng = makeRng(seed)
   const values = ["a", "b", "ab"]
-  const count = 2 + Math.floor(random() * 6)
-  const span = 4 + Math.floor(random() * 12)
+  const count = 2 + rng.below(6)
+  const span = 4 + rng.below(12)
   return Array.from({ length: count }, (_, client) => {
-    const input = inputOf(pickOp(random, mix), pick(random, values), pick(random, [...values, null]))
-    const callNanos = Math.floor(random() * span)
-    const returnNanos = callNanos + Math.floor(random() * 6)
-    return { client, input, callNanos, returnNanos, outcome: smallOutcome(random, input, mix) }
+    const input = inputOf(pickOp(rng, mix), rng.oneOf(values), rng.oneOf([...values, null]))
+    const callNanos = rng.below(span)
+    const returnNanos = callNanos + rng.below(6)
+    return { client, input, callNanos, returnNanos, outcome: smallOutcome(rng, input, mix) }
   })
 }
 
-const smallOutcome = (random: Random, { op }: KvInput, mix: Mix): Outcome<KvOutput> => {
-  const chance = random()
+const smallOutcome = (rng: Rng, { op }: KvInput, mix: Mix): Outcome<KvOutput> => {
+  const chance = rng.next()
   if (chance < 0.05) return { _tag: "Fail" }
   if (chance < 0.05 + mix.unknown) return { _tag: "Unknown" }
   if (op === "get") {
-    return { _tag: "Ok", output: pick(random, mix.append > 0 ? [null, "a", "ab", "ba"] : [null, "a", "b"]) }
+    return { _tag: "Ok", output: rng.oneOf(mix.append > 0 ? [null, "a", "ab", "ba"] : [null, "a", "b"]) }
   }
-  if (op === "cas") return { _tag: "Ok", output: random() < 0.5 }
-  return { _tag: "Ok", output: op === "delete" ? pick(random, [true, false, null]) : null }
+  if (op === "cas") return { _tag: "Ok", output: rng.next() < 0.5 }
+  return { _tag: "Ok", output: op === "delete" ? rng.oneOf([true, false, null]) : null }
 }
 
 /**
@@ -95,13 +81,13 @@ export const longHistory = (options: {
   readonly clients: number
   readonly mix: Mix
 }): Array<KvOperation> => {
-  const random = randomFrom(options.seed)
+  const rng = makeRng(options.seed)
   const freeAt = Array.from({ length: options.clients }, () => 0)
   const times = Array.from({ length: options.count }, (_, id) => {
     const client = freeAt.indexOf(Math.min(...freeAt))
-    const callNanos = freeAt[client]! + random() * 10
-    const effectNanos = callNanos + random() * 50
-    const returnNanos = effectNanos + random() * 50
+    const callNanos = freeAt[client]! + rng.next() * 10
+    const effectNanos = callNanos + rng.next() * 50
+    const returnNanos = effectNanos + rng.next() * 50
     freeAt[client] = returnNanos
     return { id, client, callNanos, effectNanos, returnNanos }
   })
@@ -109,11 +95,11 @@ export const longHistory = (options: {
   return times
     .sort((a, b) => a.effectNanos - b.effectNanos)
     .map(({ id, client, callNanos, returnNanos }) => {
-      const expected = random() < 0.7 ? state : `v${Math.floor(random() * id)};`
-      const input = inputOf(pickOp(random, options.mix), `v${id};`, expected)
-      const isUnknown = input.op !== "get" && random() < options.mix.unknown
+      const expected = rng.next() < 0.7 ? state : `v${rng.below(id)};`
+      const input = inputOf(pickOp(rng, options.mix), `v${id};`, expected)
+      const isUnknown = input.op !== "get" && rng.next() < options.mix.unknown
       const before: string | null = state
-      if (!isUnknown || random() < 0.5) state = after(before, input)
+      if (!isUnknown || rng.next() < 0.5) state = after(before, input)
       const outcome: Outcome<KvOutput> = isUnknown
         ? { _tag: "Unknown" }
         : { _tag: "Ok", output: answer(before, input) }
@@ -143,12 +129,12 @@ const answer = (state: string | null, input: KvInput): KvOutput => {
 
 /** A short history of unique values in which one read, chosen by the seed, may have got another's answer. */
 export const shortHistory = (seed: number, mix: Mix): Array<KvOperation> => {
-  const random = randomFrom(seed)
-  const operations = longHistory({ seed, count: 7, clients: 2 + Math.floor(random() * 3), mix })
+  const rng = makeRng(seed)
+  const operations = longHistory({ seed, count: 7, clients: 2 + rng.below(3), mix })
   const reads = operations.filter(({ input, outcome }) => input.op === "get" && outcome._tag === "Ok")
-  if (reads.length === 0 || random() < 0.3) return operations
-  const wrong = pick(random, reads)
-  const output = pick(random, [pick(random, reads).outcome, { _tag: "Ok", output: "v1;" } as const])
+  if (reads.length === 0 || rng.next() < 0.3) return operations
+  const wrong = rng.oneOf(reads)
+  const output = rng.oneOf([rng.oneOf(reads).outcome, { _tag: "Ok", output: "v1;" } as const])
   return operations.map((operation) => (operation === wrong ? { ...operation, outcome: output } : operation))
 }
 

@@ -1,4 +1,5 @@
 /** Frames are the same in chunks of any size, and use no more memory than they need. */
+import { makeRng } from "@effect-raft/testing/Faults"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { FrameReader, MalformedFrame } from "../../src/internal/frames/FrameReader.ts"
@@ -52,14 +53,10 @@ describe("FrameReader", () => {
   })
 
   it("reads the same frames in chunks of any size", () => {
-    let seed = 5
-    const rng = (sides: number) => {
-      seed = (seed * 48271) % 2147483647
-      return seed % sides
-    }
+    const rng = makeRng(5)
     for (let run = 0; run < 300; run++) {
-      const sent = Array.from({ length: 1 + rng(12) }, (_, at): RaftMessage =>
-        rng(3) === 0
+      const sent = Array.from({ length: 1 + rng.below(12) }, (_, at): RaftMessage =>
+        rng.below(3) === 0
           ? vote
           : {
               _tag: "ForwardProposal",
@@ -67,13 +64,13 @@ describe("FrameReader", () => {
               requestId: at,
               kind: "Command",
               machine: 1,
-              payload: new Uint8Array([40, 3000, 9000, 70_000][rng(4)]! + rng(50)).fill(at)
+              payload: new Uint8Array([40, 3000, 9000, 70_000][rng.below(4)]! + rng.below(50)).fill(at)
             }
       )
       const bytes = encode(sent)
       const cuts: Array<number> = []
       for (let at = 0; at < bytes.byteLength;) {
-        at += 1 + rng([20, 5000, 66_000][rng(3)]!)
+        at += 1 + rng.below([20, 5000, 66_000][rng.below(3)]!)
         if (at < bytes.byteLength) cuts.push(at)
       }
       assert.deepStrictEqual(show(decode(bytes, cuts)), show(sent), `run ${run}`)

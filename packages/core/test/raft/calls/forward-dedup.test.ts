@@ -1,9 +1,9 @@
 /** A leader accepts each forwarded command once, however often and in whatever order it arrives. */
+import { makeRng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "@effect/vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import { ForwardDedup, type Decision } from "../../../src/internal/raft/calls/ForwardDedup.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
-import { Rng } from "../../../../../tests/support/Rng.ts"
 
 const term = 3 as Term
 
@@ -60,7 +60,7 @@ describe("a leader that receives forwarded commands", () => {
 
   it("accepts each command once in random orders", () => {
     for (let seed = 0; seed < scaled(1000); seed++) {
-      const rng = new Rng(seed)
+      const rng = makeRng(seed)
       const check = leader()
       const taken = new Set<number>()
       for (let arrival = 0; arrival < 60; arrival++) {

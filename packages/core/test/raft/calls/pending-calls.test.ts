@@ -1,3 +1,4 @@
+import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { PendingCalls } from "../../../src/internal/raft/calls/PendingCalls.ts"
 
@@ -63,27 +64,23 @@ describe("PendingCalls", () => {
   })
 
   it("behaves like a map in random operations", () => {
-    let seed = 7
-    const rng = (sides: number) => {
-      seed = (seed * 48271) % 2147483647
-      return seed % sides
-    }
+    const rng = makeRng(7)
     const calls = new PendingCalls<{ readonly made: number }>()
     const model = new Map<number, { readonly made: number }>()
     let last = -1
     for (let step = 0; step < 30_000; step++) {
       // Mostly in order, sometimes not.
-      if (rng(100) < 52) {
+      if (rng.below(100) < 52) {
         const item = { made: step }
         last = calls.add(item)
         model.set(last, item)
       } else {
         const keys = Array.from(model.keys())
-        const number = rng(10) === 0 ? (keys[rng(keys.length + 1)] ?? last + 1) : (keys[0] ?? 0)
+        const number = rng.below(10) === 0 ? (keys[rng.below(keys.length + 1)] ?? last + 1) : (keys[0] ?? 0)
         assert.strictEqual(calls.take(number), model.get(number))
         model.delete(number)
-        if (rng(400) === 0) {
-          const some = rng(2) === 0
+        if (rng.below(400) === 0) {
+          const some = rng.below(2) === 0
           const taken = calls.takeWhere(({ made }) => some || made % 3 === 0)
           const expected = Array.from(model).filter(([, { made }]) => some || made % 3 === 0)
           assert.deepStrictEqual(

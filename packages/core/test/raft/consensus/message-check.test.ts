@@ -1,4 +1,5 @@
 /** Which messages a node accepts: those from members, and from nodes that joined while it was away. */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { Configuration } from "../../../src/internal/raft/model/Membership.ts"
@@ -8,7 +9,6 @@ import type { SnapshotMeta } from "../../../src/internal/raft/model/Snapshot.ts"
 import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
 import * as Build from "../../support/consensus/Build.ts"
 import { add, acknowledgedBy, promote, remove, settled } from "../../support/consensus/Changes.ts"
-import { Rng } from "../../../../../tests/support/Rng.ts"
 import {
   candidate,
   follower,
@@ -235,14 +235,14 @@ describe("random messages", () => {
 
   /** Events that are not messages: heartbeats, election timeouts and replication. */
   const runTimers = (node: Subject, rng: Rng): void => {
-    if (rng.oneIn(10)) node.waits(20).heartbeatDue()
-    if (rng.oneIn(50)) node.timesOut()
+    if (rng.happens(1 / 10)) node.waits(20).heartbeatDue()
+    if (rng.happens(1 / 50)) node.timesOut()
     for (const peer of ["n2", "n3"]) node.replicatesTo(peer)
   }
 
   it.each(roles)("from a non-member change nothing at a %s", (_, make) => {
     for (let seed = 1; seed <= scaled(100); seed++) {
-      const [node, rng] = [make(), new Rng(seed)]
+      const [node, rng] = [make(), makeRng(seed)]
       const before = node.state
       for (let count = 0; count < 5; count++) {
         node.receives(
@@ -259,11 +259,11 @@ describe("random messages", () => {
     "from members break no assertion of a %s, remove no committed entry and raise its term only within the limit",
     (_, make) => {
       for (let seed = 1; seed <= scaled(150); seed++) {
-        const [node, rng] = [make(), new Rng(seed)]
+        const [node, rng] = [make(), makeRng(seed)]
         for (let count = 0; count < 30; count++) {
           const before = node.state
           const committed = node.log.slice(0, before.commitIndex - node.base.index)
-          const from = rng.pick(["n1", "n2", "n2", "n3", "n4"])
+          const from = rng.oneOf(["n1", "n2", "n2", "n3", "n4"])
           const message = Outsider.message((bound) => rng.below(bound), before)
           // The contents of a snapshot come from the leader; a follower cannot check them.
           if (message._tag !== "InstallSnapshot") node.receives(from, message)

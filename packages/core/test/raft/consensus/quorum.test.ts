@@ -1,11 +1,11 @@
 /** Majorities, compared with a naive search (paper, sections 5.2 and 6). */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import * as Quorum from "../../../src/internal/raft/consensus/Quorum.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as Build from "../../support/consensus/Build.ts"
-import { Rng } from "../../../../../tests/support/Rng.ts"
 
 const names = (count: number, offset = 0): Array<NodeId> =>
   Array.from({ length: count }, (_, position) => Build.id(`n${position + 1 + offset}`))
@@ -25,12 +25,12 @@ const naiveReachedBy = (sets: Quorum.VotingSets, valueOf: (voter: NodeId) => num
 /** One set, or two that overlap as joint memberships do; sometimes an empty one. */
 const drawSets = (rng: Rng): Quorum.VotingSets => {
   const first = names(rng.below(9))
-  return rng.oneIn(2) ? [first] : [first, names(rng.below(9), rng.below(9))]
+  return rng.happens(1 / 2) ? [first] : [first, names(rng.below(9), rng.below(9))]
 }
 
 describe("the value that a quorum has reached", () => {
   it("equals the result of a naive search for random sets and values", () => {
-    const rng = new Rng(10)
+    const rng = makeRng(10)
     for (let round = 0; round < scaled(20_000); round++) {
       const sets = drawSets(rng)
       const values = new Map(sets.flat().map((voter) => [voter, rng.below(6)]))
@@ -65,11 +65,11 @@ describe("the value that a quorum has reached", () => {
 
 describe("the result of an election", () => {
   it("equals the result of a naive count for random elections", () => {
-    const rng = new Rng(11)
+    const rng = makeRng(11)
     for (let round = 0; round < scaled(20_000); round++) {
       const sets = drawSets(rng)
       const votes = new Map<NodeId, boolean>()
-      for (const voter of sets.flat()) if (!rng.oneIn(3)) votes.set(voter, rng.oneIn(2))
+      for (const voter of sets.flat()) if (!rng.happens(1 / 3)) votes.set(voter, rng.happens(1 / 2))
       const expected = sets.every((set) => {
         const granted = set.filter((voter) => votes.get(voter))
         return set.length === 0 || granted.length * 2 > set.length
@@ -91,7 +91,7 @@ describe("the votes that a membership counts", () => {
 
   const drawMembership = (rng: Rng): Membership.Membership => {
     const shared = { voters: drawMembers(rng), learners: drawMembers(rng) }
-    return rng.oneIn(2)
+    return rng.happens(1 / 2)
       ? { _tag: "Simple", ...shared }
       : { _tag: "Joint", ...shared, outgoing: drawMembers(rng) }
   }
@@ -107,10 +107,10 @@ describe("the votes that a membership counts", () => {
   }
 
   it("are those of its voters, in both sets while joint, for random memberships", () => {
-    const rng = new Rng(12)
+    const rng = makeRng(12)
     for (let round = 0; round < scaled(20_000); round++) {
       const membership = drawMembership(rng)
-      const votes = new Map(Membership.allMembers(membership).map(({ id }) => [id, rng.oneIn(2)]))
+      const votes = new Map(Membership.allMembers(membership).map(({ id }) => [id, rng.happens(1 / 2)]))
       const expected = naiveAgrees(membership, (id) => votes.get(id) === true)
       const sets = Membership.votingSets(membership)
       const why = JSON.stringify([membership, [...votes]])
@@ -122,7 +122,7 @@ describe("the votes that a membership counts", () => {
   })
 
   it("are never those of a learner that is not a voter", () => {
-    const rng = new Rng(13)
+    const rng = makeRng(13)
     for (let round = 0; round < 5_000; round++) {
       const membership = drawMembership(rng)
       const all = Membership.allMembers(membership).map(({ id }) => id)

@@ -1,9 +1,9 @@
 /** The log in memory, compared with a plain array after random operations. */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "vitest"
 import * as RaftLog from "../../../src/internal/raft/consensus/RaftLog.ts"
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import * as Build from "../../support/consensus/Build.ts"
-import { Rng } from "../../../../../tests/support/Rng.ts"
 import { index, term } from "../../support/consensus/Harness.ts"
 
 /** A log, and what it should hold: the term of each entry. */
@@ -21,7 +21,9 @@ const termsOf = ({ log }: Pair): Array<number> =>
 const grow = (rng: Rng, { log, terms }: Pair): Pair => {
   const last = terms[terms.length - 1] ?? 1
   const added = Array.from({ length: 1 + rng.below(5) }, () => last + rng.below(2)).sort((a, b) => a - b)
-  const blocks = rng.oneIn(2) ? [mixedBlock(added, terms.length + 1)] : Build.blocks(added, terms.length + 1)
+  const blocks = rng.happens(1 / 2)
+    ? [mixedBlock(added, terms.length + 1)]
+    : Build.blocks(added, terms.length + 1)
   return { log: blocks.reduce(RaftLog.append, log), terms: [...terms, ...added] }
 }
 
@@ -40,13 +42,13 @@ const cut = (rng: Rng, { log, terms }: Pair): Pair => {
 
 describe("versions of one log (section 5.3)", () => {
   it("an old version does not change when entries are appended to newer ones or removed from them", () => {
-    const rng = new Rng(1)
+    const rng = makeRng(1)
     for (let round = 0; round < 300; round++) {
       const pairs: Array<Pair> = [make([])]
       for (let step = 0; step < 30; step++) {
         // Mostly the newest version is changed, sometimes an old one.
-        const from = rng.oneIn(4) ? rng.pick(pairs) : pairs[pairs.length - 1]!
-        pairs.push(rng.oneIn(3) ? cut(rng, from) : grow(rng, from))
+        const from = rng.happens(1 / 4) ? rng.oneOf(pairs) : pairs[pairs.length - 1]!
+        pairs.push(rng.happens(1 / 3) ? cut(rng, from) : grow(rng, from))
       }
       for (const pair of pairs) {
         expect(termsOf(pair)).toEqual(pair.terms)
@@ -85,11 +87,11 @@ const howManyFit = (
 
 describe("the functions of a log agree with a plain array", () => {
   const randomPairs = (count: number): ReadonlyArray<readonly [Pair, Rng]> => {
-    const rng = new Rng(2)
+    const rng = makeRng(2)
     return Array.from({ length: count }, () => {
       let pair = make([])
       for (let step = 1 + rng.below(8); step > 0; step--) pair = grow(rng, pair)
-      return [rng.oneIn(2) ? cut(rng, pair) : pair, rng] as const
+      return [rng.happens(1 / 2) ? cut(rng, pair) : pair, rng] as const
     })
   }
 
@@ -114,7 +116,7 @@ describe("the functions of a log agree with a plain array", () => {
     for (const [{ log, terms }, rng] of randomPairs(1000)) {
       const from = 1 + rng.below(terms.length + 2)
       const maxEntries = 1 + rng.below(6)
-      const maxBytes = rng.pick([1, 30, 60, 100, 1000])
+      const maxBytes = rng.oneOf([1, 30, 60, 100, 1000])
       const blocks = RaftLog.blocksFrom(log, index(from), { maxBytes, maxEntries })
       const entries = blocks.flatMap(LogEntry.entries)
       expect(entries.map((entry) => entry.index)).toEqual(entries.map((_, position) => from + position))

@@ -2,6 +2,7 @@
  * Group commit: writes that wait for the disk are written as one, with the same result as one after another.
  * `RaftStorage.absorb` defines the expected result.
  */
+import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
@@ -12,7 +13,6 @@ import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 import { merge } from "../../../src/internal/raft/node/LogWriter.ts"
 import * as Build from "../../support/consensus/Build.ts"
-import { Rng } from "../../../../../tests/support/Rng.ts"
 
 /** The contents of a store, entry by entry, because the division into blocks does not matter. */
 const contents = ({ hardState, base, blocks, committed }: StoredState) => ({
@@ -32,8 +32,8 @@ const draw = (rng: Rng, state: StoredState, term: number): WriteBatch => {
   const firstIndex = state.base.index + 1
   const anywhere = firstIndex + rng.below(lastIndex - firstIndex + 2)
   const terms = Array.from({ length: rng.below(4) }, () => term)
-  const hardState = { currentTerm: term as Term, votedFor: rng.pick([null, Build.id("n2")]) }
-  const vote = rng.oneIn(4) ? { hardState } : undefined
+  const hardState = { currentTerm: term as Term, votedFor: rng.oneOf([null, Build.id("n2")]) }
+  const vote = rng.happens(1 / 4) ? { hardState } : undefined
   switch (rng.below(6)) {
     case 0: {
       // The leader's log has other entries from here on.
@@ -73,7 +73,7 @@ describe("writes that wait for the disk", () => {
   it("have the same result together as one by one, in random histories", () => {
     const kinds = { cut: 0, moved: 0, bigger: 0 }
     for (let seed = 1; seed <= scaled(5_000); seed++) {
-      const rng = new Rng(seed)
+      const rng = makeRng(seed)
       const oneByOne = emptyState()
       writeOneByOne(rng, oneByOne, rng.below(5))
       const together = copy(oneByOne)
@@ -93,7 +93,7 @@ describe("writes that wait for the disk", () => {
 
   it("need no newer snapshot together than one by one", () => {
     for (let seed = 1; seed <= scaled(2_000); seed++) {
-      const rng = new Rng(seed)
+      const rng = makeRng(seed)
       const batches = writeOneByOne(rng, emptyState(), 6)
       const furthest = Math.max(0, ...batches.map(({ base }) => base?.index ?? 0))
       expect(batches.reduce(merge).base?.index ?? 0).toBeLessThanOrEqual(furthest)

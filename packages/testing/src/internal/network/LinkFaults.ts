@@ -94,9 +94,14 @@ export class Rng {
     return probability > 0 && this.next() < probability
   }
 
+  /** An integer from 0 up to, but not including, `bound`. */
+  below(bound: number): number {
+    return Math.floor(this.next() * bound)
+  }
+
   /** An integer in the range, both ends included. */
   within([least, most]: readonly [number, number]): number {
-    return least >= most ? least : least + Math.floor(this.next() * (most - least + 1))
+    return least >= most ? least : least + this.below(most - least + 1)
   }
 
   /** One item of a list that is not empty. */
@@ -111,9 +116,9 @@ export class Rng {
  * @category constructors
  * @since 0.1.0
  */
-export const makeRng = (seed: string): Rng => {
+export const makeRng = (seed: string | number): Rng => {
   const rng = new Rng()
-  rng.reset(hashText(seed), 0)
+  rng.reset(hashText(String(seed)), 0)
   return rng
 }
 

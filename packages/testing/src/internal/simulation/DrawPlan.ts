@@ -278,7 +278,7 @@ const withOperators = (plan: Plan): Plan => {
     plan.config.checkQuorum && rng.happens(0.5) ? { leaseReads: true, maxClockDriftPercent: drift } : {}
   const isBusy = rng.happens(0.4)
   const spares = isBusy ? rng.within([0, 3]) : 0
-  const lag = isBusy ? { maxPromotionLagBytes: pick(rng, [0, 100, 1_000_000]) } : {}
+  const lag = isBusy ? { maxPromotionLagBytes: rng.oneOf([0, 100, 1_000_000]) } : {}
   const actions = isBusy ? drawActions(rng, namesOf(plan.size + spares), plan.durationMillis) : []
   const faults = [...plan.faults, ...actions].sort((one, other) => one.atMillis - other.atMillis)
   return { ...plan, spares, config: { ...plan.config, ...leases, ...lag }, faults }
@@ -295,7 +295,7 @@ const drawActions = (
   nodes: ReadonlyArray<NodeId>,
   durationMillis: number
 ): Array<ScheduledFault> => {
-  const everyMillis = pick(rng, [100, 400, 1_500])
+  const everyMillis = rng.oneOf([100, 400, 1_500])
   const actions: Array<ScheduledFault> = []
   for (let at = rng.within([200, 1_500]); at < durationMillis; at += rng.within([1, 2 * everyMillis])) {
     actions.push({ atMillis: at, forMillis: 0, fault: drawAction(rng, nodes) })
@@ -305,13 +305,13 @@ const drawActions = (
 
 const drawAction = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault =>
   rng.happens(0.2)
-    ? { _tag: "Transfer", to: rng.happens(0.5) ? pick(rng, nodes) : null }
+    ? { _tag: "Transfer", to: rng.happens(0.5) ? rng.oneOf(nodes) : null }
     : { _tag: "ChangeMembership", change: drawChange(rng, nodes) }
 
 const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange => {
-  const nodeId = pick(rng, nodes)
+  const nodeId = rng.oneOf(nodes)
   const address = `memory:${nodeId}`
-  return pick<MembershipChange>(rng, [
+  return rng.oneOf<MembershipChange>([
     { _tag: "AddLearner", nodeId, address },
     { _tag: "AddLearner", nodeId, address, autoPromote: true },
     { _tag: "Promote", nodeId },
@@ -322,8 +322,6 @@ const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange =>
   ])
 }
 
-const pick = <A>(rng: Rng, list: ReadonlyArray<A>): A => list[rng.within([0, list.length - 1])]!
-
 /** In a quarter of the runs, adds one or two backups. */
 const withBackups = (plan: Plan): Plan => {
   const rng = makeRng(`${plan.seed}/backups`)
@@ -331,7 +329,7 @@ const withBackups = (plan: Plan): Plan => {
   const backups = Array.from({ length: rng.within([1, 2]) }, (): ScheduledFault => ({
     atMillis: rng.within([0, plan.durationMillis]),
     forMillis: rng.oneOf([100, 3_000, 3_000]),
-    fault: { _tag: "Backup", node: rng.happens(0.5) ? "leader" : pick(rng, namesOf(plan.size)) }
+    fault: { _tag: "Backup", node: rng.happens(0.5) ? "leader" : rng.oneOf(namesOf(plan.size)) }
   }))
   const faults = [...plan.faults, ...backups].sort((one, other) => one.atMillis - other.atMillis)
   return { ...plan, faults }
