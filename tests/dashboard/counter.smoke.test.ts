@@ -12,7 +12,7 @@ import * as Patient from "../../tools/vitest/Patient.ts"
 import { Counter } from "../../docs/snippets/Counter.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { checkAccess, it } from "../support/Browser.ts"
-import { reserveBasePort } from "./ReservedPorts.ts"
+import { reserveBasePort } from "./Cluster.ts"
 
 const base = await reserveBasePort(3)
 

@@ -2,45 +2,14 @@
  * A page of another site in a browser that can reach a dashboard. It tries everything by which a page can send something to another
  * server, and changes nothing: neither through the dashboard of `effect-raft up` nor at a node.
  */
-import { spawn } from "node:child_process"
 import { once } from "node:events"
-import * as fs from "node:fs"
 import * as http from "node:http"
 import type { AddressInfo } from "node:net"
-import * as os from "node:os"
-import * as path from "node:path"
-import * as readline from "node:readline"
 import { chromium } from "playwright-core"
 import { expect, inject, test } from "vitest"
-import { reserveBasePort } from "./ReservedPorts.ts"
+import { useCluster } from "./Cluster.ts"
 
-const program = path.resolve(import.meta.dirname, "../../packages/cli/src/main.ts")
-const base = await reserveBasePort(3)
-
-/** Starts a cluster with `effect-raft up`, and waits until all nodes know a leader. */
-const startCluster = async () => {
-  const directory = fs.mkdtempSync(path.join(os.tmpdir(), "effect-raft-test-"))
-  // With a long timeout, a busy machine causes no elections.
-  const flags = ["--directory", directory, "--base-port", String(base), "--election-timeout", "3000"]
-  const up = spawn(process.execPath, [program, "up", ...flags], { stdio: ["ignore", "pipe", "inherit"] })
-  const ended = once(up, "close")
-  const led = new Set<string>()
-  for await (const line of readline.createInterface(up.stdout)) {
-    const [, node] = /^(n\d) .*leader n\d/.exec(line) ?? []
-    if (node !== undefined) led.add(node)
-    if (led.size === 3) break
-  }
-  up.stdout.resume()
-  return {
-    dashboard: `http://127.0.0.1:${base + 100}`,
-    node: `http://127.0.0.1:${base + 101}`,
-    stop: async () => {
-      up.kill()
-      await ended
-      fs.rmSync(directory, { recursive: true })
-    }
-  }
-}
+const cluster = await useCluster(3)
 
 /** What must not change. */
 const stateOf = async (url: string) => {
@@ -87,7 +56,6 @@ const attack = async ({ target, path, body }: { target: string; path: string; bo
 }
 
 test("a page of another site changes nothing, and cannot show the dashboard or the API in a frame", async () => {
-  const cluster = await startCluster()
   const site = http.createServer((_, response) => {
     response.setHeader("content-type", "text/html")
     response.end("<!doctype html><title>another site</title>")
@@ -138,6 +106,5 @@ test("a page of another site changes nothing, and cannot show the dashboard or t
   } finally {
     await browser.close()
     site.close()
-    await cluster.stop()
   }
 })

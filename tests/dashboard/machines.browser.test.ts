@@ -14,7 +14,7 @@ import { layerDelivery, Post, secret } from "../support/fixtures/machines/Post.t
 import { makeLedger } from "../support/fixtures/Ledger.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { checkAccess, it, phone, resize } from "../support/Browser.ts"
-import { reserveBasePort } from "./ReservedPorts.ts"
+import { reserveBasePort } from "./Cluster.ts"
 
 const base = await reserveBasePort(2)
 

@@ -1,43 +1,10 @@
 /** The dashboard of `effect-raft up`: a real cluster, which the buttons of the page break and repair. */
-import { spawn } from "node:child_process"
-import { once } from "node:events"
-import { mkdtemp, rm } from "node:fs/promises"
-import { tmpdir } from "node:os"
-import * as path from "node:path"
-import * as readline from "node:readline"
 import type { Page } from "playwright-core"
-import { afterAll, assert, beforeAll, describe } from "vitest"
+import { assert, describe } from "vitest"
 import { it, tabTo } from "../support/Browser.ts"
-import { reserveBasePort } from "./ReservedPorts.ts"
+import { useCluster } from "./Cluster.ts"
 
-const program = path.resolve(import.meta.dirname, "../../packages/cli/src/main.ts")
-const base = await reserveBasePort(5)
-
-let url = ""
-let stop = async (): Promise<void> => undefined
-
-beforeAll(async () => {
-  const directory = await mkdtemp(path.join(tmpdir(), "effect-raft-dashboard-"))
-  const place = ["--directory", directory, "--base-port", String(base)]
-  // On a busy machine a leader is sometimes late, and a page that shows another election is not what is tested.
-  const flags = ["--nodes", "5", "--election-timeout", "3000", "--heartbeat", "300", ...place]
-  const up = spawn(process.execPath, [program, "up", ...flags], { stdio: ["ignore", "pipe", "inherit"] })
-  const ended = once(up, "close")
-  stop = async () => {
-    up.kill()
-    await ended
-    await rm(directory, { recursive: true })
-  }
-  const lines = readline.createInterface(up.stdout)
-  url = await new Promise((resolve, reject) => {
-    lines.on("line", (line) => {
-      const found = /^in a browser: +(\S+)/.exec(line)?.[1]
-      if (found !== undefined) resolve(found)
-    })
-    lines.on("close", () => reject(new Error("effect-raft up has ended")))
-  })
-})
-afterAll(() => stop())
+const { dashboard: url } = await useCluster(5)
 
 const headline = (page: Page, text: RegExp) => page.getByRole("heading", { level: 1, name: text }).waitFor()
 

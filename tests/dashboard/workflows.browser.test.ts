@@ -17,7 +17,7 @@ import { timeoutMillis } from "../../tools/vitest/Chromium.ts"
 import * as StoredWorkflows from "../../packages/cluster/test/support/StoredWorkflows.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { checkAccess, it, looks, phone, tabTo } from "../support/Browser.ts"
-import { reserveBasePort } from "./ReservedPorts.ts"
+import { reserveBasePort } from "./Cluster.ts"
 
 class PaymentFailed extends Schema.TaggedError<PaymentFailed>()("PaymentFailed", {
   message: Schema.String

@@ -5,22 +5,22 @@ import * as Effect from "effect/Effect"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
-import { blocksOf, root } from "../support/ShellBlocks.ts"
+import { blocksOf } from "../support/ShellBlocks.ts"
 
-const guide = NodeFs.readFileSync(`${root}/docs/guides/operate/one-server.md`, "utf8")
+const guide = NodeFs.readFileSync(`${Command.root}/docs/guides/operate/one-server.md`, "utf8")
 const blockOf = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
 
 Command.scenario("the template starts on one server, and grows to three without a failed request", () =>
   Effect.gen(function* () {
     const page = yield* Shell.page("docs/guides/operate/one-server.md")
-    const { directory, localized, paste } = yield* Shell.open([], [`${root}/node_modules/.bin`])
+    const { directory, localized, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
     // `localized` moves the ports from 7000 on to free ones.
     const web = (n: number) => localized(`http://10.0.0.${n}:7301`)
     const awaitReady = (n: number) =>
       Effect.andThen(Http.awaitListening(`${web(n)}/readyz`), Http.awaitReady(web(n)))
     const writeSettings = (text: string) => NodeFs.writeFileSync(`${directory}/n1.env`, localized(text))
 
-    NodeFs.cpSync(`${root}/examples/shop`, directory, { recursive: true })
+    NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
     yield* paste(`export NODE_ENV=production\n${page.next()}`)
     yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
     const settings = blockOf("ini").replace("3000", "7301").replace(/s3:.*/, "file:archive")

@@ -14,9 +14,8 @@ import { Counter } from "../../docs/snippets/Counter.ts"
 import * as readmeKvTxn from "../../docs/snippets/readme-kv-txn.ts"
 import * as readmeKv from "../../docs/snippets/readme-kv.ts"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import { temporaryDirectory } from "../support/Command.ts"
+import { root, temporaryDirectory } from "../support/Command.ts"
 
-const root = resolve(import.meta.dirname, "../..")
 const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
 
 const readmes = globSync(

@@ -9,7 +9,8 @@ import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
 import * as Cli from "@effect-raft/cli/Cli"
-import { blocksOf, linesOf, root } from "../support/ShellBlocks.ts"
+import { root } from "../support/Command.ts"
+import { blocksOf, linesOf } from "../support/ShellBlocks.ts"
 
 const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
 const find = (...patterns: ReadonlyArray<string>) =>

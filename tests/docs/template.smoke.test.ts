@@ -6,12 +6,14 @@ import * as Patient from "../../tools/vitest/Patient.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
-import { root } from "../support/ShellBlocks.ts"
 
 Command.scenario("the template builds, and its three nodes serve the page and hold a seat only once", () =>
   Effect.gen(function* () {
-    const { address, directory, paste, withFreePorts } = yield* Shell.open([], [`${root}/node_modules/.bin`])
-    NodeFs.cpSync(`${root}/examples/shop`, directory, { recursive: true })
+    const { address, directory, paste, withFreePorts } = yield* Shell.open(
+      [],
+      [`${Command.root}/node_modules/.bin`]
+    )
+    NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
     yield* paste("NODE_ENV=production npm run build")
 
     const place = ["--directory", `${directory}/data`, "--base-port", withFreePorts("7000")]

@@ -1,16 +1,16 @@
 /** `kill -9` of a node or of its child, at random moments of a migration. */
-import { expect, it, onTestFinished } from "@effect/vitest"
+import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
-import { spawn, spawnSync } from "node:child_process"
+import { spawnSync } from "node:child_process"
 import * as fs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { fileURLToPath } from "node:url"
+import { start, temporaryDirectory } from "../support/Command.ts"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
-import { temporaryDirectory } from "../../packages/sqlite/test/support/Files.ts"
 import * as Children from "../support/fixtures/SqlChildren.ts"
 import { books, makeClub } from "../../packages/sqlite/test/support/Club.ts"
 
@@ -45,21 +45,15 @@ const describeFiles = Effect.fnUntraced(function* (directory: string) {
 
 /** Starts a node's process, and waits until its child writes to the WAL. An earlier kill would change no file. */
 const startMigration = Effect.fnUntraced(function* (directory: string, scripts: ReadonlyArray<string>) {
-  const node = spawn(process.execPath, [
-    fileURLToPath(new URL("./club-node.ts", import.meta.url)),
-    directory,
-    ...scripts
-  ])
-  onTestFinished(() => void node.kill("SIGKILL"))
-  let [output, hasEnded] = ["", false]
-  for (const stream of [node.stdout, node.stderr])
-    stream.on("data", (text: Buffer) => (output += text.toString()))
-  node.on("close", () => (hasEnded = true))
+  const program = fileURLToPath(new URL("./club-node.ts", import.meta.url))
+  const node = yield* start([directory, ...scripts], "", { program })
+  let hasEnded = false
+  yield* Effect.forkScoped(Effect.map(node.ended, () => (hasEnded = true)))
   const [child] = yield* FileCluster.waitUntil(
     Effect.sync(() => Children.of(node.pid)),
     ({ length }) => length > 0 || hasEnded
   )
-  expect(child, output).toBeDefined()
+  expect(child, node.stderr()).toBeDefined()
   const wal = NodePath.join(directory, "state.0.db-wal")
   yield* until(() => hasEnded || (fs.statSync(wal, { throwIfNoEntry: false })?.size ?? 0) > 1e6)
   return {
@@ -67,7 +61,7 @@ const startMigration = Effect.fnUntraced(function* (directory: string, scripts: 
     child: child!,
     ended: Effect.map(
       until(() => hasEnded && !Children.isRunning(child!)),
-      () => output
+      () => node.stdout() + node.stderr()
     )
   }
 })
@@ -105,12 +99,10 @@ it.live(
         // Unlike `process.kill`, this does not throw if the child has just ended.
         else if (Children.isRunning(child)) spawnSync("/bin/sh", ["-c", `kill -9 ${child}`])
         const output = yield* ended
-        if (!isNodeKilled && node.exitCode !== 0) expect(output).toContain("the child process was lost")
+        const code = yield* node.ended
+        if (!isNodeKilled && code !== 0) expect(output).toContain("the child process was lost")
         const found = yield* describeFiles(directory)
-        yield* Effect.log(
-          `Migration ${number}: the node has ended with ${node.exitCode ?? node.signalCode}`,
-          found["tables"]
-        )
+        yield* Effect.log(`Migration ${number}: the node has ended with ${code}`, found["tables"])
         expect([describeAfter(number - 1), describeAfter(number)]).toContainEqual(found)
 
         yield* (yield* open).Look()

@@ -9,15 +9,13 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import { spawn } from "node:child_process"
-import { once } from "node:events"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import { createInterface } from "node:readline"
 import { DatabaseSync } from "node:sqlite"
 import { fileURLToPath } from "node:url"
 import * as SqlBackup from "@effect-raft/sqlite/SqlBackup"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import { start } from "../support/Command.ts"
 import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
 import { waitUntil } from "../../packages/sqlite/test/support/FileCluster.ts"
 import { namesIn } from "../../packages/sqlite/test/support/Files.ts"
@@ -65,21 +63,14 @@ const startAll = Effect.fnUntraced(function* <A, E>(
 })
 
 /** Kills a process of the shop when it has acknowledged this many orders, and returns them. */
-const sellUntilKilled = async (directory: string, count: number) => {
-  const child = spawn(
-    process.execPath,
-    [fileURLToPath(new URL("./sql-shop-node.ts", import.meta.url)), directory],
-    {
-      stdio: ["ignore", "pipe", "inherit"]
-    }
-  )
-  const exited = once(child, "exit")
-  const orders: Array<number> = []
-  for await (const line of createInterface(child.stdout))
-    if (line.startsWith("order ") && orders.push(Number(line.slice(6))) === count) child.kill("SIGKILL")
-  assert.deepEqual(await exited, [null, "SIGKILL"])
-  return orders
-}
+const sellUntilKilled = Effect.fnUntraced(function* (directory: string, count: number) {
+  const program = fileURLToPath(new URL("./sql-shop-node.ts", import.meta.url))
+  const shop = yield* start([directory], "", { program })
+  yield* shop.waitForOutput(new RegExp(`^(?:(?:(?!order ).*\\n)*order .*\\n){${count}}`))
+  shop.kill("SIGKILL")
+  assert.strictEqual(yield* shop.ended, "SIGKILL")
+  return Array.from(shop.stdout().matchAll(/^order (\d+)$/gm), ([, id]) => Number(id))
+})
 
 describe.concurrent("the shop in real files", () => {
   it.live(
@@ -89,9 +80,7 @@ describe.concurrent("the shop in real files", () => {
         const cluster = yield* FileCluster.make(["n1"])
         const acknowledged: Array<number> = []
         for (const count of [150, 150, 5])
-          acknowledged.push(
-            ...(yield* Effect.promise(() => sellUntilKilled(cluster.directoryOf("n1"), count)))
-          )
+          acknowledged.push(...(yield* sellUntilKilled(cluster.directoryOf("n1"), count)))
         assert.isEmpty((yield* FileAdmin.inspect(cluster.directoryOf("n1"))).snapshots)
         assert.strictEqual(new Set(acknowledged).size, acknowledged.length)
         assert.includeMembers(

@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import * as Nodes from "../../packages/etcd/test/support/Nodes.ts"
-import { temporaryDirectory } from "../support/Places.ts"
+import { temporaryDirectory } from "../support/Command.ts"
 import * as Programs from "./Programs.ts"
 
 const rules = [

@@ -17,19 +17,19 @@ import manifest from "../../examples/shop/package.json" with { type: "json" }
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
-import { blocksOf, root } from "../support/ShellBlocks.ts"
+import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Programs from "./Programs.ts"
 import * as S3 from "./S3.ts"
 
 type Terminal = Effect.Success<ReturnType<typeof Shell.open>>
 
 const hosts = [1, 2, 3]
-const template = `${root}/examples/shop`
+const template = `${Command.root}/examples/shop`
 
 /** `localized` moves the ports from 7000 on to free ones. */
 const readSettings = (file: string) =>
   NodeFs.readFileSync(file, "utf8").replaceAll("3000", "7301").replaceAll("tickets.example", "localhost:7300")
-const guide = readSettings(`${root}/docs/guides/operate/deploy.md`)
+const guide = readSettings(`${Command.root}/docs/guides/operate/deploy.md`)
 const dockerfile = readSettings(`${template}/Dockerfile`)
 const blockOf = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
 const instructionOf = (name: string) => new RegExp(`^ *${name} (.*)`, "m").exec(dockerfile)![1]!
@@ -129,7 +129,7 @@ Command.scenario(
   () =>
     Effect.gen(function* () {
       const page = yield* Shell.page("docs/guides/operate/deploy.md")
-      const terminal = yield* Shell.open([], [`${root}/node_modules/.bin`])
+      const terminal = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
       const { directory, paste } = terminal
       const s3 = yield* Effect.forkChild(S3.start)
       NodeFs.cpSync(template, directory, { recursive: true })

@@ -11,7 +11,7 @@ import { childPlugin } from "../../tools/build/child.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
-import { blocksOf, root } from "../support/ShellBlocks.ts"
+import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Engine from "./Engine.ts"
 
 const hosts = [1, 2, 3]
@@ -21,7 +21,7 @@ const timeoutMillis = 900_000
 
 /** A shell with the certificates of tls.md, and for each host the flags that mount its volume at `data`. */
 const prepareHosts = Effect.fnUntraced(function* (data: string) {
-  const terminal = yield* Shell.open([], [`${root}/node_modules/.bin`])
+  const terminal = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
   const { directory, localized, paste } = terminal
   yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
   // Only root could give the keys to the container's user, as the guides do.
@@ -69,7 +69,7 @@ const killAndRestart = Effect.fnUntraced(function* (
 /** Has the files that the commands in docker.md put into `deploy/build`, with the Node that runs this test. */
 const buildStore = Effect.gen(function* () {
   const context = yield* Command.temporaryDirectory
-  NodeFs.cpSync(`${root}/deploy/Dockerfile`, `${context}/Dockerfile`)
+  NodeFs.cpSync(`${Command.root}/deploy/Dockerfile`, `${context}/Dockerfile`)
   NodeFs.cpSync(NodePath.dirname(Command.bundle), `${context}/build/effect-raft`, { recursive: true })
   NodeFs.cpSync(process.execPath, `${context}/build/node_modules/node-linux-${process.arch}/bin/node`)
   return yield* Engine.buildImage(context)
@@ -142,7 +142,7 @@ Command.scenario(
     Effect.gen(function* () {
       const cluster = yield* prepareHosts("/data")
       const { addressOf, admin, directory, mountsOf, paste } = cluster
-      NodeFs.cpSync(`${root}/examples/shop`, directory, { recursive: true })
+      NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
       yield* paste("mv _dockerignore .dockerignore && NODE_ENV=production vite build")
       const v1 = yield* buildShop(directory)
       NodeFs.appendFileSync(`${directory}/src/migrations.ts`, `migrations.push(${JSON.stringify(addVisits)})`)

@@ -10,7 +10,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { join } from "node:path"
 import { scaled } from "../../tools/vitest/Scale.ts"
-import { addresses, temporaryDirectory } from "../support/Places.ts"
+import { addresses, temporaryDirectory } from "../support/Command.ts"
 
 /** One timer in so many records its lateness. */
 const sampled = 100

@@ -6,12 +6,10 @@ import * as HashSet from "effect/HashSet"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import { type ChildProcess, spawn } from "node:child_process"
-import { once } from "node:events"
 import { join } from "node:path"
 import * as Admin from "@effect-raft/node/Admin"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import { addresses, temporaryDirectory } from "../support/Places.ts"
+import { addresses, compileCache, type Running, start, temporaryDirectory } from "../support/Command.ts"
 import { Seats, SeatsV0 } from "../support/fixtures/SeatVersions.ts"
 
 const nodeIds = ["n1", "n2", "n3"] as const
@@ -26,16 +24,14 @@ const config = {
 const makeCluster = Effect.gen(function* () {
   const root = yield* temporaryDirectory
   const [members, clients, http] = yield* Effect.all([addresses, addresses, addresses])
-  const running = new Map<Id, ChildProcess>()
-  // Most of the time of a start goes into compiling.
-  const env = { ...process.env, NODE_COMPILE_CACHE: join(root, "cache") }
-  let output = ""
+  const running = new Map<Id, Running>()
+  const started: Array<Running> = []
+  const output = () => started.map((node) => node.stdout() + node.stderr()).join("")
   const stop = (nodeId: Id) =>
-    Effect.promise(async () => {
-      const child = running.get(nodeId)
-      if (child?.kill() === true) await once(child, "exit")
+    Effect.suspend(() => {
+      running.get(nodeId)?.kill("SIGTERM")
+      return Effect.asVoid(running.get(nodeId)?.ended ?? Effect.void)
     })
-  yield* Effect.addFinalizer(() => Effect.forEach(nodeIds, stop, { concurrency: 3 }))
 
   const metric = (nodeId: Id, name: string) =>
     Effect.tryPromise(async () => {
@@ -47,7 +43,7 @@ const makeCluster = Effect.gen(function* () {
       Effect.repeat({ until: (isSo) => isSo, schedule: Schedule.spaced("50 millis") }),
       Effect.timeoutOrElse({
         duration: "1 minute",
-        orElse: () => Effect.die(`not reached: ${what}\n${output}`)
+        orElse: () => Effect.die(`not reached: ${what}\n${output()}`)
       })
     )
   const deploy = Effect.fnUntraced(function* (nodeId: Id, version: 0 | 1) {
@@ -60,14 +56,12 @@ const makeCluster = Effect.gen(function* () {
       http: http[nodeId],
       config
     }
-    const child = spawn(
-      process.execPath,
-      [join(import.meta.dirname, "machine-upgrade/node.ts"), `${version}`, JSON.stringify(options)],
-      { env }
-    )
-    for (const stream of [child.stdout, child.stderr])
-      stream.on("data", (chunk: Buffer) => (output += chunk.toString()))
-    running.set(nodeId, child)
+    const node = yield* start([`${version}`, JSON.stringify(options)], "", {
+      program: join(import.meta.dirname, "machine-upgrade/node.ts"),
+      env: { NODE_COMPILE_CACHE: compileCache }
+    })
+    running.set(nodeId, node)
+    started.push(node)
     yield* until(
       `${nodeId} is ready`,
       Effect.tryPromise(async () => (await fetch(`http://${http[nodeId]}/readyz`)).ok)
@@ -75,7 +69,7 @@ const makeCluster = Effect.gen(function* () {
   })
   const urls = Object.values(http).map((address) => `http://${address}`)
   const admin = yield* Effect.provide(Admin.make({ endpoints: urls }), FetchHttpClient.layer)
-  return { admin, deploy, endpoints: Object.values(clients), metric, output: () => output, stop, until }
+  return { admin, deploy, endpoints: Object.values(clients), metric, output, stop, until }
 })
 
 it.live(

@@ -19,11 +19,10 @@ import manifest from "../../packages/cli/package.json" with { type: "json" }
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Http from "../support/Http.ts"
-import { type Running, scenario, start, temporaryDirectory } from "../support/Command.ts"
+import { root, type Running, scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Registry from "./Registry.ts"
 import { buy, checkBundle, checkOut, hold, loseReplies, seat, watchFlicker } from "./ShopPage.ts"
 
-const root = NodePath.resolve(import.meta.dirname, "../..")
 const packed = NodePath.join(root, "packed")
 
 const scope = Scope.makeUnsafe()

@@ -8,7 +8,7 @@ import { HttpRouter, HttpServer } from "effect/http"
 import { once } from "node:events"
 import { createConnection } from "node:net"
 import { WebSocket } from "ws"
-import { addresses, temporaryDirectory } from "../support/Places.ts"
+import { addresses, temporaryDirectory } from "../support/Command.ts"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import * as WebServer from "@effect-raft/web/WebServer"
 

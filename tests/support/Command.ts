@@ -4,14 +4,16 @@
  *
  * The output of the processes is collected, and `scenario` prints it when a test fails.
  */
+import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { it } from "@effect/vitest"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Cause from "effect/Cause"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
-import * as FileSystem from "effect/FileSystem"
 import type * as Scope from "effect/Scope"
 import * as NodeChildProcess from "node:child_process"
+import * as NodeFs from "node:fs"
+import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
 import { checked } from "./Checked.ts"
 
@@ -209,6 +211,17 @@ export const until = <E, R>(condition: Effect.Effect<boolean, E, R>): Effect.Eff
 }
 
 /** A directory that is removed with the scope. */
-export const temporaryDirectory = Effect.orDie(
-  FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped({ prefix: "effect-raft-test-" }))
+export const temporaryDirectory = Effect.acquireRelease(
+  Effect.sync(() => NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-test-"))),
+  (path) => Effect.sync(() => NodeFs.rmSync(path, { recursive: true, force: true }))
+)
+
+/** Free addresses for three nodes, which no other test gets until the scope closes. */
+export const addresses = Ports.reserve((base) => [base + 1, base + 2, base + 3]).pipe(
+  Effect.map((base) => ({
+    n1: `127.0.0.1:${base + 1}`,
+    n2: `127.0.0.1:${base + 2}`,
+    n3: `127.0.0.1:${base + 3}`
+  })),
+  Effect.orDie
 )

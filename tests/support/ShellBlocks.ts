@@ -1,8 +1,7 @@
 /** The shell blocks of the documentation. */
 import { readFileSync } from "node:fs"
 import { resolve } from "node:path"
-
-export const root = resolve(import.meta.dirname, "../..")
+import { root } from "./Command.ts"
 
 export interface Block {
   readonly code: string

@@ -9,7 +9,7 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as EtcdClient from "../src/EtcdClient.ts"
 import * as Nodes from "./support/Nodes.ts"
-import { temporaryDirectory } from "../../../tests/support/Places.ts"
+import { temporaryDirectory } from "../../../tests/support/Command.ts"
 
 const start = Effect.gen(function* () {
   const directory = yield* temporaryDirectory

@@ -12,7 +12,7 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { join } from "node:path"
 import * as Patient from "../../../tools/vitest/Patient.ts"
-import { addresses, temporaryDirectory } from "../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
 class Numbers extends StateMachine.Service<Numbers>()("test/Numbers", {
   state: Schema.Array(Schema.Int),

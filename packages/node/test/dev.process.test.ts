@@ -13,7 +13,7 @@ import { mkdirSync, readdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
-import { addresses, temporaryDirectory } from "../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import { Seats, SeatsV0 } from "../../../tests/support/fixtures/SeatVersions.ts"
 
 const named = (name: string) =>

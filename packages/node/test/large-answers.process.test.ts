@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Patient from "../../../tools/vitest/Patient.ts"
-import { addresses, temporaryDirectory } from "../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
 const maxAnswerBytes = 100_000
 

@@ -13,7 +13,7 @@ import * as TestClock from "effect/testing/TestClock"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import * as Patient from "../../../tools/vitest/Patient.ts"
-import { addresses, temporaryDirectory } from "../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import { layerNode } from "./support/Serving.ts"
 import { Total } from "./support/Total.ts"
 

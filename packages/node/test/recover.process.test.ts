@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
-import { addresses, temporaryDirectory } from "../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
 const bankWithFee = (fee: number) =>
   StateMachine.Service<object>()("test/Bank", {

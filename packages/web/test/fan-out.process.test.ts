@@ -9,7 +9,7 @@ import { get } from "node:http"
 import { connect, type Socket } from "node:net"
 import { WebSocket } from "ws"
 import * as Patient from "../../../tools/vitest/Patient.ts"
-import { addresses, temporaryDirectory } from "../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
 

@@ -2,7 +2,7 @@ import { expect, it } from "@effect/vitest"
 import { Context, Effect, Layer } from "effect"
 import { HttpRouter, HttpServer } from "effect/http"
 import { mkdirSync, rmSync, writeFileSync } from "node:fs"
-import { temporaryDirectory } from "../../../tests/support/Places.ts"
+import { temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as StaticFiles from "../src/StaticFiles.ts"
 import * as WebServer from "../src/WebServer.ts"
 

@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as EtcdClient from "../../src/EtcdClient.ts"
 import * as EtcdServer from "../../src/EtcdServer.ts"
-import { temporaryDirectory } from "../../../../tests/support/Places.ts"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Nodes from "../support/Nodes.ts"
 import { bytes } from "../support/Nodes.ts"
 

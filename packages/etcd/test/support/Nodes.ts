@@ -15,7 +15,7 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { join } from "node:path"
 import * as Patient from "../../../../tools/vitest/Patient.ts"
-import { addresses, temporaryDirectory } from "../../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as EtcdClient from "../../src/EtcdClient.ts"
 import * as EtcdServer from "../../src/EtcdServer.ts"
 

@@ -18,7 +18,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import { addresses, temporaryDirectory } from "../../../../tests/support/Places.ts"
+import { addresses, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 import { Total } from "../support/Total.ts"
 

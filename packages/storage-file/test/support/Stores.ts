@@ -24,6 +24,7 @@ import * as SegmentReader from "../../src/internal/log/SegmentReader.ts"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import type * as Scope from "effect/Scope"
 
 export const owner: StoreOwner = {
   clusterName: ClusterName.make("test"),
@@ -55,7 +56,7 @@ export const temporaryDirectory = Effect.acquireRelease(
 /** Opens the store for as long as `use` runs. */
 export const withStore = <A, E>(
   files: Layer.Layer<LogFileSystem>,
-  use: (store: LogStore) => Effect.Effect<A, E>,
+  use: (store: LogStore) => Effect.Effect<A, E, Scope.Scope>,
   options: FileStore.Options = { directory, segmentBytes }
 ): Effect.Effect<A, E | StorageError> =>
   RaftStorage.use((storage) => Effect.scoped(Effect.flatMap(storage.open(owner), use))).pipe(

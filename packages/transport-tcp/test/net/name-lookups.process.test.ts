@@ -5,6 +5,7 @@
 import Dns from "node:dns"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Address from "../../src/internal/net/Address.ts"
 import * as Credentials from "../../src/internal/tls/Credentials.ts"
 import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
@@ -17,7 +18,6 @@ import * as References from "effect/References"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import { a, anyPort, b, captureLog, logged, message, openNode, portOf, quietly } from "../support/Peers.ts"
-import * as Sites from "../support/Sites.ts"
 
 const authority = new Authority()
 const hanging = new Set<string>()
@@ -94,7 +94,7 @@ describe("a member whose name cannot be resolved", () => {
     "is reached at its last known addresses %s",
     (security) =>
       Effect.gen(function* () {
-        const files = authority.issue(yield* Sites.temporaryDirectory, { name: "a" })
+        const files = authority.issue(yield* temporaryDirectory, { name: "a" })
         const options = security === "with certificates" ? { tls: files } : { insecure: true }
         const { address } = yield* TcpTransport.make({ ...anyPort, ...options })
         const host = `${security.replace(" ", "-")}.test`

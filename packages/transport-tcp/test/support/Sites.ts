@@ -1,18 +1,9 @@
 /** Nodes with certificates, each with its own log, because both ends must log a refusal. */
-import * as NodeFs from "node:fs"
-import * as NodeOs from "node:os"
-import * as NodePath from "node:path"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import type { TlsFiles } from "../../src/internal/tls/Credentials.ts"
 import * as Effect from "effect/Effect"
 import { anyPort, captureLog, openNode } from "./Peers.ts"
-
-/** A directory that is removed with the scope. */
-export const temporaryDirectory = Effect.acquireRelease(
-  Effect.sync(() => NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-tls-"))),
-  (directory) => Effect.sync(() => NodeFs.rmSync(directory, { recursive: true }))
-)
 
 /** Starts a node on its own port; without `tls` its connections are not encrypted. */
 export const start = Effect.fnUntraced(function* (

@@ -8,6 +8,7 @@ import * as Metric from "effect/Metric"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as NodeFs from "node:fs"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { dialTls } from "../support/DialTls.ts"
 import { anyPort, logged } from "../support/Peers.ts"
 import * as Sites from "../support/Sites.ts"
@@ -15,7 +16,7 @@ import * as Sites from "../support/Sites.ts"
 const authority = new Authority()
 
 /** Valid files for node a. */
-const good = Effect.map(Sites.temporaryDirectory, (directory) => ({
+const good = Effect.map(temporaryDirectory, (directory) => ({
   directory,
   tls: authority.issue(directory, { name: "a" })
 }))

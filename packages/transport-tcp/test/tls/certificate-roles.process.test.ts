@@ -3,6 +3,7 @@ import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { dialTls } from "../support/DialTls.ts"
 import { a, hello, logged, message } from "../support/Peers.ts"
 import * as Sites from "../support/Sites.ts"
@@ -14,7 +15,7 @@ describe("a node", () => {
     for (const own of ["node", undefined]) {
       it.live(`with ${own ?? "no role"} refuses a caller with another node's name and the role ${role}`, () =>
         Effect.gen(function* () {
-          const directory = yield* Sites.temporaryDirectory
+          const directory = yield* temporaryDirectory
           const tls = authority.issue(directory, { name: "a", ...(own === undefined ? {} : { role: own }) })
           const one = yield* Sites.start("a", { tls })
           const caller = yield* dialTls(one.address, authority.issue(directory, { name: "b", role }))
@@ -30,7 +31,7 @@ describe("a node", () => {
 
   it.live("with the role node accepts another one, and refuses a certificate without a role", () =>
     Effect.gen(function* () {
-      const directory = yield* Sites.temporaryDirectory
+      const directory = yield* temporaryDirectory
       const one = yield* Sites.start("a", { tls: authority.issue(directory, { name: "a", role: "node" }) })
       const caller = yield* dialTls(one.address, authority.issue(directory, { name: "b" }))
       caller.socket.write(hello())
@@ -46,7 +47,7 @@ describe("a node", () => {
 
   it.live("does not start with the certificate of a client", () =>
     Effect.gen(function* () {
-      const directory = yield* Sites.temporaryDirectory
+      const directory = yield* temporaryDirectory
       const tls = authority.issue(directory, { name: "a", role: "operator" })
       const error = yield* Effect.flip(Sites.start("a", { tls }))
       assert.match(error.message, /a\.crt has the role operator, which is for clients/)

@@ -2,18 +2,18 @@
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import type { TlsFiles } from "../../src/internal/tls/Credentials.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { captureLog, logged } from "../support/Peers.ts"
 import { listen, machineName, welcome } from "../support/SilentNode.ts"
-import * as Sites from "../support/Sites.ts"
 
 const authority = new Authority()
 const otherAuthority = new Authority("another authority")
 
 const filesOf = (name: string, by = authority, wanted: Partial<Wanted> = {}) =>
-  Effect.map(Sites.temporaryDirectory, (directory) => by.issue(directory, { name, ...wanted }))
+  Effect.map(temporaryDirectory, (directory) => by.issue(directory, { name, ...wanted }))
 
 /** A listener with this certificate, or without TLS, and its log. */
 const serve = Effect.fnUntraced(function* (tls: TlsFiles | undefined) {

@@ -2,6 +2,7 @@
 import * as NodeFs from "node:fs"
 import * as Net from "node:net"
 import { Authority } from "@effect-raft/test-certificates/Authority"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Credentials from "../../src/internal/tls/Credentials.ts"
 import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -11,7 +12,6 @@ import * as Latch from "effect/Latch"
 import * as Host from "effect/net/Host"
 import * as Result from "effect/Result"
 import * as TestClock from "effect/testing/TestClock"
-import * as Sites from "../support/Sites.ts"
 
 const hourMillis = 3_600_000
 const root = new Authority()
@@ -19,7 +19,7 @@ const root = new Authority()
 /** A connection between a checking end with a certificate of `root`, and another end with these files. */
 const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", other: Credentials.TlsFiles) {
   yield* TestClock.setTime(Date.now())
-  const own = root.issue(yield* Sites.temporaryDirectory, { name: "own" })
+  const own = root.issue(yield* temporaryDirectory, { name: "own" })
   const requested = Latch.makeUnsafe()
   const checking = yield* Effect.provideService(
     Credentials.makeSecurity({ tls: own }),
@@ -70,7 +70,7 @@ describe.each(["accepting", "dialling"] as const)("the %s end closes an open con
     ]
   ] as const)("when %s expires, and not before", ([, signer, toMillis]) =>
     Effect.gen(function* () {
-      const other = signer.issue(yield* Sites.temporaryDirectory, { name: "other", toMillis })
+      const other = signer.issue(yield* temporaryDirectory, { name: "other", toMillis })
       const { isClosedByReload } = yield* connect(end, other)
       assert.isFalse(yield* isClosedByReload(10))
       yield* TestClock.adjust(2 * hourMillis)
@@ -85,7 +85,7 @@ describe.each(["accepting", "dialling"] as const)("the %s end closes an open con
         const intermediate = new Authority("intermediate", root)
         const { isClosedByReload, own } = yield* connect(
           end,
-          intermediate.issue(yield* Sites.temporaryDirectory, { name: "other" })
+          intermediate.issue(yield* temporaryDirectory, { name: "other" })
         )
         const { pem } = new Authority("next authority")
         NodeFs.appendFileSync(own.authorityFile, pem)

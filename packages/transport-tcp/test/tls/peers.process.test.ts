@@ -12,6 +12,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as TestClock from "effect/testing/TestClock"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { dialTls } from "../support/DialTls.ts"
 import {
   a,
@@ -31,7 +32,7 @@ const authority = new Authority()
 const otherAuthority = new Authority("another authority")
 
 /** Valid files for node a. */
-const good = Effect.map(Sites.temporaryDirectory, (directory) => ({
+const good = Effect.map(temporaryDirectory, (directory) => ({
   directory,
   tls: authority.issue(directory, { name: "a" })
 }))
