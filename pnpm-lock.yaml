@@ -706,6 +706,9 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../../packages/core
+      '@effect-raft/cost':
+        specifier: workspace:*
+        version: link:../cost
       '@effect-raft/etcd':
         specifier: workspace:*
         version: link:../../packages/etcd

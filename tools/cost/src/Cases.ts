@@ -100,7 +100,7 @@ const etcd: Subject<EtcdCalls.Client> = {
         Layer.provideMerge(NodeRaft.layer(KvMachine, { ...options, exactlyOnce: false }))
       )
     ),
-  connect: ([leader]) => EtcdCalls.connect(leader!)
+  connect: ([leader]) => EtcdCalls.connect({ endpoints: [leader!] })
 }
 
 const etcdPut: Call<EtcdCalls.Client> = (call, sequence) =>

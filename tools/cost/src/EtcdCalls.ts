@@ -1,42 +1,115 @@
-/** A minimal client of etcd's API. With `EtcdClient`, most of the counted calls would be those of grpc-js. */
+/**
+ * Calls etcd's API with no more work than gRPC needs, for the cost check and the benchmarks. With `EtcdClient`, most of
+ * the counted calls and of a load generator's CPU time would be those of grpc-js.
+ *
+ * It is in this folder because the cost check does not count the functions here.
+ */
 import * as Methods from "@effect-raft/etcd/internal/protocol/Methods"
 import { frame } from "@effect-raft/etcd/internal/server/GrpcMessages"
+import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Http2 from "node:http2"
-import { CostError } from "./CostError.ts"
 
-/** Succeeds if the status is OK. The response is not decoded. */
+/** A call that the server refused, or that the connection lost. */
+class CallFailed extends Data.TaggedError("CallFailed")<{ readonly message: string }> {}
+
+/** Succeeds if the status is OK, with the encoded response: most callers need little or nothing of it. */
 export type Client = <Name extends Methods.NameOf<"Unary">>(
   name: Name,
   request: Methods.RequestInit<Name> & object
-) => Effect.Effect<void, CostError>
+) => Effect.Effect<Uint8Array, CallFailed>
 
-export const connect = Effect.fnUntraced(function* (address: string) {
-  const session = yield* Effect.acquireRelease(
-    // An error of the session also fails its streams, which report it.
-    Effect.sync(() => Http2.connect(`http://${address}`).on("error", () => undefined)),
-    (opened) => Effect.sync(() => opened.destroy())
-  )
+export interface Options {
+  /** "127.0.0.1:2379". The first is used until it fails, then the next. */
+  readonly endpoints: ReadonlyArray<string>
+  readonly connections?: number
+  /** A call that takes longer fails. Without it, the server gets a deadline of a minute instead. */
+  readonly timeoutMillis?: number
+}
+
+const prefixBytes = 5
+const windowBytes = 4 * 1024 * 1024
+
+export const connect = Effect.fnUntraced(function* (options: Options) {
+  const pool = new Pool(options)
+  yield* Effect.addFinalizer(() => Effect.sync(() => pool.close()))
+  const { timeoutMillis } = options
+  const deadline = timeoutMillis === undefined ? { "grpc-timeout": "60S" } : { te: "trailers" }
   const client: Client = (name, request) =>
     Effect.callback((resume) => {
-      const fail = (message: string) => resume(Effect.fail(new CostError({ message: `${name}: ${message}` })))
-      const readStatus = ({ "grpc-message": message, "grpc-status": code }: Http2.IncomingHttpHeaders) => {
-        if (code === "0") resume(Effect.void)
-        else if (code !== undefined) fail(decodeURIComponent(String(message)))
+      const session = pool.session()
+      const chunks: Array<Buffer> = []
+      const fail = (problem: string) =>
+        resume(Effect.fail(new CallFailed({ message: `${name}: ${problem}` })))
+      const stream = session.request({
+        ":method": "POST",
+        ":path": Methods.pathOf(name),
+        "content-type": "application/grpc",
+        ...deadline
+      })
+      const giveUp = () => {
+        fail(`no answer within ${timeoutMillis} ms`)
+        pool.abandon(session)
       }
-      session
-        .request({
-          ":method": "POST",
-          ":path": Methods.pathOf(name),
-          "content-type": "application/grpc",
-          // Most clients set a deadline.
-          "grpc-timeout": "60S"
-        })
-        .on("response", readStatus)
-        .on("trailers", readStatus)
+      const timer = timeoutMillis === undefined ? undefined : setTimeout(giveUp, timeoutMillis)
+      // An answer without a body has its status among the headers.
+      let trailers: Http2.IncomingHttpHeaders = {}
+      stream
+        .on("response", (headers) => (trailers = headers))
+        .on("trailers", (headers) => (trailers = headers))
+        .on("data", (chunk: Buffer) => chunks.push(chunk))
         .on("error", (error) => fail(error.message))
-        .resume()
+        .on("close", () => {
+          if (timer !== undefined) clearTimeout(timer)
+          const { "grpc-message": message = "the stream was closed", "grpc-status": status } = trailers
+          if (status === "0") resume(Effect.succeed(toMessage(chunks)))
+          else fail(`status ${String(status)}: ${decodeURIComponent(String(message))}`)
+        })
         .end(frame([Methods.any(name).request().encode(request)]))
     })
   return client
 })
+
+const toMessage = (chunks: ReadonlyArray<Buffer>): Uint8Array =>
+  (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks)).subarray(prefixBytes)
+
+/** The connections to one endpoint; when one breaks, all of them move on to the next endpoint. */
+class Pool {
+  private readonly options: Options
+  private sessions: Array<Http2.ClientHttp2Session> = []
+  private next = 0
+  private endpoint = 0
+
+  constructor(options: Options) {
+    this.options = options
+  }
+
+  session(): Http2.ClientHttp2Session {
+    if (this.sessions.length === 0) this.connect()
+    return this.sessions[this.next++ % this.sessions.length]!
+  }
+
+  close(): void {
+    for (const session of this.sessions) session.destroy()
+    this.sessions = []
+  }
+
+  /** Goes on to the next endpoint, unless another call has done so since `session` was taken. */
+  abandon(session: Http2.ClientHttp2Session): void {
+    if (!this.sessions.includes(session)) return
+    this.close()
+    this.endpoint += 1
+  }
+
+  private connect(): void {
+    const { connections = 1, endpoints } = this.options
+    const url = `http://${endpoints[this.endpoint % endpoints.length]}`
+    this.sessions = Array.from({ length: connections }, () => {
+      const session = Http2.connect(url, { settings: { initialWindowSize: windowBytes } })
+      session.on("connect", () => session.setLocalWindowSize(windowBytes))
+      session.on("error", () => this.abandon(session))
+      session.on("close", () => this.abandon(session))
+      return session
+    })
+  }
+}

@@ -2,10 +2,11 @@
  * etcd servers on the loopback interface, from the `etcd` on the PATH, with their defaults but for what a
  * scenario asks for.
  */
+import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
+import { methods } from "@effect-raft/etcd/internal/protocol/Methods"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as NodePath from "node:path"
-import * as EtcdClient from "../etcd/EtcdClient.ts"
 import * as Cluster from "./Cluster.ts"
 import * as Member from "./Member.ts"
 
@@ -66,9 +67,10 @@ export const make = Effect.fnUntraced(function* (options: {
 })
 
 const isLeader = (member: Member.Member): Effect.Effect<boolean> =>
-  EtcdClient.make({ endpoints: [member.clientAddress], connections: 1, timeoutMillis: 500 }).pipe(
-    Effect.flatMap(({ status }) => status),
-    Effect.map(({ leaderId, memberId }) => leaderId !== 0n && leaderId === memberId),
+  EtcdCalls.connect({ endpoints: [member.clientAddress], timeoutMillis: 500 }).pipe(
+    Effect.flatMap((call) => call("Status", {})),
+    Effect.map(methods.Status.response().decode),
+    Effect.map(({ header, leader }) => leader !== 0n && leader === header?.member_id),
     Effect.catch(() => Effect.succeed(false)),
     Effect.scoped
   )

@@ -1,6 +1,8 @@
 /**
  * A common client interface for the benchmarked systems: a put, and a read of a given kind.
  */
+import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
+import * as Table from "@effect-raft/etcd/internal/protocol/Table"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -8,7 +10,6 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
-import * as EtcdClient from "../etcd/EtcdClient.ts"
 import { BenchFailed } from "../Scenario.ts"
 import type { LoadSpec } from "./LoadSpec.ts"
 import * as PlainHttp from "./PlainHttp.ts"
@@ -46,18 +47,35 @@ export const validateAnswer = (driver: Driver, answer: unknown): string | undefi
 const maxConnections = 8
 const clientsPerConnection = 32
 const timeoutMillis = 5000
+const [notEqual, modRevision] = [3, 2]
+/** Only the count of a `RangeResponse`, because decoding all of it would slow the generator down. */
+const rangeCount = Table.codec(Table.message("RangeCount", { count: [4, Table.int] }))
 
 const etcd = ({ clients, endpoints }: LoadSpec) =>
   Effect.map(
-    EtcdClient.make({
+    EtcdCalls.connect({
       endpoints,
       connections: Math.min(maxConnections, Math.ceil(clients / clientsPerConnection)),
       timeoutMillis
     }),
-    (client): Driver => ({
-      put: client.put,
-      txn: client.txn,
-      get: (key, consistency) => client.get(key, { serializable: consistency === "stale" }),
+    (call): Driver => ({
+      put: (key, value) => call("Put", { key: Buffer.from(key), value }),
+      // The comparison holds, so the key is put; otherwise it would be read.
+      txn: (text, value) => {
+        const key = Buffer.from(text)
+        return call("Txn", {
+          compare: [
+            { result: notEqual, target: modRevision, key, target_union: { _tag: "mod_revision", value: 1 } }
+          ],
+          success: [{ request: { _tag: "request_put", value: { key, value } } }],
+          failure: [{ request: { _tag: "request_range", value: { key } } }]
+        })
+      },
+      get: (key, consistency) =>
+        Effect.map(
+          call("Range", { key: Buffer.from(key), serializable: consistency === "stale" }),
+          (bytes) => rangeCount.decode(bytes).count
+        ),
       isNothing: (count) => count === 0
     })
   )
