@@ -1,8 +1,6 @@
 /**
  * The connections of remote clients to nodes. `layerMemory` and `layerMemoryServer` connect clients and nodes of one
- * process; the package
- * `@effect-raft/transport-tcp` uses TCP. An implementation has to pass
- * `RaftClientTransportContract` of `@effect-raft/testing`.
+ * process; the package `@effect-raft/transport-tcp` uses TCP.
  *
  * @since 0.1.0
  */

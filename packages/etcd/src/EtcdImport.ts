@@ -4,7 +4,7 @@
  * @since 0.1.0
  */
 import * as Key from "@effect-raft/kv/Key"
-import * as KvImport from "@effect-raft/kv/KvImport"
+import { KvImport } from "@effect-raft/kv/unstable"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"

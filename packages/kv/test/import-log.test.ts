@@ -3,7 +3,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
-import * as KvImport from "../src/KvImport.ts"
+import * as KvImport from "../src/internal/KvImport.ts"
 
 /** Each step of a node seems to take at least 100 ms, a fifth of the election timeout. */
 const slowDown = (clock: Clock.Clock): Clock.Clock => {

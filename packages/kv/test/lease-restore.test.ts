@@ -14,7 +14,7 @@ import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
-import * as KvImport from "../src/KvImport.ts"
+import * as KvImport from "../src/internal/KvImport.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 
 const [hourMillis, value] = [3_600_000, new Uint8Array(1)]

@@ -21,10 +21,11 @@ import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import type { HttpClient } from "effect/http/HttpClient"
-import * as Endpoint from "./Endpoint.ts"
+import * as Endpoint from "./internal/admin/Endpoint.ts"
 import { type Answer, api, type Call, type Member, type Status } from "./internal/admin/Api.ts"
 
 export { Answer, api, Call, Member, Status } from "./internal/admin/Api.ts"
+export { EndpointsInvalid, RequestFailed } from "./internal/admin/Endpoint.ts"
 export { redactMachine } from "./internal/admin/Machines.ts"
 export { toMembers } from "./internal/admin/Members.ts"
 
@@ -118,6 +119,23 @@ export interface Admin {
 }
 
 /**
+ * The admin API of one node.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Node = Endpoint.Endpoint<typeof api>
+
+/**
+ * A client of the node at a URL, whether it leads or not. Its errors say whether a request may have taken effect.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeNode = (url: string): Effect.Effect<Node, Endpoint.EndpointsInvalid, HttpClient> =>
+  Endpoint.make(api, url)
+
+/**
  * The status of the node at a URL, whether it leads or not. `timeout` is 1 second by default.
  *
  * @category functions
@@ -127,7 +145,7 @@ export const fetchStatus = (
   url: string,
   timeout: Duration.Input = statusTimeoutMillis
 ): Effect.Effect<Status, Endpoint.EndpointsInvalid | Endpoint.RequestFailed, HttpClient> =>
-  Effect.flatMap(Endpoint.make(api, url), (node) => ask(node, timeout))
+  Effect.flatMap(makeNode(url), (node) => ask(node, timeout))
 
 /**
  * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several, or to another
@@ -355,7 +373,6 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
     }
   })
 
-type Node = Endpoint.Endpoint<typeof api>
 type Operator = Endpoint.Client<typeof api>["operator"]
 type OperatorFailure = Effect.Error<ReturnType<Operator["changeMembership"]>>
 

@@ -1,5 +1,4 @@
 /** Replicated state machines on Node.js. */
 export * as Admin from "./Admin.ts"
-export * as Endpoint from "./Endpoint.ts"
 export * as NodeHttp from "./NodeHttp.ts"
 export * as NodeRaft from "./NodeRaft.ts"

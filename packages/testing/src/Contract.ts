@@ -1,6 +1,5 @@
 /**
- * What the test suites for adapters have in common: `RaftStorageContract`, `RaftTransportContract` and
- * `RaftClientTransportContract`.
+ * What the test suites for adapters have in common: `RaftStorageContract` and `RaftTransportContract`.
  *
  * @since 0.1.0
  */

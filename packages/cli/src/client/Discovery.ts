@@ -4,15 +4,10 @@
  */
 import { ClusterId, ClusterName } from "@effect-raft/core/Identity"
 import { ConnectFailed, type RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import * as Admin from "@effect-raft/node/Admin"
-import * as Endpoint from "@effect-raft/node/Endpoint"
+import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 
-export type Node = Endpoint.Endpoint<typeof Admin.api>
-
-export const makeNode = (url: string) => Endpoint.make(Admin.api, url)
-
-export const readStatus = ({ request }: Node, timeoutMillis: number) =>
+export const readStatus = ({ request }: Admin.Node, timeoutMillis: number) =>
   request(({ node }) => node.status({}), timeoutMillis, { preflight: false })
 
 const hint =
@@ -24,13 +19,13 @@ const hint =
  * The request for the status and the connection may take `timeoutMillis` each.
  */
 export const makeTransport = (
-  nodes: ReadonlyArray<Node>,
+  nodes: ReadonlyArray<Admin.Node>,
   tcp: RaftClientTransport["Service"],
   { hasCertificate, timeoutMillis }: { readonly hasCertificate: boolean; readonly timeoutMillis: number }
 ): RaftClientTransport["Service"] => {
   let clusterName: ClusterName | undefined
 
-  const resolve = Effect.fnUntraced(function* (node: Node) {
+  const resolve = Effect.fnUntraced(function* (node: Admin.Node) {
     const fail = (detail: string, isRefusal: boolean) =>
       new ConnectFailed({ endpoint: node.url, detail, isRefusal })
     const status = yield* Effect.mapError(readStatus(node, timeoutMillis), (error) =>

@@ -2,7 +2,6 @@
  * The admin API for the commands. Errors carry their exit code.
  */
 import * as Admin from "@effect-raft/node/Admin"
-import type { EndpointsInvalid } from "@effect-raft/node/Endpoint"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Option from "effect/Option"
@@ -43,7 +42,7 @@ export const use = <A, R>(
 const exitCodes = { Invalid: ExitCode.usage, Refused: ExitCode.failed, Unavailable: ExitCode.unavailable }
 
 export const failureOf = (
-  error: Admin.AdminError | EndpointsInvalid,
+  error: Admin.AdminError | Admin.EndpointsInvalid,
   lookAt = "effect-raft status"
 ): ExitCode.CommandFailed => {
   const { message } = error

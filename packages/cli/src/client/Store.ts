@@ -7,7 +7,6 @@ import { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Admin from "@effect-raft/node/Admin"
-import type * as Endpoint from "@effect-raft/node/Endpoint"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -38,7 +37,7 @@ export const run = <A, R>(
 ): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
   Effect.gen(function* () {
     const http = yield* Layer.build(ClientEndpoint.layerHttp(nodes.tls))
-    const given = yield* Effect.provideContext(Effect.forEach(nodes.endpoints, Discovery.makeNode), http)
+    const given = yield* Effect.provideContext(Effect.forEach(nodes.endpoints, Admin.makeNode), http)
     const { timeoutMillis = 10_000 } = nodes
     const askMillis = Math.min(statusMillis, Math.floor(timeoutMillis / 2))
     const [took, { clusterId, ordered }] = yield* Effect.timed(
@@ -64,11 +63,7 @@ const withSilence = (error: ExitCode.CommandFailed, millis: number): ExitCode.Co
       })
     : error
 
-const layer = (
-  nodes: ReadonlyArray<Discovery.Node>,
-  { clusterId, tls, user }: Nodes,
-  timeoutMillis: number
-) =>
+const layer = (nodes: ReadonlyArray<Admin.Node>, { clusterId, tls, user }: Nodes, timeoutMillis: number) =>
   Layer.unwrap(
     Effect.gen(function* () {
       // Longer than the client's default, because it includes the check of a password.
@@ -102,7 +97,7 @@ const layer = (
  * `ordered`, so that a dead node does not delay the call. Why a node does not answer is left to that call.
  */
 const survey = Effect.fnUntraced(function* (
-  nodes: ReadonlyArray<Discovery.Node>,
+  nodes: ReadonlyArray<Admin.Node>,
   configured: string | undefined,
   askMillis: number,
   graceMillis: number
@@ -110,7 +105,7 @@ const survey = Effect.fnUntraced(function* (
   if (configured !== undefined || nodes.length === 1) return { clusterId: configured, ordered: nodes }
   const answered = yield* Latch.make()
   const late = Effect.as(answered.whenOpen(Effect.sleep(graceMillis)), [])
-  const ask = (node: Discovery.Node) =>
+  const ask = (node: Admin.Node) =>
     Discovery.readStatus(node, askMillis).pipe(
       Effect.map(({ clusterId }) => (clusterId === null ? [] : [{ url: node.url, clusterId }])),
       Effect.tap((found) => (found.length > 0 ? answered.open : Effect.void)),
@@ -118,7 +113,7 @@ const survey = Effect.fnUntraced(function* (
       Effect.raceFirst(late)
     )
   const answers = (yield* Effect.forEach(nodes, ask, { concurrency: 16 })).flat()
-  const rank = ({ url }: Discovery.Node) => (answers.some((answer) => answer.url === url) ? 0 : 1)
+  const rank = ({ url }: Admin.Node) => (answers.some((answer) => answer.url === url) ? 0 : 1)
   return {
     clusterId: yield* Effect.mapError(Admin.checkSameCluster(answers), (error) => failureOf(error)),
     ordered: nodes.toSorted((one, other) => rank(one) - rank(other))
@@ -138,7 +133,7 @@ const withTlsHint = (
     : error
 
 const commandFailed = (
-  error: KvError | CredentialsInvalid | Endpoint.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed
+  error: KvError | CredentialsInvalid | Admin.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed
 ): ExitCode.CommandFailed => {
   switch (error._tag) {
     case "CommandFailed":

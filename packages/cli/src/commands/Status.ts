@@ -1,7 +1,6 @@
 /** `effect-raft status`: shows the state of the nodes. */
 import { describeClock, describeHealth } from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
-import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
@@ -93,7 +92,7 @@ const ask = (timeoutMillis: number) => (text: string) =>
   )
 
 const answerAt = (text: string, timeoutMillis: number) =>
-  Effect.flatMap(Endpoint.make(Admin.api, text), ({ request, url }) =>
+  Effect.flatMap(Admin.makeNode(text), ({ request, url }) =>
     Effect.matchEffect(
       request<Admin.Status, never>(({ node }) => node.status({}), timeoutMillis, { preflight: false }),
       {

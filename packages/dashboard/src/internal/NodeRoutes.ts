@@ -5,7 +5,7 @@ import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { defaultGroup } from "@effect-raft/core/unstable"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
-import * as Endpoint from "@effect-raft/node/Endpoint"
+import { pinned } from "@effect-raft/node/unstable"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -86,7 +86,7 @@ const redactedQuery = "?redacted"
 /** A client that other clusters refuse, because the URL of a member may lead to one. */
 const ofOwnCluster = (raft: RaftNode["Service"]) =>
   Effect.zipWith(HttpClient, raft.status, (client, { clusterId }) =>
-    clusterId === null ? client : Endpoint.pinned(client, { clusterId })
+    clusterId === null ? client : pinned(client, { clusterId })
   )
 
 /** This node, and the members whose URL it knows. */

@@ -1,7 +1,7 @@
 /**
  * Requests to other nodes, for a page that may only ask the server from which it came.
  */
-import * as Endpoint from "@effect-raft/node/Endpoint"
+import { clusterHeader, preflight } from "@effect-raft/node/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -32,14 +32,7 @@ export const reports = (url: string) =>
   )
 
 /** The headers of the admin API and the store's routes. All others belong to one connection, or to the server's own name. */
-const requestHeaders = [
-  "accept",
-  "authorization",
-  "content-type",
-  "if-match",
-  "if-none-match",
-  Endpoint.clusterHeader
-]
+const requestHeaders = ["accept", "authorization", "content-type", "if-match", "if-none-match", clusterHeader]
 const responseHeaders = [
   "content-type",
   "create-revision",
@@ -48,7 +41,7 @@ const responseHeaders = [
   "retry-after",
   "version",
   "www-authenticate",
-  Endpoint.clusterHeader
+  clusterHeader
 ]
 
 const pick = (
@@ -90,7 +83,7 @@ export const passOn = (
     Effect.raceFirst(Effect.map(ended, () => noAnswer("", outcome)))
   )
   if (isRead(method)) return send
-  return Effect.flatMap(HttpClient.HttpClient, (client) => Endpoint.preflight(client, urlAt(node, ""))).pipe(
+  return Effect.flatMap(HttpClient.HttpClient, (client) => preflight(client, urlAt(node, ""))).pipe(
     // Longer than that of a client, because there is no second attempt.
     Effect.timeout("3 seconds"),
     Effect.matchEffect({

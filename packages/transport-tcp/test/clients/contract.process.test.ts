@@ -1,10 +1,10 @@
 /** The contract of a client transport, over real sockets. */
-import * as RaftClientTransportContract from "@effect-raft/testing/RaftClientTransportContract"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import { listen } from "../support/SilentNode.ts"
+import * as RaftClientTransportContract from "../../../../tests/support/RaftClientTransportContract.ts"
 
 /** Refusals are logged as warnings, which some cases cause. */
 const quietly = Effect.provideService(References.MinimumLogLevel, "Error")

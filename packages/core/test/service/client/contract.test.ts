@@ -2,7 +2,7 @@
 import { describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as MemoryClientTransport from "../../../src/internal/service/ports/MemoryClientTransport.ts"
-import * as RaftClientTransportContract from "@effect-raft/testing/RaftClientTransportContract"
+import * as RaftClientTransportContract from "../../../../../tests/support/RaftClientTransportContract.ts"
 
 describe("MemoryClientTransport", () => {
   const site = Effect.map(

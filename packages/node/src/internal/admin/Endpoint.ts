@@ -1,8 +1,6 @@
 /**
  * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect. `Admin` is built
  * on it.
- *
- * @since 0.1.0
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Data from "effect/Data"
@@ -16,12 +14,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import { HttpClientError } from "effect/http/HttpClientError"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 
-/**
- * The endpoints of a client cannot be used.
- *
- * @category errors
- * @since 0.1.0
- */
+/** The endpoints of a client cannot be used. */
 export class EndpointsInvalid extends Schema.TaggedError<EndpointsInvalid>()("EndpointsInvalid", {
   detail: Schema.String
 }) {
@@ -30,12 +23,7 @@ export class EndpointsInvalid extends Schema.TaggedError<EndpointsInvalid>()("En
   }
 }
 
-/**
- * A request without an answer that the API declares.
- *
- * @category errors
- * @since 0.1.0
- */
+/** A request without an answer that the API declares. */
 export class RequestFailed extends Data.TaggedError("RequestFailed")<{
   readonly url: string
   readonly detail: string
@@ -52,28 +40,13 @@ export class RequestFailed extends Data.TaggedError("RequestFailed")<{
   }
 }
 
-/**
- * Errors of calls that the API does not declare.
- *
- * @category errors
- * @since 0.1.0
- */
+/** Errors of calls that the API does not declare. */
 export type Undeclared = HttpClientError | Schema.SchemaError
 
-/**
- * The methods of an API.
- *
- * @category models
- * @since 0.1.0
- */
+/** The methods of an API. */
 export type Client<Api extends HttpApi.Constraint> = HttpApiClient.ForApi<Api>
 
-/**
- * An API on one node.
- *
- * @category models
- * @since 0.1.0
- */
+/** An API on one node. */
 export interface Endpoint<Api extends HttpApi.Constraint> {
   /** Without credentials, for messages. */
   readonly url: string
@@ -87,28 +60,15 @@ export interface Endpoint<Api extends HttpApi.Constraint> {
 
 /**
  * The header with the id of a cluster. Every response has it, and a request with the id of another cluster gets 421.
- *
- * @category constants
- * @since 0.1.0
  */
 export const clusterHeader = "raft-cluster-id"
 
-/**
- * The cluster of a client, shared by its endpoints. Without an id, the first response that has one sets it.
- *
- * @category models
- * @since 0.1.0
- */
+/** The cluster of a client, shared by its endpoints. Without an id, the first response that has one sets it. */
 export interface Pin {
   clusterId: string | undefined
 }
 
-/**
- * A client whose requests only nodes of the pinned cluster accept.
- *
- * @category functions
- * @since 0.1.0
- */
+/** A client whose requests only nodes of the pinned cluster accept. */
 export const pinned = (client: HttpClient.HttpClient, pin: Pin): HttpClient.HttpClient =>
   client.pipe(
     HttpClient.mapRequest((request) =>
@@ -125,9 +85,6 @@ export const pinned = (client: HttpClient.HttpClient, pin: Pin): HttpClient.Http
  * An `HttpClient` does not tell whether a request that timed out was still connecting, and a pooled connection does not
  * notice that its machine is off. Either way, the outcome of a write would be unknown. A preflight changes nothing, so it
  * can have a short timeout, and after its failure the write was certainly not sent.
- *
- * @category functions
- * @since 0.1.0
  */
 export const preflight = (client: HttpClient.HttpClient, url: string): Effect.Effect<void, HttpClientError> =>
   // The connection returns to the pool when the body is read.
@@ -139,9 +96,6 @@ const firstPreflightMillis = 1_000
 /**
  * The API at `text`: an HTTP URL, which may have a path (of a proxy) and credentials (for Basic authentication). With a
  * `pin`, nodes of other clusters refuse its requests.
- *
- * @category constructors
- * @since 0.1.0
  */
 export const make = Effect.fnUntraced(function* <Id extends string, Groups extends HttpApiGroup.Constraint>(
   definition: HttpApi.HttpApi<Id, Groups>,

@@ -1,8 +1,6 @@
 /**
  * Makes a backup of the store from the data of another system, with the revisions that the keys have there. A cluster that
  * is restored from it continues above them. The data is held in memory, as on a node.
- *
- * @since 0.1.0
  */
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Backup from "@effect-raft/core/Backup"
@@ -16,23 +14,18 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as References from "effect/References"
 import * as Stream from "effect/Stream"
-import type { Entry } from "./Kv.ts"
-import * as KvError from "./KvError.ts"
-import { KvMachine } from "./KvMachine.ts"
-import type * as Lease from "./Lease.ts"
-import * as Errors from "./internal/Errors.ts"
-import * as LeaseCommand from "./internal/machine/LeaseCommand.ts"
-import { isRevision } from "./internal/store/Entry.ts"
-import * as KvKey from "./internal/store/KvKey.ts"
-import { KvStore } from "./internal/store/KvStore.ts"
-import { maxLeases, maxTtlMillis, minTtlMillis } from "./internal/store/Leases.ts"
+import type { Entry } from "../Kv.ts"
+import * as KvError from "../KvError.ts"
+import { KvMachine } from "../KvMachine.ts"
+import type * as Lease from "../Lease.ts"
+import * as Errors from "./Errors.ts"
+import * as LeaseCommand from "./machine/LeaseCommand.ts"
+import { isRevision } from "./store/Entry.ts"
+import * as KvKey from "./store/KvKey.ts"
+import { KvStore } from "./store/KvStore.ts"
+import { maxLeases, maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
 
-/**
- * The data so far.
- *
- * @category models
- * @since 0.1.0
- */
+/** The data so far. */
 export interface KvImport {
   /** The lease's time begins when the restored cluster starts, and is clamped to a second up to 285 years. Fails with `TooManyLeases`. */
   readonly addLease: (id: Lease.Id, ttlMillis: number) => Effect.Effect<void, KvError.KvError>
@@ -42,12 +35,7 @@ export interface KvImport {
   readonly backup: Stream.Stream<Uint8Array>
 }
 
-/**
- * An empty state at this revision.
- *
- * @category constructors
- * @since 0.1.0
- */
+/** An empty state at this revision. */
 export const make = (revision: number): KvImport => {
   const store = new KvStore()
   return {

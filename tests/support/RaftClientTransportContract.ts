@@ -5,8 +5,6 @@
  * ```ts
  * for (const { name, run } of RaftClientTransportContract.cases(mySite)) it.live(name, () => run)
  * ```
- *
- * @since 0.1.0
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -25,14 +23,9 @@ import type {
 import { NotLeader, OutcomeUnknown, Overloaded } from "@effect-raft/core/RaftError"
 import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import { defaultGroup } from "@effect-raft/core/unstable"
-import { type Case, ContractViolation } from "./Contract.ts"
+import { type Case, ContractViolation } from "@effect-raft/testing/Contract"
 
-/**
- * A transport, and a listener that it reaches.
- *
- * @category models
- * @since 0.1.0
- */
+/** A transport, and a listener that it reaches. */
 export interface Site {
   readonly transport: RaftClientTransport["Service"]
   /** Opens a listener for clients until the scope closes. Succeeds with its address. */
@@ -41,12 +34,7 @@ export interface Site {
   readonly nowhere: string
 }
 
-/**
- * All cases, each with its own site.
- *
- * @category functions
- * @since 0.1.0
- */
+/** All cases, each with its own site. */
 export const cases = (site: Effect.Effect<Site, never, Scope.Scope>): ReadonlyArray<Case<ConnectFailed>> =>
   requirements.map(({ name, test }) => ({ name, run: site.pipe(Effect.flatMap(test), Effect.scoped) }))
 

@@ -1,0 +1,8 @@
+/**
+ * The internals that `@effect-raft/etcd` needs to import the data of an etcd cluster.
+ *
+ * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
+ *
+ * @since 0.1.0
+ */
+export * as KvImport from "./internal/KvImport.ts"

@@ -1,0 +1,8 @@
+/**
+ * The internals that the dashboard needs to pass requests on to other nodes.
+ *
+ * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
+ *
+ * @since 0.1.0
+ */
+export { clusterHeader, pinned, preflight } from "./internal/admin/Endpoint.ts"
