@@ -72,9 +72,6 @@ catalogs:
     highlight.js:
       specifier: 11.12.0
       version: 11.12.0
-    jose:
-      specifier: 6.3.1
-      version: 6.3.1
     knip:
       specifier: 6.56.0
       version: 6.56.0
@@ -230,9 +227,6 @@ importers:
       highlight.js:
         specifier: 'catalog:'
         version: 11.12.0
-      jose:
-        specifier: 'catalog:'
-        version: 6.3.1
       knip:
         specifier: 'catalog:'
         version: 6.56.0(@clack/prompts@1.9.0)
@@ -2521,9 +2515,6 @@ packages:
   jju@1.4.0:
     resolution: {integrity: sha512-8wb9Yw966OSxApiCt0K3yNJL8pnNeIv+OEq2YMidz4FKP6nonSRoOXc80iXY4JaN2FC11B9qsNmDsm+ZOfMROA==}
 
-  jose@6.3.1:
-    resolution: {integrity: sha512-mk93iX+xGxYGLrE4ClUZQ7ejfBIr6BO8ZZJ0/sFHlMAA1lJJRkVTN1eOOf+OWHvX6d0yEAixxyPOE7P6oZhOEg==}
-
   js-tokens@4.0.0:
     resolution: {integrity: sha512-RdJUflcE3cUzKiMqQgsCu06FPu9UdIJO0beYbPhHN4k6apgJtifcoCtT9bcxOpYBtpD2kCM6Sbzg4CausW/PKQ==}
 
@@ -4498,8 +4489,6 @@ snapshots:
   jiti@2.7.0: {}
 
   jju@1.4.0: {}
-
-  jose@6.3.1: {}
 
   js-tokens@4.0.0: {}
 

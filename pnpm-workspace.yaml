@@ -35,7 +35,6 @@ catalog:
   effect: 4.2.2
   graphile-worker: 0.18.0
   highlight.js: 11.12.0
-  jose: 6.3.1
   knip: 6.56.0
   kysely: 0.29.10
   node-forge: 1.4.5

@@ -3,16 +3,23 @@ import * as Caller from "@effect-raft/core/Caller"
 import { MachineAtoms, MachineWeb, WebServer } from "@effect-raft/web"
 import { assert, it } from "@effect/vitest"
 import { Context, Effect, Exit, Layer, Stream } from "effect"
-import { HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
+import { FetchHttpClient, HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
 import { AsyncResult, AtomRegistry } from "effect/reactivity"
-import * as jose from "jose"
+import { createHmac, createSign, generateKeyPairSync } from "node:crypto"
 import { afterEach, vi } from "vitest"
 import { contract } from "../../docs/snippets/login/contract.ts"
+import { Keys } from "../../docs/snippets/login/Login.ts"
 import { options, Routes } from "../../docs/snippets/login/Routes.ts"
 import { LoginShop } from "../../docs/snippets/login/LoginShop.ts"
 
+/** Effect would keep the first `fetch` that it sees, but each test replaces it. */
+const Provider = Layer.succeed(FetchHttpClient.Fetch, (...args) => fetch(...args))
+
 const serve = (address: WebServer.Options) =>
-  Layer.provideMerge(HttpRouter.serve(Routes, { disableLogger: true }), WebServer.layer(address))
+  HttpRouter.serve(Routes, { disableLogger: true }).pipe(
+    Layer.provide(Provider),
+    Layer.provideMerge(WebServer.layer(address))
+  )
 
 const Tickets = HttpRouter.add(
   "GET",
@@ -39,29 +46,38 @@ const hold = shop.command("Hold", ({ seat }, update) => update("MySeats", {}, (a
 vi.unstubAllGlobals()
 afterEach(() => vi.unstubAllGlobals())
 
-const provider = await jose.generateKeyPair("RS256")
-const stranger = await jose.generateKeyPair("RS256")
-const published = { keys: [{ ...(await jose.exportJWK(provider.publicKey)), kid: "1" }] }
+const provider = generateKeyPairSync("rsa", { modulusLength: 2048 })
+const stranger = generateKeyPairSync("rsa", { modulusLength: 2048 })
+const published = { keys: [{ ...provider.publicKey.export({ format: "jwk" }), kid: "1" }] }
 const claims = { iss: "https://id.example", aud: "your-client-id", sub: "ann", exp: 2 ** 32 }
 
-const sign = (changes: object, key: jose.CryptoKey | Uint8Array = provider.privateKey, header = {}) =>
-  new jose.SignJWT({ ...claims, ...changes })
-    .setProtectedHeader({ alg: "RS256", kid: "1", ...header })
-    .sign(key)
+const encode = (header: object, changes = {}) =>
+  [
+    { alg: "RS256", kid: "1", ...header },
+    { ...claims, ...changes }
+  ]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
+    .join(".")
+const sign = (changes: object, key = provider.privateKey, header = {}) => {
+  const text = encode(header, changes)
+  return `${text}.${createSign("sha256").update(text).sign(key, "base64url")}`
+}
+const symmetric = encode({ alg: "HS256" })
+const publicPem = provider.publicKey.export({ format: "pem", type: "spki" })
 
-const tokens = { ann: await sign({}), bob: await sign({ sub: "bob" }) }
+const tokens = { ann: sign({}), bob: sign({ sub: "bob" }) }
 const badTokens = {
   missing: "",
   malformed: "ann",
-  expired: await sign({ exp: 1 }),
-  endless: await sign({ exp: undefined }),
-  withoutUser: await sign({ sub: undefined }),
-  otherAudience: await sign({ aud: "another-client" }),
-  otherIssuer: await sign({ iss: "https://evil.example" }),
-  forged: await sign({}, stranger.privateKey),
-  unknownKey: await sign({}, stranger.privateKey, { kid: "2" }),
-  unsigned: new jose.UnsecuredJWT(claims).encode(),
-  publicKeyAsSecret: await sign({}, Buffer.from(await jose.exportSPKI(provider.publicKey)), { alg: "HS256" })
+  expired: sign({ exp: 1 }),
+  endless: sign({ exp: undefined }),
+  withoutUser: sign({ sub: undefined }),
+  otherAudience: sign({ aud: "another-client" }),
+  otherIssuer: sign({ iss: "https://evil.example" }),
+  forged: sign({}, stranger.privateKey),
+  unknownKey: sign({}, stranger.privateKey, { kid: "2" }),
+  unsigned: `${encode({ alg: "none" })}.`,
+  publicKeyAsSecret: `${symmetric}.${createHmac("sha256", publicPem).update(symmetric).digest("base64url")}`
 }
 
 const realFetch = fetch
@@ -89,7 +105,6 @@ const start = Effect.gen(function* () {
   }
 })
 
-// First, because jose then keeps the keys.
 it.live("an outage of the provider is an error of the server, not a logout", () =>
   Effect.gen(function* () {
     const { post } = yield* start
@@ -144,7 +159,7 @@ it.live(
         disableLogger: true
       }).pipe(
         Layer.provideMerge(WebServer.layer({ port: 0, drainDelay: 0 })),
-        Layer.provide(Layer.succeed(LoginShop, machine)),
+        Layer.provide([Layer.succeed(LoginShop, machine), Layer.provide(Keys, Provider)]),
         Layer.build
       )
       const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)

@@ -1,20 +1,32 @@
 import { Caller } from "@effect-raft/core"
-import { Effect } from "effect"
-import { HttpRouter, type HttpServerRequest, HttpServerResponse } from "effect/http"
-import * as jose from "jose"
+import { Effect, Layer } from "effect"
+import { SecureRandom, Signature } from "effect/crypto"
+import { FetchHttpClient, HttpRouter, type HttpServerRequest, HttpServerResponse } from "effect/http"
+import { Jwks, Jwt } from "effect/jose"
 
 // `jwks_uri` and `issuer` are in the provider's /.well-known/openid-configuration.
-const keys = jose.createRemoteJWKSet(new URL("https://id.example/jwks"))
-const expected = { issuer: "https://id.example", audience: "your-client-id", requiredClaims: ["exp"] }
+export const Keys = Layer.merge(
+  Layer.provide(Jwks.layerRemote({ url: "https://id.example/jwks" }), FetchHttpClient.layer),
+  Layer.provide(Signature.layerWebCrypto, SecureRandom.layerWebCrypto)
+)
+const expected: Jwt.VerifyWithKeySetOptions = {
+  issuer: "https://id.example",
+  audience: "your-client-id",
+  algorithms: ["RS256", "ES256"],
+  requiredClaims: ["exp"]
+}
 
-const isBadToken = (error: unknown) =>
-  error instanceof jose.errors.JOSEError && /^ERR_(JWT|JWS|JWKS_NO_MATCH|JOSE_NOT_SUPPORTED)/.test(error.code)
+const badToken = /^(InvalidToken|AlgorithmNotAllowed|KeyNotFound|SignatureVerification|ClaimValidation)/
 
 /** The user's id, or null. Fails if the provider's keys cannot be fetched. */
 const verify = (token = "") =>
-  Effect.tryPromise(() => jose.jwtVerify(token, keys, expected)).pipe(
-    Effect.map((verified) => verified.payload.sub ?? null),
-    Effect.catch(({ cause }) => (isBadToken(cause) ? Effect.succeed(null) : Effect.die(cause)))
+  Jwt.verifyWithKeySet(Jwt.RegisteredClaims, token, expected).pipe(
+    Effect.map(({ claims }) => claims.sub ?? null),
+    Effect.catch((error) =>
+      error._tag === "JoseError" && badToken.test(error.reason._tag)
+        ? Effect.succeed(null)
+        : Effect.die(error)
+    )
   )
 
 const cookie = { path: "/", httpOnly: true, secure: true, sameSite: "lax" } as const
