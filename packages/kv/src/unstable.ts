@@ -1,8 +1,9 @@
 /**
- * The internals that `@effect-raft/etcd` needs to import the data of an etcd cluster.
+ * The internals that `@effect-raft/etcd` needs to serve watches, and to import the data of an etcd cluster.
  *
  * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
  *
  * @since 0.1.0
  */
 export * as KvImport from "./internal/KvImport.ts"
+export * as LocalWatch from "./internal/watch/LocalWatch.ts"

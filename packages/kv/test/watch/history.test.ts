@@ -1,7 +1,7 @@
-/** What a node's bounded history can serve, through the public module `Watch`. */
+/** What a node's bounded history can serve, through `LocalWatch`. */
 import { assert, describe, it } from "@effect/vitest"
 import type { KeyRange } from "../../src/Kv.ts"
-import * as Watch from "../../src/Watch.ts"
+import * as LocalWatch from "../../src/internal/watch/LocalWatch.ts"
 import { KvState, structure } from "../../src/internal/machine/KvState.ts"
 import { Deletions } from "../../src/internal/store/Deletions.ts"
 import * as WatchCodec from "../../src/internal/watch/WatchCodec.ts"
@@ -16,9 +16,9 @@ const write = (state: KvState, count: number, keyOf: (at: number) => string = ()
 /** A watch, and a function that returns the events that it has announced since the last call. */
 const open = (state: KvState, range: KeyRange, after: number) => {
   let isReady = true
-  const cursor = Watch.open(state, { range, after, previous: true }, () => void (isReady = true))
-  return (): ReadonlyArray<Watch.Event> => {
-    const events: Array<Watch.Event> = []
+  const cursor = LocalWatch.open(state, { range, after, previous: true }, () => void (isReady = true))
+  return (): ReadonlyArray<LocalWatch.Event> => {
+    const events: Array<LocalWatch.Event> = []
     while (isReady) {
       isReady = false
       for (let event = cursor.next(); event !== undefined; event = cursor.next()) events.push(event)
@@ -27,7 +27,7 @@ const open = (state: KvState, range: KeyRange, after: number) => {
   }
 }
 
-const progress = (revision: number): Watch.Event => ({ _tag: "Changes", revision, changes: [] })
+const progress = (revision: number): LocalWatch.Event => ({ _tag: "Changes", revision, changes: [] })
 
 const restored = (state: KvState): KvState => {
   const restore = structure.restore({ index: state.revision } as Parameters<typeof structure.restore>[0])
@@ -81,7 +81,7 @@ describe("a watch of a prefix, without history,", () => {
     return restored(state)
   }
   const quiet = { prefix: "registry/config/" }
-  const tagsOf = (events: ReadonlyArray<Watch.Event>) => events.map(({ _tag }) => _tag)
+  const tagsOf = (events: ReadonlyArray<LocalWatch.Event>) => events.map(({ _tag }) => _tag)
 
   it("continues if only other keys were written and deleted, and the summary of those stays small", () => {
     const state = afterRestart()

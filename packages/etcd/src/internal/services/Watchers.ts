@@ -8,7 +8,7 @@ import type { Cursor } from "@effect-raft/core/StateMachine"
 import * as Key from "@effect-raft/kv/Key"
 import type { Bounds, Change } from "@effect-raft/kv/Kv"
 import type { KvState } from "@effect-raft/kv/KvMachine"
-import * as Watch from "@effect-raft/kv/Watch"
+import { LocalWatch } from "@effect-raft/kv/unstable"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type * as M from "../protocol/KvMessages.ts"
 import type { Init } from "../protocol/Table.ts"
@@ -20,7 +20,7 @@ interface Watcher {
   readonly id: bigint
   readonly request: Pick<M.WatchCreateRequest, "filters" | "fragment" | "progress_notify">
   readonly range: Bounds
-  readonly cursor: Cursor<Watch.Event>
+  readonly cursor: Cursor<LocalWatch.Event>
   /** The revision after which the client would resume. */
   known: number
   isNew: boolean
@@ -114,7 +114,7 @@ export class Watchers {
       this.ready.add(watcher)
       this.options.wake()
     }
-    const cursor = Watch.open(state, { range, after, previous: request.prev_kv }, onReady)
+    const cursor = LocalWatch.open(state, { range, after, previous: request.prev_kv }, onReady)
     // The whole request could be kilobytes.
     const { fragment, progress_notify } = request
     const kept = {
@@ -161,7 +161,7 @@ export class Watchers {
     }
     const changes: Array<Init<M.Event>> = []
     let [bytes, revision, isNotice] = [0, watcher.known, false]
-    let item: Watch.Event | undefined
+    let item: LocalWatch.Event | undefined
     while (bytes < batchBytes) {
       item = watcher.cursor.next()
       if (item?._tag !== "Changes") break

@@ -98,7 +98,7 @@ export interface AuthApi {
   /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */
   readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError>
   /**
-   * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of `Watch.open` becomes
+   * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of `LocalWatch.open` becomes
    * ready when permissions change.
    */
   readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError | undefined

@@ -5,7 +5,7 @@ import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Kv } from "../../Kv.ts"
 import * as KvError from "../../KvError.ts"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
-import * as Watch from "../../Watch.ts"
+import * as LocalWatch from "../watch/LocalWatch.ts"
 import type { Change } from "../Changes.ts"
 import * as Errors from "../Errors.ts"
 import * as Rules from "../auth/Rules.ts"
@@ -120,7 +120,11 @@ const readHistory = Effect.fnUntraced(function* (
   let hasMore = true
   const open = (state: KvState) => {
     const oldest = Math.max(state.watches.journal.oldest, state.compactedRevision - 1)
-    const cursor = Watch.open(state, { range: key, after: Math.max(after, oldest) }, () => (hasMore = true))
+    const cursor = LocalWatch.open(
+      state,
+      { range: key, after: Math.max(after, oldest) },
+      () => (hasMore = true)
+    )
     return { cursor, revision: state.revision }
   }
   const { cursor, revision } = yield* Effect.acquireRelease(

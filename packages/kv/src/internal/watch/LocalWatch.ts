@@ -1,21 +1,14 @@
 /**
  * Watches on the state of a node, without a fiber or a queue for each, for servers that offer the store through another
  * protocol. Applications use `Kv.watch`.
- *
- * @since 0.1.0
  */
 import type { Cursor } from "@effect-raft/core/StateMachine"
-import type { Changes, KeyRange as Range } from "./Kv.ts"
-import type { KvState } from "./KvMachine.ts"
-import * as KeyRange from "./internal/store/KeyRange.ts"
-import * as WatchCodec from "./internal/watch/WatchCodec.ts"
+import type { Changes, KeyRange as Range } from "../../Kv.ts"
+import type { KvState } from "../../KvMachine.ts"
+import * as KeyRange from "../store/KeyRange.ts"
+import * as WatchCodec from "./WatchCodec.ts"
 
-/**
- * What to watch.
- *
- * @category models
- * @since 0.1.0
- */
+/** What to watch. */
 export interface Request {
   readonly range: Range
   /** The changes after this revision are delivered. The node need not have reached it. */
@@ -29,9 +22,6 @@ export interface Request {
  *
  * `Changes` without changes is a progress notice. It comes at the start, before the history passes the last revision that
  * was delivered, and when `next` is called without `onReady`. Pass it on, so that the client can resume at any node.
- *
- * @category models
- * @since 0.1.0
  */
 export type Event = Changes | { readonly _tag: "Compacted"; readonly oldest: number }
 
@@ -42,25 +32,6 @@ export type Event = Changes | { readonly _tag: "Compacted"; readonly oldest: num
  * Call `next` until it returns `undefined`, and again after each `onReady`. If `onReady` was not called during or after
  * that last call, everything up to `state.revision` was delivered. `onReady` runs in the middle of a command: it must
  * only schedule work, and neither call `next` nor throw.
- *
- * @example
- * ```ts
- * import { Effect, Latch } from "effect"
- * import { KvMachine } from "@effect-raft/kv/KvMachine"
- * import * as Watch from "@effect-raft/kv/Watch"
- *
- * const open = Effect.gen(function* () {
- *   const node = yield* KvMachine.Node
- *   const ready = yield* Latch.make(true)
- *   return yield* Effect.acquireRelease(
- *     node.read((state) => Watch.open(state, { range: "a", after: state.revision }, () => ready.openUnsafe())),
- *     (cursor) => Effect.sync(cursor.close)
- *   )
- * })
- * ```
- *
- * @category constructors
- * @since 0.1.0
  */
 export const open = (
   state: KvState,
