@@ -1,51 +1,17 @@
-/** A state in SQLite with real files: backup, restore, a plain SQLite file, an import, a failed migration, and a full disk. */
+/** A state in SQLite with real files: backup, restore, a plain SQLite file, a failed migration, and a full disk. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { assert, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { run } from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
-
-const schema = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)"
-
-class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
-  migrations: [schema],
-  commands: {
-    Add: {
-      payload: { text: Schema.String },
-      success: Schema.Int,
-      apply: (sql, { text }) => ({ success: sql.run`INSERT INTO notes (text) VALUES (${text})` })
-    }
-  },
-  queries: {
-    All: {
-      success: Schema.Array(Schema.String),
-      read: (sql) => sql.all<{ text: string }>`SELECT text FROM notes ORDER BY id`.map(({ text }) => text)
-    }
-  }
-}) {}
-
-const addressOf = ({ peerPort }: Serving.Place) => `127.0.0.1:${peerPort}`
-
-const nodeAt = (place: Serving.Place, machine = Notes) =>
-  NodeRaft.layer(machine, {
-    nodeId: "n1",
-    members: { n1: addressOf(place) },
-    directory: place.directory,
-    config: Patient.soleConfig,
-    http: `127.0.0.1:${place.httpPort}`
-  })
-
-const expectDone = (...args: Array<string>) =>
-  Effect.map(run(args), ({ code, errorLines }) => expect(code, errorLines.join()).toBe(0))
+import * as Patient from "../../../../tools/vitest/Patient.ts"
+import { addressOf, expectDone, nodeAt, Notes, schema } from "../support/Notes.ts"
 
 scenario("the backup of a state in SQLite becomes a plain SQLite file, and is restored", () =>
   Effect.gen(function* () {
@@ -80,55 +46,6 @@ scenario("the backup of a state in SQLite becomes a plain SQLite file, and is re
       "state.1.db"
     ])
     yield* expectDone("inspect", second!.directory)
-  })
-)
-
-scenario("an existing database is imported, and its first start names what the machine's schema lacks", () =>
-  Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
-    const directory = yield* temporaryDirectory
-    const [file, backup] = [NodePath.join(directory, "app.db"), NodePath.join(directory, "app.backup")]
-    using db = new DatabaseSync(file)
-    db.exec(`CREATE TABLE "notes" ("id" integer PRIMARY KEY NOT NULL, "text" varchar(80) NOT NULL);
-      INSERT INTO notes VALUES (1, 'imported')`)
-    for (const usage of [
-      [],
-      ["--sqlite", file],
-      ["--sqlite", file, "--machine", "a"],
-      ["--sqlite", file, "--machine", "a", "--from-etcd", "http://a"]
-    ])
-      expect((yield* run(["import", ...usage, backup])).code).toBe(2)
-    const missing = yield* run([
-      "import",
-      "--sqlite",
-      `${file}2`,
-      "--machine",
-      Notes.key,
-      "--migrations",
-      "1",
-      backup
-    ])
-    expect([missing.code, missing.errorLines]).toEqual([1, [expect.stringContaining("no such file")]])
-    yield* expectDone("import", "--sqlite", file, "--machine", Notes.key, "--migrations", "1", backup)
-    expect(NodeFs.readdirSync(directory).toSorted()).toEqual(["app.backup", "app.db"])
-    const member = ["--node-id", "n1", "--member", `n1=${addressOf(place!)}`]
-    yield* expectDone("restore", backup, "--directory", place!.directory, ...member)
-
-    const Other = SqlMachine.Service<Notes>()(Notes.key, {
-      migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT); CREATE TABLE tags (name)"],
-      commands: { Add: { apply: () => {} } }
-    })
-    const refused = Effect.flip(Effect.provide(Effect.void, nodeAt(place!, Other as never)))
-    // The second start finds the database installed.
-    for (const error of [yield* refused, yield* refused])
-      expect(error).toMatchObject({
-        _tag: "IncompatibleSchema",
-        detail:
-          'the column notes.text is "TEXT NOT NULL" in the database, but "TEXT" in the machine; the table tags is only in the machine'
-      })
-    const running = Effect.provide(nodeAt(place!))
-    yield* running(Notes.use(({ Add }) => Add({ text: "after" })))
-    expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["imported", "after"])
   })
 )
 
