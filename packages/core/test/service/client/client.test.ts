@@ -28,6 +28,19 @@ clientTest("a client finds the leader from any one endpoint", { size: 3 }, (clus
   })
 )
 
+clientTest(
+  "a client that knows only a follower returns to the leader after it has lost its connection there",
+  { size: 3 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const client = yield* remote.client({ endpoints: [addressOf(others(cluster, leader)[0])] })
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "before" })), 1)
+      assert.strictEqual(remote.clientNetwork.cut(addressOf(leader)), 1)
+      assert.deepStrictEqual(yield* settle(cluster, client.Append({ text: "after" })), Result.succeed(2))
+    })
+)
+
 clientTest("a client waits for the first leader", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {
     const client = yield* remote.client()

@@ -77,7 +77,12 @@ export class Endpoints {
   follow(endpoint: string): boolean {
     this.leaderless = undefined
     this.leaderAt = endpoint
-    if ((this.ignoredUntil.get(endpoint) ?? 0) > this.outages) return false
+    const ignoredUntil = this.ignoredUntil.get(endpoint) ?? 0
+    if (ignoredUntil > this.outages) {
+      // Only a redirect leads to an address that was not configured. So it must be tried again even if no other node is ever down.
+      if (!this.configured.includes(endpoint)) this.ignoredUntil.set(endpoint, ignoredUntil - 1)
+      return false
+    }
     this.hint = endpoint
     return true
   }
