@@ -48,7 +48,9 @@ afterEach(() => vi.unstubAllGlobals())
 
 const provider = generateKeyPairSync("rsa", { modulusLength: 2048 })
 const stranger = generateKeyPairSync("rsa", { modulusLength: 2048 })
-const published = { keys: [{ ...provider.publicKey.export({ format: "jwk" }), kid: "1" }] }
+const published = {
+  keys: ["1", "next"].map((kid) => ({ ...provider.publicKey.export({ format: "jwk" }), kid }))
+}
 const claims = { iss: "https://id.example", aud: "your-client-id", sub: "ann", exp: 2 ** 32 }
 
 const encode = (header: object, changes = {}) =>
@@ -76,6 +78,7 @@ const badTokens = {
   otherIssuer: sign({ iss: "https://evil.example" }),
   forged: sign({}, stranger.privateKey),
   unknownKey: sign({}, stranger.privateKey, { kid: "2" }),
+  withoutKeyId: sign({}, stranger.privateKey, { kid: undefined }),
   unsigned: `${encode({ alg: "none" })}.`,
   publicKeyAsSecret: `${symmetric}.${createHmac("sha256", publicPem).update(symmetric).digest("base64url")}`
 }

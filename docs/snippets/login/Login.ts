@@ -16,7 +16,8 @@ const expected: Jwt.VerifyWithKeySetOptions = {
   requiredClaims: ["exp"]
 }
 
-const badToken = /^(InvalidToken|AlgorithmNotAllowed|KeyNotFound|SignatureVerification|ClaimValidation)/
+const badToken =
+  /^(InvalidToken|AlgorithmNotAllowed|KeyNotFound|AmbiguousKey|SignatureVerification|ClaimValidation)/
 
 /** The user's id, or null. Fails if the provider's keys cannot be fetched. */
 const verify = (token = "") =>
