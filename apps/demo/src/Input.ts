@@ -12,13 +12,19 @@ const builtIn = `paper/title=In Search of an Understandable Consensus Algorithm
 paper/authors=Diego Ongaro and John Ousterhout
 paper/year=2014`
 
+const byteOrderMark = /^\xef\xbb\xbf/
+
 const maxInputBytes = 16 * 1024 * 1024
 
 export const read = Effect.gen(function* () {
   const stdio = yield* Stdio.Stdio
+  const stdin = Stream.mapError(
+    stdio.stdin,
+    () => new InvalidInput({ message: "Standard input cannot be read. Give it a pipe or a file" })
+  )
   const chunks: Array<Uint8Array> = []
   let bytes = 0
-  const readAll = Stream.runForEach(stdio.stdin, (chunk) => {
+  const readAll = Stream.runForEach(stdin, (chunk) => {
     chunks.push(chunk)
     bytes += chunk.length
     if (bytes <= maxInputBytes) return Effect.void
@@ -40,7 +46,8 @@ export const read = Effect.gen(function* () {
 const parse = Effect.fnUntraced(function* (input: Buffer) {
   const entries = new Map<string, Uint8Array>()
   // Latin-1 has one character for each byte, so values that are not text stay as they are.
-  for (const [index, text] of input.toString("latin1").split(/\r?\n/).entries()) {
+  const lines = input.toString("latin1").replace(byteOrderMark, "").split(/\r?\n/)
+  for (const [index, text] of lines.entries()) {
     if (text.trim() === "") continue
     const refuse = (why: string) =>
       new InvalidInput({ message: `Line ${index + 1} of standard input ${why}` })

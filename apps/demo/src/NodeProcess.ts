@@ -29,7 +29,8 @@ process.stdin.on("close", () => process.exit()).resume()
 
 printStatuses.pipe(
   Effect.provide(node),
-  Effect.tapCause(Effect.logError),
+  Effect.tapError((error) => Console.error(`${id}: ${error.message}`)),
+  Effect.tapDefect(Effect.logError),
   Effect.provideService(References.MinimumLogLevel, "Error"),
   Effect.provideService(Logger.LogToStderr, true),
   NodeRuntime.runMain({ disableErrorReporting: true })

@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { TcpClientTransport, TcpTransport } from "@effect-raft/transport-tcp"
-import { Array, Effect, FileSystem, Layer, Ref, Schema, Stream } from "effect"
+import { Array, Console, Effect, Fiber, FileSystem, Layer, Ref, Schema, Stream } from "effect"
 import { ChildProcess, ChildProcessSpawner } from "effect/process"
 import { Cluster, ClusterError, failedTo } from "./Cluster.ts"
 import * as Node from "./Node.ts"
@@ -56,13 +56,18 @@ const make = Effect.gen(function* () {
       Effect.timeout("2 minutes")
     )
     const status = yield* Ref.make(first)
-    yield* Effect.flatMap(nextStatus, (line) => Ref.set(status, line)).pipe(Effect.forever, Effect.forkScoped)
+    const watcher = yield* Effect.flatMap(nextStatus, (line) => Ref.set(status, line)).pipe(
+      Effect.forever,
+      Effect.catchTag("Done", () => Console.error(`demo: The process of ${id} has ended unexpectedly`)),
+      Effect.forkScoped
+    )
+    const kill = Effect.andThen(Fiber.interrupt(watcher), child.kill({ killSignal: "SIGKILL" }))
     return {
       id,
       place: `process ${child.pid}, with files in ${join(root, id)}`,
       kv: remoteKv(first.clientAddress),
       status: Ref.get(status),
-      kill: Effect.mapError(child.kill({ killSignal: "SIGKILL" }), failedTo(`kill ${id}`))
+      kill: Effect.mapError(kill, failedTo(`kill ${id}`))
     }
   })
   return Cluster.of({ start: (id) => Effect.mapError(start(id), failedTo(`start ${id}`)) })

@@ -32,8 +32,8 @@ const demo = Command.make("demo", { transport }, ({ transport }) =>
 const exitWith = (code: number) => Effect.sync(() => void (process.exitCode = code))
 
 // Ctrl-C and SIGTERM interrupt the story, whose Scopes then end the nodes and remove their files.
-// A closed terminal and a reader that has gone (`| head -1`) would end the process without that cleanup.
-process.on("SIGHUP", () => process.emit("SIGTERM"))
+// A closed terminal, Ctrl-\ and a reader that has gone (`| head -1`) would end the process without that cleanup.
+for (const signal of ["SIGHUP", "SIGQUIT"]) process.on(signal, () => process.emit("SIGTERM"))
 process.stdout.on("error", ({ code, message }: NodeJS.ErrnoException) => {
   if (code !== "EPIPE") process.stderr.write(`demo: Standard output cannot be written: ${message}\n`)
   process.emit("SIGTERM")

@@ -21,6 +21,7 @@ it.effect.each([
   ["a value keeps equals signs and spaces, and may be empty", "a= x=y \nb=\n", { a: " x=y ", b: "" }],
   ["a line may end in carriage return and line feed", "a=1\r\nb=2\r\n", { a: "1", b: "2" }],
   ["a key is UTF-8, and a value keeps bytes that are not", "\xc3\xa4=\xff\x00", { ä: "\xff\x00" }],
+  ["a byte order mark is skipped", "\xef\xbb\xbf\na=1", { a: "1" }],
   ["of a key that occurs twice, the last value counts", "a=1\na=2", { a: "2" }]
 ] as const)("%s", ([, text, expected]) =>
   Effect.gen(function* () {

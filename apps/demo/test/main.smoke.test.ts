@@ -39,6 +39,7 @@ for (const [args, place] of [
     Effect.gen(function* () {
       const demo = yield* startDemo(args, `a=1\nlargest=${"v".repeat(defaultMaxValueBytes)}\n`)
       expect(yield* demo.ended).toBe(0)
+      expect(demo.stderr()).not.toContain("unexpectedly")
       expect(demo.stdout()).toMatch(place)
       expect(demo.stdout()).toMatch(/leader +(n\d) leads.*\nkill +\1, [^]*start +\1 [^]*read +\1 has 3 of 3/)
       expect(demo.stdout().match(/has 3 of 3 keys as written/g)).toHaveLength(3)
@@ -68,6 +69,15 @@ scenario("the nodes end when the demo is killed with kill -9", () =>
     yield* demo.waitForOutput(/^write /m)
     process.kill(demo.pid, "SIGKILL")
     expect(yield* demo.ended).toBe("SIGKILL")
+  })
+)
+
+scenario("a node that somebody else kills is named at once", () =>
+  Effect.gen(function* () {
+    const demo = yield* startDemo([], manyKeys, 'exec "$@" 2>&1')
+    const [, pid] = yield* demo.waitForOutput(/n3 runs in process (\d+)[^]*^write /m)
+    process.kill(Number(pid), "SIGKILL")
+    yield* demo.waitForOutput(/The process of n3 has ended unexpectedly/)
   })
 )
 
