@@ -1,4 +1,5 @@
 import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
+import { scale } from "./tools/vitest/Scale.ts"
 import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 
 // A file's name says to which project it belongs, and `.ci/run` has a step with the name of each project; `tools/check/test-files.ts`
@@ -6,8 +7,8 @@ import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 // and the failures.
 const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
-// See tools/vitest/Scale.ts. Without it, `pnpm test` runs its short form, and the other commands run at scale 1.
-const scale = process.env["TEST_SCALE"]
+// Without a scale, `pnpm test` runs its short form, and the other commands run at scale 1.
+const isShort = process.env["TEST_SCALE"] === undefined
 
 // The guides show these under the names that a user would give them. One simulates for long, one opens sockets.
 const longExamples = ["examples/seats/faults.test.ts", "examples/transport/transport.test.ts"]
@@ -23,12 +24,12 @@ const project = (
 
 const gate = [
   project("test", ["**/*.test.ts"], {
-    env: { TEST_SCALE: scale ?? "0.15" },
+    env: { TEST_SCALE: isShort ? "0.15" : `${scale}` },
     exclude: [
       ...configDefaults.exclude,
       "packages/cli/bundle/**",
       "**/*.{process,smoke,faults,e2e,browser,clients,containers}.test.ts",
-      ...(scale === undefined ? ["**/*.slow.test.ts"] : []),
+      ...(isShort ? ["**/*.slow.test.ts"] : []),
       ...longExamples
     ]
   }),
@@ -82,7 +83,7 @@ export default defineConfig({
     experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: "100%",
     // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
-    testTimeout: 300_000 * Math.max(1, Number(scale ?? 1)),
+    testTimeout: 300_000 * Math.min(Math.max(1, scale), 1_000),
     hookTimeout: 300_000,
     reporters: summaryFile === undefined ? [reporter] : [reporter, new SummaryReporter(summaryFile)],
     // The projects of one command run one after the other, so that none starves the clusters of another.

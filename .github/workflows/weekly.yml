@@ -33,7 +33,7 @@ jobs:
           TEST_SCALE: 1
       - name: Test the libraries with real sockets
         if: ${{ !cancelled() }}
-        run: npx -y pnpm@12 test:integration packages/ && npx -y pnpm@12 test:e2e load
+        run: npx -y pnpm@12 test:integration packages/ && npx -y pnpm@12 test:e2e load web-attacks web-floods machine-upgrade sql-shop
 
   # Node brings its own SQLite, which changes even in minor releases.
   node:
