@@ -27,7 +27,9 @@ describe.for(examples.filter((file) => /^\d.*\.ts$/.test(file)))("pattern %s", (
 })
 
 describe("the guide", () => {
-  const links = Array.from(guide.matchAll(/\[`(\w+)\.(\w+)`\]\(\.\.\/(packages\/[^)]+)\)/g))
+  const links = Array.from(guide.matchAll(/\[`(\w+)\.(\w+)`\]\([./]+(packages\/[^)]+)\)/g))
+
+  it("links to the source", () => assert.isNotEmpty(links))
 
   it.for(links.map(([, module, name, file]) => ({ module: module!, name: name!, file: file! })))(
     "links $module . $name to the file that declares it",
