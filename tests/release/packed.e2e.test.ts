@@ -50,7 +50,7 @@ const read = (directory: string, file: string) => NodeFs.readFileSync(NodePath.j
 
 /** Our packages and Effect's, as the READMEs of the libraries tell their readers to install them. */
 const listReadmePackages = () => {
-  const words = NodeFs.globSync("packages/*/README.md", { cwd: root }).flatMap((readme) =>
+  const words = NodeFs.globSync("packages/!(cli)/README.md", { cwd: root }).flatMap((readme) =>
     /^npm install (?:-D )?(@effect-raft.*)/m.exec(read(root, readme))![1]!.split(" ")
   )
   return [...new Set(words)].filter((word) => word.includes("effect")).join(" ")

@@ -38,13 +38,19 @@ const documentation = execFileSync(
 const isPacked = (target: string): boolean =>
   documentation.some((file) => file === target || file.startsWith(`${target}/`))
 
-/** Copies a file of the documentation. `above` replaces `../../` in its links. */
-const copy = (file: string, to: string, above = "../../"): void => {
+const isOfLibrary = (file: string): boolean => /^packages\/(?!cli\b)/.test(file)
+
+/**
+ * Copies a file of the documentation. For the README of a package, `docsRoot` says where the root of the documentation is. Links
+ * between libraries stay as they are, because those are installed side by side.
+ */
+const copy = (file: string, to: string, docsRoot?: string): void => {
   fs.mkdirSync(path.dirname(to), { recursive: true })
   if (!file.endsWith(".md")) return fs.copyFileSync(path.join(root, file), to)
   const text = relink(fs.readFileSync(path.join(root, file), "utf8"), (link) => {
     const target = path.posix.join(path.posix.dirname(file), link).replace(/\/$/, "")
-    return isPacked(target) ? link.replace("../../", () => above) : undefined
+    if (!isPacked(target)) return undefined
+    return docsRoot === undefined || (isOfLibrary(file) && isOfLibrary(target)) ? link : docsRoot + target
   })
   fs.writeFileSync(to, text)
 }
