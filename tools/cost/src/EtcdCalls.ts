@@ -94,7 +94,7 @@ class Pool {
     this.sessions = []
   }
 
-  /** Goes on to the next endpoint, unless another call has done so since `session` was taken. */
+  /** Fails over to the next endpoint, unless another call has already replaced this session. */
   abandon(session: Http2.ClientHttp2Session): void {
     if (!this.sessions.includes(session)) return
     this.close()
