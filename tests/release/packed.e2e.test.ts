@@ -104,6 +104,9 @@ scenario(
       }
 
       expect(brokenLinks(modules)).toEqual([])
+      expect(read(modules, "effect-raft/docs/tutorials/write-a-state-machine.md")).toContain(
+        "OVERVIEW.md#install"
+      )
       expect(NodeFs.readdirSync(NodePath.join(modules, "effect-raft/docs/guides/operate"))).toContain(
         "run-a-cluster.md"
       )

@@ -29,7 +29,7 @@ const manifestIn = (directory: string): Manifest =>
 
 const documentation = execFileSync(
   "git",
-  ["ls-files", "docs", "deploy", "examples", "apps/demo", "packages/*/README.md"],
+  ["ls-files", "README.md", "docs", "deploy", "examples", "apps/demo", "packages/*/README.md"],
   { cwd: root, encoding: "utf8" }
 )
   .trim()
@@ -37,6 +37,9 @@ const documentation = execFileSync(
 
 const isPacked = (target: string): boolean =>
   documentation.some((file) => file === target || file.startsWith(`${target}/`))
+
+/** The repository's README has the installation, to which the guides link. The package has a README of its own. */
+const toPackedPath = (file: string): string => (file === "README.md" ? "OVERVIEW.md" : file)
 
 const isOfLibrary = (file: string): boolean => /^packages\/(?!cli\b)/.test(file)
 
@@ -50,7 +53,12 @@ const copy = (file: string, to: string, docsRoot?: string): void => {
   const text = relink(fs.readFileSync(path.join(root, file), "utf8"), (link) => {
     const target = path.posix.join(path.posix.dirname(file), link).replace(/\/$/, "")
     if (!isPacked(target)) return undefined
-    return docsRoot === undefined || (isOfLibrary(file) && isOfLibrary(target)) ? link : docsRoot + target
+    const isInPlace = docsRoot === undefined || (isOfLibrary(file) && isOfLibrary(target))
+    const moved = isInPlace ? link : docsRoot + target
+    // On the web, the README keeps its name.
+    return target === "README.md" && !docsRoot?.startsWith("http")
+      ? moved.replace(/README\.md$/, toPackedPath)
+      : moved
   })
   fs.writeFileSync(to, text)
 }
@@ -111,7 +119,7 @@ for (const archive of archives) {
     )
   }
   if (name === "effect-raft") {
-    for (const each of documentation) copy(each, path.join(directory, each))
+    for (const each of documentation) copy(each, path.join(directory, toPackedPath(each)))
     copy(`${source}/README.md`, path.join(directory, "README.md"), online ?? "")
   } else {
     copy(`${source}/README.md`, path.join(directory, "README.md"), online ?? "../../effect-raft/")
