@@ -46,7 +46,8 @@ export interface RaftConfig {
   readonly maxClockDriftPercent?: number | undefined
   /**
    * Uncommitted bytes in a leader's log. At the limit, proposals fail with `Overloaded`. The same limit applies to
-   * committed bytes that the state machine has not applied yet, and to the remote clients' requests that wait while
+   * committed bytes that the state machine has not applied yet: a leader then refuses proposals, and a follower gets no
+   * entries until it has room again. It applies to the remote clients' requests that wait while
    * there is no leader; further requests of remote clients then fail with `NotLeader`. It also limits their pending
    * queries. Default: 64 MiB.
    */

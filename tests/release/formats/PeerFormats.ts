@@ -139,7 +139,14 @@ const examples: Examples = {
     round: 17,
     configuration
   },
-  AppendEntriesAccepted: { term, wallMillis, matchIndex: at(45), appliedIndex: at(43), round: 17 },
+  AppendEntriesAccepted: {
+    term,
+    wallMillis,
+    matchIndex: at(45),
+    appliedIndex: at(43),
+    isFull: true,
+    round: 17
+  },
   AppendEntriesRejected: {
     term,
     prevLogIndex: at(40),

@@ -27,6 +27,7 @@ export const message = (round: number): RaftMessage => ({
   wallMillis: 0,
   matchIndex: LogIndex.make(0),
   appliedIndex: LogIndex.make(0),
+  isFull: false,
   round
 })
 

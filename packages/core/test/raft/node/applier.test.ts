@@ -58,11 +58,14 @@ const snapshots: SnapshotStore = {
   })
 }
 
-const make = Effect.fnUntraced(function* (postpone?: (index: number) => NotYet | undefined) {
+const make = Effect.fnUntraced(function* (
+  postpone?: (index: number) => NotYet | undefined,
+  nowMillis: () => number = () => 0
+) {
   const proposals = new AppendedProposals()
   const restoredBytes: Array<number> = []
   const node = {
-    nowMillis: () => 0,
+    nowMillis,
     applyCh: yield* Queue.sliding<ApplyMessage>(1),
     applied: yield* SubscriptionRef.make(index(0)),
     proposals,
@@ -176,6 +179,30 @@ it.effect(
       assert.deepStrictEqual(replicas.all[0]!.view().state, ["x", "x", "x"])
     })
 )
+
+it.effect("a snapshot that arrives during a long replay replaces the rest of it", () =>
+  Effect.gen(function* () {
+    const seen: Array<number> = []
+    const { applyCh, applier } = yield* make((at) => {
+      seen.push(at)
+      // The first batch ends here, and the entry is applied in the second one.
+      return seen.length === 1 ? new NotYet((batch) => batch) : undefined
+    }, slowClock())
+    const log = RaftLog.append(RaftLog.empty(), blockOf("x", { firstIndex: 1, term: 1, count: 3 }))
+    yield* Queue.offer(applyCh, { log, commitIndex: index(3), snapshotIndex: index(0) })
+    while (seen.length === 0) yield* Effect.yieldNow
+    yield* Queue.offer(applyCh, restoreTo(4))
+    yield* applier.appliedBeyond(3)
+    // What was prepared for the postponed entry is used first.
+    assert.deepStrictEqual(seen, [1, 1])
+  })
+)
+
+/** Every entry uses up the time slice of a batch. */
+const slowClock = () => {
+  let millis = 0
+  return () => (millis += 1_000)
+}
 
 it.effect("a missing snapshot stops the node", () =>
   Effect.gen(function* () {

@@ -69,6 +69,7 @@ describe("the metrics of a node", () => {
         raft_last_index: lastIndex,
         raft_commit_index: commitIndex,
         raft_applied_index: appliedIndex,
+        raft_unapplied_bytes: 0,
         raft_peers: 2,
         raft_connected_peers: 2,
         raft_elections_total: 1,

@@ -96,6 +96,7 @@ export const accepted = (options: {
   readonly term: number
   readonly match: number
   readonly applied?: number
+  readonly isFull?: boolean
   readonly round?: number
 }): RaftMessage.AppendEntriesAccepted => ({
   _tag: "AppendEntriesAccepted",
@@ -103,6 +104,7 @@ export const accepted = (options: {
   wallMillis: 0,
   matchIndex: options.match as LogIndex,
   appliedIndex: (options.applied ?? 0) as LogIndex,
+  isFull: options.isFull ?? false,
   round: options.round ?? 0
 })
 

@@ -173,6 +173,7 @@ export const numbered = (round: number): RaftMessage.RaftMessage => ({
   wallMillis: 0,
   matchIndex: LogIndex.LogIndex.make(1),
   appliedIndex: LogIndex.zero,
+  isFull: false,
   round
 })
 

@@ -91,6 +91,7 @@ export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => 
         wallMillis: 0,
         matchIndex: drawIndex(),
         appliedIndex: drawIndex(),
+        isFull: true,
         round: round()
       }
     case 9: {

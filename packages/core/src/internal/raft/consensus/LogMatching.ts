@@ -18,6 +18,7 @@ import type { NodeState, StepContext } from "./NodeState.ts"
 import * as Quorum from "./Quorum.ts"
 import * as RaftLog from "./RaftLog.ts"
 import * as StableStorage from "./StableStorage.ts"
+import * as Unapplied from "./Unapplied.ts"
 
 /**
  * Whether a correct leader can have sent this message: its blocks are consecutive, their configurations can be
@@ -188,6 +189,7 @@ const acknowledge = (
   const { emit, isUnchecked } = context
   const isUncheckedLearner = isUnchecked === true && !Membership.isVoter(state.membership, state.self)
   const appliedIndex = isUncheckedLearner ? LogIndex.zero : context.appliedIndex
+  const isFull = Unapplied.isFull(state, context.appliedIndex)
   const wallMillis = ClockSkew.reportedMillis(context)
   const accepted = (matchIndex: LogIndex.LogIndex) =>
     ({
@@ -195,6 +197,7 @@ const acknowledge = (
       term: state.currentTerm,
       matchIndex,
       appliedIndex,
+      isFull,
       round,
       wallMillis
     }) as const

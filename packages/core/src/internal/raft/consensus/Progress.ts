@@ -14,6 +14,8 @@ export interface Progress {
   readonly matchIndex: LogIndex.LogIndex
   /** The applied index in the peer's last acknowledgement. Decreases when the peer restarts. */
   readonly appliedIndex: LogIndex.LogIndex
+  /** The peer's last acknowledgement asked for no more entries (see Unapplied). */
+  readonly isFull: boolean
   /** The wall clock in the peer's last acknowledgement, minus the leader's monotonic clock when that arrived. */
   readonly wallOffsetMillis: number | undefined
   /** How far the peer's wall clock was ahead of the majority's at the last heartbeat (see ClockSkew). */
@@ -62,6 +64,7 @@ export const initial = (options: {
   matchIndex: LogIndex.zero,
   nextIndex: options.nextIndex,
   appliedIndex: LogIndex.zero,
+  isFull: false,
   wallOffsetMillis: undefined,
   clockSkewSeconds: 0,
   probedHeartbeat: -1,

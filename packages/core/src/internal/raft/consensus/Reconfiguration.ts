@@ -102,13 +102,14 @@ const laggingVoter = (
 /**
  * Whether a learner responds, has the leader's latest configuration (and so has reached its `joinedIndex`), and lacks
  * at most `maxPromotionLagBytes` of the committed entries. Its state must also have passed the check of its start: a
- * new voter that stops at that check may leave the cluster without a quorum.
+ * new voter that stops at that check may leave the cluster without a quorum. A full learner takes no entries, so it
+ * could not help to form one.
  */
 const hasCaughtUp = (state: NodeState, learner: NodeId, context: Readings): boolean => {
   const progress = isLeader(state) ? state.role.progress.get(learner) : undefined
   if (progress === undefined || progress.mode === "Probe" || !isResponding(state, progress, context))
     return false
-  if (progress.appliedIndex === LogIndex.zero) return false
+  if (progress.appliedIndex === LogIndex.zero || progress.isFull) return false
   if (progress.matchIndex < LogIndex.max(state.log.base.index, latestIndex(state))) return false
   const missing = LogIndex.plus(progress.matchIndex, 1)
   return RaftLog.bytesBetween(state.log, missing, state.commitIndex) <= state.config.maxPromotionLagBytes

@@ -124,6 +124,7 @@ export const onAccepted = (
   onReply(state, from, message.round, context, (progress) => ({
     ...Progress.accepted(progress, LogIndex.min(message.matchIndex, state.log.lastIndex)),
     appliedIndex: message.appliedIndex,
+    isFull: message.isFull,
     wallOffsetMillis: message.wallMillis - context.nowMillis
   }))
 
@@ -277,9 +278,9 @@ const needsCompactedEntries = (state: NodeState, { nextIndex }: Progress.Progres
 
 const entriesToSend = (
   { config, log, role }: LeaderState,
-  { matchIndex, mode, nextIndex, probedHeartbeat }: Progress.Progress
+  { isFull, matchIndex, mode, nextIndex, probedHeartbeat }: Progress.Progress
 ): ReadonlyArray<LogEntry.EntryBlock> => {
-  if (nextIndex > log.lastIndex) return []
+  if (isFull || nextIndex > log.lastIndex) return []
   const { maxAppendBytes, maxInflightBytes, maxInflightEntries } = config
   if (mode === "Probe") {
     // The probe may have been lost, so the next heartbeat repeats it.

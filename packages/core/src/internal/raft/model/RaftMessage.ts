@@ -139,6 +139,8 @@ export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted"
    * the check of its start, and is not promoted before that.
    */
   appliedIndex: LogIndex,
+  /** The follower holds so many unapplied entries that it wants no more for now (see consensus/Unapplied). */
+  isFull: Schema.Boolean,
   round: Schema.Natural,
   wallMillis
 })

@@ -161,8 +161,11 @@ export const run = Effect.fnUntraced(function* (
       snapshots.restorer.forget(applier.appliedIndex())
       snapshots.onApplied()
       yield* publishAppliedIndex()
+      if (applier.appliedIndex() >= message.commitIndex) break
       // The runtime yields after a number of steps, however long they take.
-      if (applier.appliedIndex() < message.commitIndex) yield* Effect.yieldNow
+      yield* Effect.yieldNow
+      // A newer message may name a snapshot, which saves a slow follower the rest of these entries and their memory.
+      if (postponed === undefined && Queue.sizeUnsafe(node.applyCh) > 0) break
     }
   }
 })

@@ -1,6 +1,7 @@
 /**
  * Counts and logs how a follower catches up: the appends that it rejects, and the snapshots that it installs. Both are
- * normal after a restart or an election, so they are not warnings. Each is logged at most once in ten seconds.
+ * normal after a restart or an election, so they are not warnings. It warns when the follower is full, and so gets no entries.
+ * Each is logged at most once in ten seconds.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -28,19 +29,27 @@ export const make = (nowMillis: () => number): CatchUpLog => {
   const onRejected = makeReporter("rejected", RaftMetrics.appendsRejected)
   const onInstalled = makeReporter("installed", RaftMetrics.snapshotsInstalled)
 
-  return (action, { currentTerm }) => {
+  return (action, { config, currentTerm }) => {
     if (action._tag === "RestoreMachine") {
       const { lastIndex, lastTerm } = action.snapshot
       return onInstalled(
         `Installed the leader's snapshot up to index ${lastIndex}, term ${lastTerm}, in term ${currentTerm}`
       )
     }
-    const isSent = action._tag === "SendNow" || action._tag === "SendWhenDurable"
-    return isSent && action.message._tag === "AppendEntriesRejected"
-      ? onRejected(describeRejection(action.to, action.message))
+    if (action._tag !== "SendNow" && action._tag !== "SendWhenDurable") return undefined
+    const { message, to } = action
+    if (message._tag === "AppendEntriesRejected") return onRejected(describeRejection(to, message))
+    const isFull = message._tag === "AppendEntriesAccepted" && message.isFull
+    return isFull && throttle("full", nowMillis()) !== undefined
+      ? Effect.logWarning(describeFull(to, config.maxUncommittedBytes))
       : undefined
   }
 }
+
+const describeFull = (leader: NodeId, limitBytes: number): string =>
+  `This node has asked ${leader} to send no more entries for now, because the committed entries that it has not applied have ` +
+  `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with a migration ` +
+  "or a snapshot. If a majority needs this node, commands wait for it. If this lasts, check its CPU and its disk"
 
 const describeRejection = (
   leader: NodeId,

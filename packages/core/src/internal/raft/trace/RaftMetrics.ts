@@ -28,6 +28,11 @@ export const appliedIndex = Metric.gauge("raft_applied_index", {
   description: "Index of the last entry that was applied to the state machine"
 })
 
+export const unappliedBytes = Metric.gauge("raft_unapplied_bytes", {
+  description:
+    "Size of the committed entries that are not applied yet. At maxUncommittedBytes a follower gets no more entries"
+})
+
 /** See `Health` in the status. A node that has stopped is not healthy. */
 export const healthy = Metric.gauge("raft_healthy", {
   description: "1 if the node is up to date and its disk completes fsyncs, otherwise 0"

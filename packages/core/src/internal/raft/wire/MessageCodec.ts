@@ -101,7 +101,7 @@ const bodyBytes = (message: RaftMessage): number => {
     case "ReadIndex":
       return 16
     case "AppendEntriesAccepted":
-      return 40
+      return 41
     case "ReadIndexReply":
       return 24
     case "AppendEntriesRejected":
@@ -184,6 +184,7 @@ const write = (writer: Writer, message: RaftMessage): void => {
     case "AppendEntriesAccepted":
       writer.natural(message.matchIndex)
       writer.natural(message.appliedIndex)
+      writer.byte(message.isFull ? 1 : 0)
       writer.natural(message.wallMillis)
       return writer.natural(message.round)
     case "AppendEntriesRejected":
@@ -266,6 +267,7 @@ const decodeBody = (reader: Reader): RaftMessage => {
         term: reader.term(),
         matchIndex: reader.logIndex(),
         appliedIndex: reader.logIndex(),
+        isFull: reader.flag(),
         wallMillis: reader.natural(),
         round: reader.natural()
       }

@@ -10,6 +10,7 @@ import type { Durations } from "../../raft/trace/Durations.ts"
 import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
 import type { AppendedProposals } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
+import * as Unapplied from "../../raft/consensus/Unapplied.ts"
 import { queryOutcomes } from "../../machines/model/Monitor.ts"
 import type { GroupId, NodeId } from "../../raft/model/NodeId.ts"
 import { type AnnouncedStatus, Role } from "../../raft/model/NodeStatus.ts"
@@ -99,6 +100,7 @@ export const register = Effect.fnUntraced(function* (
     gauge(RaftMetrics.lastIndex, () => node.state().log.lastIndex),
     gauge(RaftMetrics.commitIndex, () => node.state().commitIndex),
     gauge(RaftMetrics.appliedIndex, node.appliedIndex),
+    gauge(RaftMetrics.unappliedBytes, () => Unapplied.bytes(node.state(), node.appliedIndex())),
     gauge(RaftMetrics.healthy, () => (isHealthy() ? 1 : 0)),
     gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000),
     gauge(RaftMetrics.oldestUnflushedSeconds, () => node.health.current().unflushedMillis / 1000),
