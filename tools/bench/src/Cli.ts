@@ -19,6 +19,7 @@ import { compare } from "./scenarios/Compare.ts"
 import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
 import { failover } from "./scenarios/Failover.ts"
 import { largeState } from "./scenarios/LargeState.ts"
+import { overload } from "./scenarios/Overload.ts"
 import { postgres } from "./scenarios/Postgres.ts"
 import { regions } from "./scenarios/Regions.ts"
 import { sqliteLarge } from "./scenarios/SqliteLarge.ts"
@@ -28,6 +29,7 @@ import { startCheck } from "./scenarios/StartCheck.ts"
 const scenarios: ReadonlyArray<Scenario> = [
   compare,
   postgres,
+  overload,
   charts,
   failover,
   regions,
@@ -54,7 +56,7 @@ const flags = {
       () => "a whole number of at least 1"
     ),
     Flag.withDescription(
-      "Repetitions of each measurement; 5 by default, 3 for `compare` and `postgres`, 1 with --quick"
+      "Repetitions of each measurement; 5 by default, 3 for `compare` and `postgres`, 1 for `overload` and with --quick"
     ),
     Flag.optional
   ),
@@ -64,7 +66,7 @@ const flags = {
       () => "a number above 0"
     ),
     Flag.withDescription(
-      "How long one measurement takes; 4 by default, 1.5 for `compare`, 3 for `postgres`, 1 with --quick"
+      "How long one measurement takes; 4 by default, 1.5 for `compare`, 3 for `postgres`, 8 for `overload`, 1 with --quick"
     ),
     Flag.optional
   ),

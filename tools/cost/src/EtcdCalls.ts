@@ -25,6 +25,8 @@ export interface Options {
   readonly connections?: number
   /** A call that takes longer fails. Without it, the server gets a deadline of a minute instead. */
   readonly timeoutMillis?: number
+  /** The server gets this deadline instead, and an interrupted call cancels its stream. */
+  readonly deadlineMillis?: number
 }
 
 const prefixBytes = 5
@@ -33,8 +35,9 @@ const windowBytes = 4 * 1024 * 1024
 export const connect = Effect.fnUntraced(function* (options: Options) {
   const pool = new Pool(options)
   yield* Effect.addFinalizer(() => Effect.sync(() => pool.close()))
-  const { timeoutMillis } = options
-  const deadline = timeoutMillis === undefined ? { "grpc-timeout": "60S" } : { te: "trailers" }
+  const { deadlineMillis, timeoutMillis } = options
+  const grpcTimeout = deadlineMillis === undefined ? "60S" : `${deadlineMillis}m`
+  const deadline = timeoutMillis === undefined ? { "grpc-timeout": grpcTimeout } : { te: "trailers" }
   const client: Client = (name, request) =>
     Effect.callback((resume) => {
       const session = pool.session()
@@ -66,6 +69,9 @@ export const connect = Effect.fnUntraced(function* (options: Options) {
           else fail(`status ${String(status)}: ${decodeURIComponent(String(message))}`)
         })
         .end(frame([Methods.any(name).request().encode(request)]))
+      return deadlineMillis === undefined
+        ? undefined
+        : Effect.sync(() => stream.close(Http2.constants.NGHTTP2_CANCEL))
     })
   return client
 })
@@ -85,7 +91,8 @@ class Pool {
   }
 
   session(): Http2.ClientHttp2Session {
-    if (this.sessions.length === 0) this.connect()
+    // After a GOAWAY, a session finishes its streams but takes no new ones.
+    if (this.sessions.every(({ closed, destroyed }) => closed || destroyed)) this.connect()
     return this.sessions[this.next++ % this.sessions.length]!
   }
 

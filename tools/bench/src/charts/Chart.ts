@@ -3,10 +3,14 @@
  * white and GitHub's dark background, so one file serves both themes.
  */
 import * as Effect from "effect/Effect"
+import * as NodePath from "node:path"
 import type { TopLevelSpec } from "vega-lite"
 
+/** Where the charts of the documentation are. */
+export const directory = NodePath.resolve(import.meta.dirname, "../../../../docs/charts")
+
 const ink = "#768390"
-const colors = ["#2f81f7", "#d1690f", "#2da44e"]
+const colors = ["#2f81f7", "#d1690f", "#2da44e", "#a371f7"]
 
 /** One figure. */
 export interface Point {

@@ -20,7 +20,7 @@ export interface MemberOptions {
   readonly logFile: string
   /** Something listens here when the process serves clients: "127.0.0.1:7101". */
   readonly clientAddress: string
-  /** A process of Node that answers the messages of `probe/ProbedNode.ts`. */
+  /** A process of Node that answers messages, as `probe/ProbedNode.ts` does. */
   readonly hasProbe: boolean
 }
 
@@ -38,6 +38,8 @@ export interface Member {
   readonly exited: Effect.Effect<number | string>
   /** Freezes the process, or resumes it. */
   readonly freeze: (isFrozen: boolean) => void
+  /** Sends a message to a process with `hasProbe`, and returns the next one from it. Fails if the process exits first. */
+  readonly ask: <Answer>(message: string | object) => Effect.Effect<Answer, BenchFailed>
   /** Asks the probe inside; an empty record where there is none. */
   readonly probe: Effect.Effect<Readonly<Record<string, number>>>
 }
@@ -108,19 +110,32 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
       kill,
       exited,
       freeze: (isFrozen) => void child?.kill(isFrozen ? "SIGSTOP" : "SIGCONT"),
+      ask: <Answer>(message: string | object) =>
+        Effect.raceFirst(
+          Effect.flatMap(
+            exited,
+            (status) => new BenchFailed({ message: `${options.id} has exited with ${status}` })
+          ),
+          Effect.suspend(() => ask<Answer>(child!, message))
+        ),
       probe: Effect.suspend(() =>
         options.hasProbe && child?.connected === true ? askProbe(child) : Effect.succeed({})
       )
     }
   })
 
-const askProbe = (child: NodeChildProcess.ChildProcess) =>
-  Effect.callback<Readonly<Record<string, number>>>((resume) => {
-    const onAnswer = (answer: Readonly<Record<string, number>>) => resume(Effect.succeed(answer))
+const ask = <Answer>(child: NodeChildProcess.ChildProcess, message: string | object) =>
+  Effect.callback<Answer>((resume) => {
+    const onAnswer = (answer: Answer) => resume(Effect.succeed(answer))
     child.once("message", onAnswer)
-    child.send("probe")
+    child.send(message)
     return Effect.sync(() => child.off("message", onAnswer))
-  }).pipe(Effect.timeoutOrElse({ duration: 1000, orElse: () => Effect.succeed({}) }))
+  })
+
+const askProbe = (child: NodeChildProcess.ChildProcess) =>
+  ask<Readonly<Record<string, number>>>(child, "probe").pipe(
+    Effect.timeoutOrElse({ duration: 1000, orElse: () => Effect.succeed({}) })
+  )
 
 /**
  * Waits for the next change of a file. To ask all servers a hundred times a second whether they listen took a twentieth of the CPU

@@ -5,6 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as NodeChildProcess from "node:child_process"
 import * as NodePath from "node:path"
+import type { Plugin } from "rolldown"
 import { BenchFailed } from "../Scenario.ts"
 
 const root = NodePath.resolve(import.meta.dirname, "../../../..")
@@ -40,3 +41,22 @@ export const bundle = (checkout: string): Effect.Effect<Program, BenchFailed> =>
 
 /** Bundles the command once in a process. */
 export const bundled: Effect.Effect<Program, BenchFailed> = Effect.runSync(Effect.cached(bundle(root)))
+
+/** Bundles an application into a new folder of `directory`, as the template's `npm run build` does. Returns the file to run. */
+export const bundleApp = (input: string, directory: string) =>
+  Effect.promise(async () => {
+    const { build } = await import("rolldown")
+    // The build tools are not part of this TypeScript project.
+    const tool = new URL("../../../build/child.ts", import.meta.url).href
+    const { childPlugin } = (await import(tool)) as { readonly childPlugin: Plugin }
+    const dir = NodePath.join(directory, NodePath.parse(input).name)
+    await build({
+      input,
+      platform: "node",
+      plugins: [childPlugin],
+      // graphile-worker loads it only for a configuration file in TypeScript.
+      external: ["typescript"],
+      output: { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }
+    })
+    return NodePath.join(dir, "main.mjs")
+  }).pipe(Effect.uninterruptible)

@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as NodeHttp from "node:http"
 import { BenchFailed } from "../Scenario.ts"
 
-/** Returns a function that sends a request, and returns the body of the response; `undefined` for a 404. */
+/** Returns a function that sends a request, and returns the body of the response; `undefined` for a 404. An interrupted request hangs up. */
 export const connect = Effect.fnUntraced(function* (
   endpoint: string,
   headers?: NodeHttp.OutgoingHttpHeaders
@@ -38,6 +38,7 @@ export const connect = Effect.fnUntraced(function* (
         })
       })
       request.on("error", fail).end(body)
+      return Effect.sync(() => request.destroy())
     })
 })
 

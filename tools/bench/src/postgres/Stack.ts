@@ -1,10 +1,10 @@
 /** All servers of one side: three bundled Node processes that serve `Api.ts`, and on PostgreSQL's side the database. */
-import type { Plugin } from "rolldown"
 import * as Effect from "effect/Effect"
 import { sumAll } from "effect/Number"
 import * as NodePath from "node:path"
 import * as Cluster from "../cluster/Cluster.ts"
 import * as Member from "../cluster/Member.ts"
+import * as Program from "../cluster/Program.ts"
 import * as PlainHttp from "../load/PlainHttp.ts"
 import { BenchFailed } from "../Scenario.ts"
 import type * as Api from "./Api.ts"
@@ -33,24 +33,8 @@ export interface Stack {
   readonly writes: { acknowledged: number; failed: number }
 }
 
-/** Bundles a program of this folder as the template's `npm run build` does. Returns the file to run. */
 const bundle = (directory: string, name: string) =>
-  Effect.promise(async () => {
-    const { build } = await import("rolldown")
-    // The build tools are not part of this TypeScript project.
-    const tool = new URL("../../../build/child.ts", import.meta.url).href
-    const { childPlugin } = (await import(tool)) as { readonly childPlugin: Plugin }
-    const dir = NodePath.join(directory, name)
-    await build({
-      input: NodePath.join(import.meta.dirname, `${name}.ts`),
-      platform: "node",
-      plugins: [childPlugin],
-      // graphile-worker loads it only for a configuration file in TypeScript.
-      external: ["typescript"],
-      output: { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }
-    })
-    return NodePath.join(dir, "main.mjs")
-  }).pipe(Effect.uninterruptible)
+  Program.bundleApp(NodePath.join(import.meta.dirname, `${name}.ts`), directory)
 
 const makeApp = Effect.fnUntraced(function* (
   directory: string,

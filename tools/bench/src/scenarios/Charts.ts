@@ -13,8 +13,6 @@ import * as Failover from "./Failover.ts"
 import * as Regions from "./Regions.ts"
 import * as Versus from "./Versus.ts"
 
-const directory = NodePath.resolve(import.meta.dirname, "../../../../docs/charts")
-
 const measurePuts = Effect.fnUntraced(function* (bench: Bench) {
   const [etcd, native] = yield* Versus.startClusters(bench)
   const variants = [1, 16, 64, 256].flatMap((clients) =>
@@ -108,11 +106,11 @@ export const charts: Scenario = {
 
     const machine = `3 servers on ${Os.availableParallelism()} cores, etcd ${etcdVersion}`
     const conditions = bench.isQuick ? `Trial run, not to be quoted; ${machine}` : machine
-    yield* Effect.orDie(fs.makeDirectory(directory, { recursive: true }))
+    yield* Effect.orDie(fs.makeDirectory(Chart.directory, { recursive: true }))
     for (const [name, chart] of Object.entries(chartsOf(findings, conditions))) {
       const svg = yield* Chart.toSvg(chart)
-      yield* Effect.orDie(fs.writeFileString(NodePath.join(directory, `${name}.svg`), svg))
+      yield* Effect.orDie(fs.writeFileString(NodePath.join(Chart.directory, `${name}.svg`), svg))
     }
-    return `The charts are in ${directory}.`
+    return `The charts are in ${Chart.directory}.`
   })
 }

@@ -1,0 +1,41 @@
+/**
+ * A node of `Bank` with a web server, both with their default settings: `node PROGRAM PORT OPTIONS`. Its parent asks it for the
+ * term, or has it run a load with callers in this process.
+ */
+import * as Caller from "@effect-raft/core/Caller"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import * as MachineWeb from "@effect-raft/web/MachineWeb"
+import * as WebServer from "@effect-raft/web/WebServer"
+import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import * as Effect from "effect/Effect"
+import * as HttpRouter from "effect/http/HttpRouter"
+import * as Layer from "effect/Layer"
+import { Bank, contract, makeTransfer } from "./Bank.ts"
+import * as Callers from "./Callers.ts"
+
+const port = Number(process.argv[2])
+const options = JSON.parse(process.argv[3] ?? "") as NodeRaft.Options
+
+const Routes = MachineWeb.layer("bank", contract, Bank, {
+  caller: ({ headers }) => Effect.succeed(Caller.web(headers["user"] ?? null))
+})
+const Web = Layer.provide(HttpRouter.serve(Routes, { disableLogger: true }), WebServer.layer({ port }))
+
+const answerParent = Effect.gen(function* () {
+  const [bank, node] = [yield* Bank, yield* RaftNode]
+  const runFork = Effect.runForkWith(yield* Effect.context())
+  const call = (number: number) => Effect.mapError(bank.Transfer(makeTransfer(number)), Callers.toFailure)
+  process.on("message", (message: "term" | Callers.Load) => {
+    const answer: Effect.Effect<unknown> =
+      message === "term" ? Effect.map(node.status, ({ term }) => term) : Callers.run(call, message)
+    runFork(Effect.map(answer, (value) => process.send?.(value)))
+  })
+})
+
+process.on("disconnect", () => process.exit(0))
+NodeRuntime.runMain(
+  NodeRaft.launch(
+    Layer.provideMerge(Layer.merge(Web, Layer.effectDiscard(answerParent)), NodeRaft.layer(Bank, options))
+  )
+)

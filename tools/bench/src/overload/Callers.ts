@@ -1,0 +1,97 @@
+/**
+ * The two kinds of callers. Patient ones wait for each answer before they call again, so they never send more than the servers
+ * take. Impatient ones arrive at a fixed rate whatever the servers do (an open loop), and give up.
+ */
+import type { RaftError } from "@effect-raft/core/RaftError"
+import type { ConstraintViolated } from "@effect-raft/sqlite/SqlMachine"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+
+/** After this time an impatient caller interrupts its call. */
+export const patienceMillis = 2000
+
+/** A call is `refused` if the server says that it is overloaded, and `failed` after any other error. */
+export interface Failure {
+  readonly outcome: "refused" | "failed"
+  readonly message: string
+}
+
+/** Makes the call with this number. When it is interrupted, it must tell the server as a real client of its kind would. */
+export type Call = (number: number) => Effect.Effect<unknown, Failure>
+
+export type Load =
+  | { readonly _tag: "Patient"; readonly callers: number; readonly seconds: number }
+  /** `rates` has the number of calls for each second. */
+  | { readonly _tag: "Impatient"; readonly rates: ReadonlyArray<number> }
+
+/** What became of one call. Times count from the start of the load. */
+export interface Result {
+  /** When the call should have begun. Latency and patience count from here, so that a late generator hides nothing. */
+  readonly dueMillis: number
+  readonly beganMillis: number
+  readonly endedMillis: number
+  readonly outcome: "answered" | "abandoned" | Failure["outcome"]
+  readonly message?: string
+}
+
+type Ending = Pick<Result, "message" | "outcome">
+
+const answered: Ending = { outcome: "answered" }
+const abandoned: Ending = { outcome: "abandoned" }
+
+const tickMillis = 5
+const backoffMillis = 50
+
+export const toFailure = (error: ConstraintViolated | RaftError): Failure => ({
+  outcome: error._tag === "RaftError" && error.reason._tag === "Overloaded" ? "refused" : "failed",
+  message: error.message
+})
+
+/** Ends when each call has. */
+export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
+  const results: Array<Result> = []
+  const startMillis = performance.now()
+  const nowMillis = () => performance.now() - startMillis
+  let calls = 0
+  const callNext = Effect.suspend(() =>
+    Effect.match(call(calls++), { onSuccess: () => answered, onFailure: (failure): Ending => failure })
+  )
+
+  const callPatiently = Effect.fnUntraced(function* (seconds: number) {
+    for (let dueMillis = nowMillis(); dueMillis < seconds * 1000; dueMillis = nowMillis()) {
+      const ending = yield* callNext
+      results.push({ dueMillis, beganMillis: dueMillis, endedMillis: nowMillis(), ...ending })
+      if (ending !== answered) yield* Effect.sleep(backoffMillis)
+    }
+  })
+
+  const callImpatiently = Effect.fnUntraced(function* (dueMillis: number) {
+    const beganMillis = nowMillis()
+    const duration = dueMillis + patienceMillis - beganMillis
+    const ending =
+      duration <= 0
+        ? abandoned
+        : yield* Effect.timeoutOrElse(callNext, { duration, orElse: () => Effect.succeed(abandoned) })
+    const endedMillis = nowMillis()
+    // A blocked event loop may see the answer before the timer, although both are late.
+    const isLate = endedMillis - dueMillis > patienceMillis
+    results.push({ dueMillis, beganMillis, endedMillis, ...(isLate ? abandoned : ending) })
+  })
+
+  if (load._tag === "Patient") {
+    yield* Effect.replicateEffect(callPatiently(load.seconds), load.callers, { concurrency: "unbounded" })
+    return results
+  }
+  const running = new Set<Fiber.Fiber<void>>()
+  for (const [second, rate] of load.rates.entries()) {
+    for (let at = 0; at < rate; at++) {
+      const dueMillis = 1000 * (second + at / rate)
+      while (nowMillis() < dueMillis) yield* Effect.sleep(tickMillis)
+      const fiber = yield* Effect.forkChild(callImpatiently(dueMillis), { startImmediately: true })
+      running.add(fiber)
+      fiber.addObserver((exit) => exit._tag === "Success" && running.delete(fiber))
+    }
+  }
+  yield* Fiber.joinAll(Array.from(running))
+  return results
+})

@@ -1,0 +1,187 @@
+/** The ways into a cluster. Each starts three servers, and has callers that give up as real ones of its kind do. */
+import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
+import { methods } from "@effect-raft/etcd/internal/protocol/Methods"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import * as Cluster from "../cluster/Cluster.ts"
+import * as EtcdCluster from "../cluster/EtcdCluster.ts"
+import * as Member from "../cluster/Member.ts"
+import * as Program from "../cluster/Program.ts"
+import * as RaftCluster from "../cluster/RaftCluster.ts"
+import * as EtcdVersion from "../etcd/EtcdVersion.ts"
+import * as PlainHttp from "../load/PlainHttp.ts"
+import { BenchFailed, type Needs } from "../Scenario.ts"
+import { Bank, makeTransfer } from "./Bank.ts"
+import * as Callers from "./Callers.ts"
+import * as Pages from "./Pages.ts"
+
+export interface Servers {
+  readonly members: ReadonlyArray<Member.Member>
+  /** The term of each member. */
+  readonly terms: Effect.Effect<ReadonlyArray<number>, BenchFailed>
+  readonly run: (load: Callers.Load) => Effect.Effect<ReadonlyArray<Callers.Result>, BenchFailed>
+}
+
+export interface Door {
+  readonly name: string
+  readonly subject: string
+  /** The CPU limit of each server. */
+  readonly shareOfCore: number
+  /** Its name in the chart. */
+  readonly label: string
+  readonly start: (directory: string) => Effect.Effect<Servers, BenchFailed, Needs>
+}
+
+const [nativeClients, httpUsers, pagesPerNode, etcdConnectionsPerNode] = [4, 2000, 100, 4]
+
+const toBenchFailed = ({ message }: { readonly message: string }) => new BenchFailed({ message })
+
+const pick = <A>(all: ReadonlyArray<A>, number: number): A => all[number % all.length]!
+
+/** For clients whose errors have the status only in their message. */
+const refusedIf =
+  (pattern: RegExp) =>
+  ({ message }: { readonly message: string }): Callers.Failure => ({
+    outcome: pattern.test(message) ? "refused" : "failed",
+    message
+  })
+
+const startBank = Effect.fnUntraced(function* (directory: string) {
+  NodeFs.mkdirSync(directory, { recursive: true })
+  const program = yield* Program.bundleApp(NodePath.join(import.meta.dirname, "BankProcess.ts"), directory)
+  const ports = yield* Cluster.reservePorts(9)
+  const addresses = ports.map((port) => `127.0.0.1:${port}`)
+  const ids = ["n1", "n2", "n3"]
+  const peers = Object.fromEntries(ids.map((id, at) => [id, addresses[3 + at]]))
+  const endpoints = addresses.slice(6)
+  const members = yield* Effect.forEach(ids, (id, at) => {
+    const options = {
+      nodeId: id,
+      members: peers,
+      clients: endpoints[at],
+      directory: NodePath.join(directory, id)
+    }
+    return Member.make({
+      id,
+      command: process.execPath,
+      args: [program, `${ports[at]}`, JSON.stringify(options)],
+      logFile: NodePath.join(directory, `${id}.log`),
+      clientAddress: addresses[at]!,
+      hasProbe: true
+    })
+  })
+  yield* Effect.forEach(members, ({ start }) => start, { concurrency: "unbounded" })
+  return { members, endpoints, terms: Effect.forEach(members, ({ ask }) => ask<number>("term")) }
+})
+
+/** Each node runs a third of the callers. They interrupt their fibers. */
+const startMethod = Effect.fnUntraced(function* (directory: string) {
+  const bank = yield* startBank(directory)
+  const runAt = (load: Callers.Load, member: Member.Member, at: number) => {
+    const third = (count: number) => Math.floor((count + at) / 3)
+    return member.ask<ReadonlyArray<Callers.Result>>(
+      load._tag === "Patient"
+        ? { ...load, callers: third(load.callers) }
+        : { ...load, rates: load.rates.map(third) }
+    )
+  }
+  const run = (load: Callers.Load) =>
+    Effect.forEach(bank.members, (member, at) => runAt(load, member, at), { concurrency: "unbounded" }).pipe(
+      Effect.map((parts) => parts.flat())
+    )
+  return { ...bank, run }
+})
+
+/** Callers interrupt their fibers. */
+const startNative = Effect.fnUntraced(function* (directory: string) {
+  const bank = yield* startBank(directory)
+  const connect = Layer.build(Layer.fresh(NodeRaft.layerClient(Bank, { endpoints: bank.endpoints })))
+  const clients = yield* Effect.replicateEffect(Effect.map(connect, Context.get(Bank)), nativeClients).pipe(
+    Effect.mapError(toBenchFailed)
+  )
+  const call: Callers.Call = (number) =>
+    Effect.mapError(pick(clients, number).Transfer(makeTransfer(number)), Callers.toFailure)
+  return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
+})
+
+/** A caller takes an idle connection or opens one, and closes it to give up. */
+const startHttp = Effect.fnUntraced(function* (directory: string) {
+  const bank = yield* startBank(directory)
+  const senders = yield* Effect.forEach(bank.members, ({ clientAddress }) =>
+    PlainHttp.connect(clientAddress, { "content-type": "application/json" })
+  )
+  const call: Callers.Call = (number) =>
+    pick(senders, number)("POST", "/bank/Transfer", JSON.stringify(makeTransfer(number)), {
+      user: `user-${number % httpUsers}`
+    }).pipe(
+      Effect.filterOrFail(
+        (body) => body !== undefined,
+        () => new BenchFailed({ message: "status 404" })
+      ),
+      Effect.mapError(refusedIf(/status (429|503)/))
+    )
+  return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
+})
+
+const startSockets = Effect.fnUntraced(function* (directory: string) {
+  const bank = yield* startBank(directory)
+  const pages = yield* Effect.forEach(
+    Array.from({ length: 3 * pagesPerNode }, (_, at) => at),
+    (at) => Pages.make(`ws://${pick(bank.members, at).clientAddress}/bank`, `user-${at}`)
+  )
+  const call: Callers.Call = (number) => pick(pages, number)("Transfer", makeTransfer(number))
+  return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
+})
+
+/** Puts of 256 bytes to 1,000 keys. An impatient caller sends its deadline, and cancels its stream, as gRPC's clients do. */
+const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
+  yield* Cluster.startAll(cluster)
+  const { addressOf, members } = cluster
+  const connectAll = (deadlineMillis: number) =>
+    Effect.forEach(
+      Array.from({ length: 3 * etcdConnectionsPerNode }, (_, at) => addressOf(pick(members, at))),
+      (address) => EtcdCalls.connect({ endpoints: [address], deadlineMillis })
+    )
+  const clients = { Patient: yield* connectAll(60_000), Impatient: yield* connectAll(Callers.patienceMillis) }
+  const value = new Uint8Array(256)
+  const run = (load: Callers.Load) =>
+    Callers.run(
+      (number) =>
+        pick(clients[load._tag], number)("Put", { key: Buffer.from(`key-${number % 1000}`), value }).pipe(
+          // RESOURCE_EXHAUSTED and UNAVAILABLE.
+          Effect.mapError(refusedIf(/status (8|14):/))
+        ),
+      load
+    )
+  const terms = Effect.forEach(clients.Patient.slice(0, 3), (call) =>
+    Effect.map(call("Status", {}), (bytes) => Number(methods.Status.response().decode(bytes).raftTerm))
+  )
+  return { members, run, terms: Effect.mapError(terms, toBenchFailed) }
+})
+
+const startEtcdApi = (directory: string) =>
+  Effect.flatMap(RaftCluster.make({ directory, size: 3, hasEtcd: true }), ({ etcd }) => connectEtcd(etcd))
+
+const startEtcd = (directory: string) =>
+  EtcdVersion.requireReference.pipe(
+    Effect.andThen(EtcdCluster.make({ directory, size: 3 })),
+    Effect.flatMap(connectEtcd)
+  )
+
+const application = { subject: "effect-raft", shareOfCore: 0.25 }
+
+/** A put costs a server little more than it costs the load generator, so the limit must be lower. */
+const store = { subject: "effect-raft", shareOfCore: 0.1 }
+
+export const all: ReadonlyArray<Door> = [
+  { ...application, name: "method", label: "method", start: startMethod },
+  { ...application, name: "native", label: "native client", start: startNative },
+  { ...application, name: "http", label: "HTTP", start: startHttp },
+  { ...application, name: "sockets", label: "WebSockets", start: startSockets },
+  { ...store, name: "etcd-api", label: "etcd's API", start: startEtcdApi },
+  { ...store, name: "etcd", subject: "etcd", label: "etcd 3.5", start: startEtcd }
+]

@@ -1,0 +1,192 @@
+/**
+ * Offers each door of a cluster multiples of its capacity, and watches how it recovers. The parts are in `overload/`. A whole run
+ * also draws docs/charts/overload.svg.
+ */
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import * as Chart from "../charts/Chart.ts"
+import * as ProcessUsage from "../cluster/ProcessUsage.ts"
+import { describe } from "../Measurement.ts"
+import * as Callers from "../overload/Callers.ts"
+import * as CpuLimit from "../overload/CpuLimit.ts"
+import * as Doors from "../overload/Doors.ts"
+import * as Figures from "../overload/Figures.ts"
+import * as Waiting from "../postgres/Waiting.ts"
+import { type Bench, BenchFailed, type Finding, inTurns, type Scenario } from "../Scenario.ts"
+import * as Statistics from "../Statistics.ts"
+
+/** Multiples of the capacity. */
+const loads = [0.5, 1, 2, 3]
+
+const patientCallers = 256
+
+/** After a rush comes this multiple of the capacity, in periods of this length, until the cluster is normal or the time is up. */
+const [calmLoad, calmSeconds, maxRecoverySeconds] = [0.3, 5, 60]
+
+const repeatRate = (rate: number, seconds: number) => Array.from({ length: seconds }, () => Math.ceil(rate))
+
+const readTerm = ({ terms }: Doors.Servers) => Effect.map(terms, (all) => Math.max(...all))
+
+const printDetails = (heading: string, results: ReadonlyArray<Callers.Result>) =>
+  Console.error(
+    [
+      `${heading}: answers in each second: ${Figures.countAnswers(results).join(" ")}`,
+      ...Figures.listErrors(results)
+    ].join("\n  ")
+  )
+
+/** Cold code is several times slower, and a capacity that is measured too low makes the rush too easy. */
+const warmUp = Effect.fnUntraced(
+  function* (servers: Doors.Servers, answers: number) {
+    for (let answered = 0; answered < answers;) {
+      const results = yield* servers.run({ _tag: "Patient", callers: patientCallers, seconds: 2 })
+      answered += results.filter(({ outcome }) => outcome === "answered").length
+    }
+  },
+  (effect) => Waiting.limit("the warm-up", effect)
+)
+
+/** The CPU limit begins after the warm-up, and stays until the scope closes. */
+const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door, servers: Doors.Servers) {
+  yield* warmUp(servers, bench.isQuick ? 8000 : 20_000)
+  yield* CpuLimit.start(
+    servers.members.map(({ pid }) => pid()),
+    door.shareOfCore
+  )
+  const seconds = Figures.leadInSeconds + (bench.isQuick ? 4 : 6)
+  const termBefore = yield* readTerm(servers)
+  const results = yield* servers.run({ _tag: "Patient", callers: patientCallers, seconds })
+  yield* printDetails(`door ${door.name}, patient callers`, results)
+  const capacity = Figures.computeGoodput(results, seconds)
+  if (capacity === 0)
+    return yield* new BenchFailed({ message: `Door ${door.name} has answered no patient caller` })
+  return {
+    capacity,
+    patientElections: (yield* readTerm(servers)) - termBefore,
+    patientErrors: results.filter(({ outcome }) => outcome !== "answered").length
+  }
+})
+
+const measureRush = Effect.fnUntraced(function* (
+  servers: Doors.Servers,
+  options: {
+    readonly name: string
+    readonly capacity: number
+    readonly load: number
+    readonly seconds: number
+  }
+) {
+  const { capacity, load, name, seconds } = options
+  let peakBytes = 0
+  const readMemory = Effect.sync(() => {
+    for (const { pid } of servers.members)
+      peakBytes = Math.max(peakBytes, ProcessUsage.of(pid()).residentBytes)
+  })
+  yield* Effect.forkScoped(Effect.repeat(readMemory, Schedule.spaced(200)))
+  const termBefore = yield* readTerm(servers)
+
+  const calm = repeatRate(calmLoad * capacity, calmSeconds)
+  const rushEndMillis = performance.now() + seconds * 1000
+  const results = yield* servers.run({
+    _tag: "Impatient",
+    rates: [...repeatRate(load * capacity, seconds), ...calm]
+  })
+  yield* printDetails(name, results)
+
+  // The latest calm period: when it began after the rush, and for how long it was not normal.
+  let period = { beganSeconds: 0, troubleSeconds: Math.max(0, Figures.findNormalSecond(results) - seconds) }
+  while (period.troubleSeconds === calmSeconds && period.beganSeconds + calmSeconds < maxRecoverySeconds) {
+    const beganSeconds = (performance.now() - rushEndMillis) / 1000
+    const later = yield* servers.run({ _tag: "Impatient", rates: calm })
+    period = { beganSeconds, troubleSeconds: Figures.findNormalSecond(later) }
+  }
+  return {
+    ...Figures.summarize(results, seconds, capacity),
+    elections: (yield* readTerm(servers)) - termBefore,
+    peakMegabytes: peakBytes / 1e6,
+    recoverySeconds: period.beganSeconds + period.troubleSeconds
+  }
+}, Effect.scoped)
+
+const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door) {
+  const cases = loads
+    .map((load) => ({ door: door.name, load }))
+    .filter((one) => describe(one).includes(bench.only))
+  if (cases.length === 0) return
+  const servers = yield* door.start(NodePath.resolve(bench.directory, door.name))
+  const patient = yield* measureCapacity(bench, door, servers)
+  // A shorter rush would end before the first callers have given up.
+  const seconds = Figures.leadInSeconds + Math.max(4, Math.ceil(bench.seconds))
+  yield* inTurns(
+    bench,
+    cases.map((one) => ({
+      subject: door.subject,
+      case: one,
+      measure: Effect.map(
+        measureRush(servers, { name: describe(one), capacity: patient.capacity, load: one.load, seconds }),
+        (figures) => ({ ...patient, ...figures })
+      )
+    }))
+  )
+}, Effect.scoped)
+
+const makeChart = (findings: ReadonlyArray<Finding>): Chart.Chart => ({
+  title: `Calls answered within ${Callers.patienceMillis / 1000} s, by the offered load (higher is better)`,
+  subtitle: `3 servers with a CPU limit; the capacity of a door is what it gives ${patientCallers} patient callers`,
+  categoryTitle: "door",
+  valueTitle: "% of the capacity",
+  points: Doors.all.flatMap((door) =>
+    loads.map((load) => ({
+      category: door.label,
+      series: `${load} × the capacity`,
+      value: Statistics.median(
+        findings
+          .filter((one) => one.case["door"] === door.name && one.case["load"] === load)
+          .map(({ figures }) => figures["goodputPercent"]!)
+      )
+    }))
+  )
+})
+
+const caption =
+  "Goodput is the share of the capacity that was answered in time. Refused, abandoned, failed and punctual are shares of the " +
+  "offered calls. Below 95 % punctual, the callers could not keep their rate: discard that row, unless they run in the servers " +
+  "(door method). Memory is that of the largest server."
+
+export const overload: Scenario = {
+  name: "overload",
+  summary: `0.5 to 3 times the capacity at the doors ${Doors.all.map(({ name }) => name).join(", ")} (--only "http, load 3")`,
+  defaults: { rounds: 1, seconds: 8 },
+  layout: {
+    columns: [
+      { figure: "capacity", title: "capacity/s", decimals: 0 },
+      { figure: "patientErrors", title: "patient errors", decimals: 0 },
+      { figure: "patientElections", title: "patient elections", decimals: 0 },
+      { figure: "goodputPercent", title: "goodput %", decimals: 0 },
+      { figure: "p50Millis", title: "p50 ms", decimals: 0 },
+      { figure: "p99Millis", title: "p99 ms", decimals: 0 },
+      { figure: "refusedPercent", title: "refused %", decimals: 0 },
+      { figure: "abandonedPercent", title: "abandoned %", decimals: 0 },
+      { figure: "failedPercent", title: "failed %", decimals: 0 },
+      { figure: "elections", title: "elections", decimals: 0 },
+      { figure: "peakMegabytes", title: "peak MB", decimals: 0 },
+      { figure: "recoverySeconds", title: "s to normal", decimals: 0 },
+      { figure: "punctualPercent", title: "punctual %", decimals: 0 }
+    ]
+  },
+  run: Effect.fnUntraced(function* (given) {
+    const findings: Array<Finding> = []
+    const bench: Bench = {
+      ...given,
+      report: (finding) => Effect.map(given.report(finding), () => void findings.push(finding))
+    }
+    for (const door of Doors.all) yield* measureDoor(bench, door)
+    if (bench.isQuick || bench.only !== "") return caption
+    const file = NodePath.join(Chart.directory, "overload.svg")
+    NodeFs.writeFileSync(file, yield* Chart.toSvg(makeChart(findings)))
+    return `${caption} The chart is in ${file}.`
+  })
+}
