@@ -147,8 +147,8 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     test: "core/test/raft/consensus/check-quorum",
     claim: "a leader steps down when its disk hangs (docs/ARCHITECTURE.md)",
     file: "raft/consensus/StepDown.ts",
-    find: "if (stalledMillis < state.config.electionTimeoutMillis)",
-    replace: "if (context.nowMillis - disk.sinceMillis < Number.POSITIVE_INFINITY)",
+    find: "stalledMillis >= SlowDisk.stallTimeoutMillis(state, context.nowMillis)",
+    replace: "stalledMillis >= Number.POSITIVE_INFINITY",
     unseen: "clients wait for longer, and in the end all is well"
   }
 ]

@@ -25,6 +25,7 @@ export * as EntrySummary from "./internal/machines/backup/EntrySummary.ts"
 export * as MachineId from "./internal/raft/model/MachineId.ts"
 export * as JsonCall from "./internal/service/http/JsonCall.ts"
 export * as Payloads from "./internal/service/http/Payloads.ts"
+export { OnBlockingFsync } from "./internal/raft/ports/BlockingFsync.ts"
 export { syncDirectory } from "./internal/raft/ports/SyncDirectory.ts"
 export type {
   CaptureContext,

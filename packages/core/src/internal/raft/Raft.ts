@@ -13,6 +13,7 @@
  * | status watch | a change of role, term or leader, for calls that wait for a leader |
  * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's chunks |
  * | peer directory, cluster | a change of members or addresses; the bootstrap members, and nodes that join |
+ * | pauses | its next tick, whose lateness shows that the process did not run |
  * | health | the next check of the lag and the disk |
  *
  * If any of them fails, the node stops (see Supervisor).
@@ -69,9 +70,10 @@ export const start = (
     const { fork, watch } = node.supervisor
     const snapshots = yield* Snapshots.start(raft, application)
     yield* fork("applier", Applier.run(node, applier, application, snapshots))
-    yield* fork("logWriter", LogWriter.run(node.writes, node.store, node.mailbox.post, node.health))
+    yield* fork("logWriter", LogWriter.run(node))
     yield* fork("inbox", readInbox(raft, application))
     yield* fork("statusWatch", raft.statusWatch.run)
+    yield* fork("pauses", node.pauses.run)
     yield* fork("health", node.health.run)
     yield* fork("actor", Actor.run(node, peers, calls, snapshots, application))
     yield* forkOthers

@@ -48,7 +48,7 @@ describe("check quorum (thesis, section 6.2)", () => {
   })
 
   it("a leader does not count a pause of its own process as silence of its followers", () => {
-    const node = leader({ term: 4 }).waits(20).heartbeatDue().waits(5000).heartbeatDue()
+    const node = leader({ term: 4 }).waits(20).heartbeatDue().waits(20).pauses(5000).heartbeatDue()
     expect(node.role).toBe("Leader")
     // If no answers arrive after the pause, the leader steps down as usual.
     for (let beat = 0; beat < 5; beat++) node.waits(20).heartbeatDue()
@@ -58,7 +58,7 @@ describe("check quorum (thesis, section 6.2)", () => {
   it("a pause of the process does not reset the time without answers before it", () => {
     const node = leader({ term: 4 })
     for (let beat = 0; beat < 3; beat++) node.waits(20).heartbeatDue()
-    expect(node.waits(1000).heartbeatDue().role).toBe("Leader")
+    expect(node.waits(20).pauses(1000).heartbeatDue().role).toBe("Leader")
     expect(node.waits(20).heartbeatDue().role).toBe("Follower")
   })
 
@@ -109,11 +109,11 @@ describe("check quorum (thesis, section 6.2)", () => {
 })
 
 describe("a leader whose own disk hangs", () => {
-  /** Sends heartbeats for `millis` while both peers answer. */
-  const leadsFor = (node: Subject, millis: number): Subject => {
+  /** Sends heartbeats for `millis` while both peers answer, by default with all its entries. */
+  const leadsFor = (node: Subject, millis: number, match: number = node.state.log.lastIndex): Subject => {
     for (let passed = 0; passed < millis && node.role === "Leader"; passed += 20) {
       node.waits(20)
-      for (const peer of ["n2", "n3"]) node.receives(peer, Build.accepted({ term: 4, match: 1 }))
+      for (const peer of ["n2", "n3"]) node.receives(peer, Build.accepted({ term: 4, match }))
       node.heartbeatDue()
     }
     return node
@@ -148,9 +148,32 @@ describe("a leader whose own disk hangs", () => {
     }
   })
 
+  it("keeps its role as long as no other voter has stored more, and hands over when one has", () => {
+    const node = leader({ term: 4, learners: 1 }).withSlowDisk().proposes("a")
+    node.receives("n4", Build.accepted({ term: 4, match: 2 }))
+    expect(leadsFor(node, 5000, 1).role).toBe("Leader")
+    expect(leadsFor(node, 20).sent).toEqual([["n2", { _tag: "TimeoutNow", term: 4 }]])
+  })
+
+  it.each([
+    { writes: [25, 25], limit: 100 },
+    { writes: [1, 200], limit: 800 },
+    { writes: [200, 1], limit: 800 },
+    { writes: [200, 1, 1], limit: 100 },
+    { writes: [60_000], limit: 2000 }
+  ])("after writes of $writes ms, hands over when one has taken $limit ms", ({ limit, writes }) => {
+    const node = leader({ term: 4 })
+      .withSlowDisk()
+      .hasWrittenIn(...writes)
+      .heartbeatDue()
+      .proposes("a")
+    expect(leadsFor(node, limit - 20).role).toBe("Leader")
+    expect(leadsFor(node, 20).sent).toEqual([["n2", { _tag: "TimeoutNow", term: 4 }]])
+  })
+
   it("does not count a pause of the process, but counts the time before it", () => {
     const node = leader({ term: 4 }).withSlowDisk().heartbeatDue().proposes("a")
-    expect(leadsFor(node, 60).waits(1000).heartbeatDue().role).toBe("Leader")
+    expect(leadsFor(node, 60).waits(20).pauses(1000).heartbeatDue().role).toBe("Leader")
     expect(leadsFor(node, 20).role).toBe("Follower")
   })
 
@@ -158,8 +181,9 @@ describe("a leader whose own disk hangs", () => {
     const node = leader({ term: 4 }).withSlowDisk().heartbeatDue().proposes("a")
     const isBlocked = () =>
       node
-        .waits(70)
-        .receives("n2", Build.accepted({ term: 4, match: 1 }))
+        .waits(20)
+        .pauses(50)
+        .receives("n2", Build.accepted({ term: 4, match: 2 }))
         .heartbeatDue().role
     expect(Array.from({ length: 5 }, isBlocked)).toEqual(["Leader", "Leader", "Leader", "Leader", "Follower"])
   })

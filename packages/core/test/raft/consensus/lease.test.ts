@@ -36,6 +36,21 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
     expect(answered(readsByLease(leasing().waits(90), 7))).toBe(false)
   })
 
+  it("is not lengthened by a pause of the leader, nor by an answer that has waited during the pause", () => {
+    expect(answered(readsByLease(leasing().pauses(90), 7))).toBe(false)
+    const node = leasing().waits(20).heartbeatDue().pauses(90)
+    node.receives("n2", Build.accepted({ term: 4, match: 1, round: 2 }))
+    expect(answered(readsByLease(node, 7))).toBe(false)
+  })
+
+  it("is kept by a follower that pauses", () => {
+    const node = followerOf("n2", { term: 4, config: leases }).waits(200)
+    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start })).pauses(99)
+    node.happens({ _tag: "PeerLost", peer: Build.id("n2") })
+    node.receives("n3", Build.requestVote({ term: 4, last: Build.start }))
+    expect(node.sent).toEqual([["n3", Build.voteReply({ term: 4, granted: false })]])
+  })
+
   it("starts when the round begins, not when the round is answered", () => {
     const node = leader({ term: 4, config: leases }).receives("n2", Build.accepted({ term: 4, match: 1 }))
     node.waits(20).heartbeatDue().waits(60)

@@ -159,6 +159,18 @@ export class Subject {
     return this
   }
 
+  /** Its process does not run for `millis`, and then notices that. */
+  pauses(millis: number): this {
+    return this.waits(millis).happens({ _tag: "Paused", millis })
+  }
+
+  /** Its log writer reports writes that took these times. */
+  hasWrittenIn(...millis: ReadonlyArray<number>): this {
+    const { durableIndex: lastIndex, durableTicket: ticket } = this.state.durability
+    for (const writeMillis of millis) this.happens({ _tag: "Persisted", ticket, lastIndex, writeMillis })
+    return this
+  }
+
   /** Sets its wall clock. */
   setsClock(wallOffsetMillis: number): this {
     this.wallOffsetMillis = wallOffsetMillis

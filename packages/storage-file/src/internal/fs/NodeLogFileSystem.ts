@@ -7,12 +7,13 @@
 import * as Fs from "node:fs"
 import { join, resolve } from "node:path"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
+import { OnBlockingFsync } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as DirectoryLock from "./DirectoryLock.ts"
 import { codeOf, errnoMessage, ioFailed } from "./FileErrors.ts"
-import { FsyncPolicy } from "./FsyncPolicy.ts"
+import { FsyncPolicy, slowMillis } from "./FsyncPolicy.ts"
 import {
   lengthOf,
   type LogDirectory,
@@ -233,10 +234,14 @@ const fsyncPolicy = new FsyncPolicy()
 const fsync = (path: string, descriptor: number, bytes: number): Effect.Effect<void, StorageError> => {
   const startMillis = performance.now()
   if (fsyncPolicy.mayRunOnEventLoop(bytes)) {
-    return attempt("fsync", path, () => {
-      Fs.fdatasyncSync(descriptor)
-      fsyncPolicy.ranOnLoop(performance.now() - startMillis)
-    })
+    return Effect.withFiber((fiber) =>
+      attempt("fsync", path, () => {
+        Fs.fdatasyncSync(descriptor)
+        const millis = performance.now() - startMillis
+        fsyncPolicy.ranOnLoop(millis)
+        if (millis >= slowMillis) fiber.getRef(OnBlockingFsync)(millis)
+      })
+    )
   }
   fsyncPolicy.startInPool(bytes)
   return Effect.ensuring(

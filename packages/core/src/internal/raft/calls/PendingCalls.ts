@@ -113,26 +113,44 @@ export interface TimedCalls {
   readonly expire: (sinceMillis: number) => void
 }
 
+/** A timer that fires this late has waited for the process, and so may have the answers in its sockets. */
+const lateMillis = 20
+
+/** The time to read those answers, which takes several turns of the event loop. */
+const readingMillis = 50
+
 /**
  * Ends pending calls after the request timeout. One timer serves all calls, because a timer for each would cost more
  * than most calls: the fiber sleeps until the oldest call expires. If there is none, it sleeps for a whole timeout,
  * since a new call cannot expire earlier.
+ *
+ * After a pause of the process, no call ends before the answers that arrived meanwhile have been read.
  */
-export const runTimeouts = (options: {
+export const runTimeouts = Effect.fnUntraced(function* (options: {
   readonly timeoutMillis: number
   readonly nowMillis: () => number
+  /**
+   * How much longer a call that began at `beganMillis` may take, because the node itself is slow. It at most doubles the
+   * timeout, because the callers of a node that is always slow need an answer too.
+   */
+  readonly extensionMillis?: (beganMillis: number, nowMillis: number) => number
   readonly calls: ReadonlyArray<TimedCalls>
-}): Effect.Effect<never> => {
-  const { timeoutMillis, nowMillis, calls } = options
-  const sleep = Effect.suspend(() => {
+}): Effect.fn.Return<never> {
+  const { calls, extensionMillis, nowMillis, timeoutMillis } = options
+  /** The timeout of a call that began at `beganMillis`. No later call has a longer one. */
+  const timeoutOf = (beganMillis: number, now: number): number =>
+    timeoutMillis + Math.min(timeoutMillis, extensionMillis?.(beganMillis, now) ?? 0)
+  while (true) {
     const now = nowMillis()
     let dueMillis = now + timeoutMillis
-    for (const group of calls) dueMillis = Math.min(dueMillis, (group.oldestMillis() ?? now) + timeoutMillis)
-    return Effect.sleep(Math.max(1, Math.ceil(dueMillis - now)))
-  })
-  const expire = Effect.sync(() => {
-    const sinceMillis = nowMillis() - timeoutMillis
-    for (const group of calls) group.expire(sinceMillis)
-  })
-  return Effect.forever(Effect.andThen(sleep, expire), { disableYield: true })
-}
+    for (const group of calls) {
+      const oldestMillis = group.oldestMillis() ?? now
+      dueMillis = Math.min(dueMillis, oldestMillis + timeoutOf(oldestMillis, now))
+    }
+    yield* Effect.sleep(Math.max(1, Math.ceil(dueMillis - now)))
+    const wokenMillis = nowMillis()
+    if (wokenMillis - Math.max(dueMillis, now) > lateMillis) yield* Effect.sleep(readingMillis)
+    for (const group of calls)
+      group.expire(wokenMillis - timeoutOf(group.oldestMillis() ?? wokenMillis, nowMillis()))
+  }
+})

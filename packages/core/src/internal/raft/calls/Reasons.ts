@@ -46,7 +46,7 @@ export const logStepDown = ({ reason, term }: SteppedDown): Effect.Effect<void> 
       )
     case "DiskStalled":
       return Effect.logWarning(
-        `${because} its disk has completed no write for ${Math.round(reason.forMillis)} ms. Check the disk, or raise electionTimeout`
+        `${because} its disk has completed no write for ${Math.round(reason.forMillis)} ms, while another voter has stored its entries. Check the disk`
       )
     case "HigherTerm":
       return Effect.logInfo(`${because} ${reason.from} is in term ${reason.term}: there was another election`)

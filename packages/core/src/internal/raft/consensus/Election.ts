@@ -29,6 +29,7 @@ import * as Quorum from "./Quorum.ts"
 import * as RaftLog from "./RaftLog.ts"
 import * as ReadIndex from "./ReadIndex.ts"
 import * as Replication from "./Replication.ts"
+import * as SlowDisk from "./SlowDisk.ts"
 import * as StableStorage from "./StableStorage.ts"
 import * as Succession from "./Succession.ts"
 
@@ -405,7 +406,8 @@ export const stepDown = (state: NodeState, reason: StepDownReason, context: Step
 
 /** The election deadline of a node that has no leader. */
 const electionDeadline = (state: NodeState, context: Readings): number =>
-  context.nowMillis + electionDelayMillis(state.config, context.jitter)
+  context.nowMillis +
+  electionDelayMillis(SlowDisk.electionTimeoutMillis(state, context.nowMillis), context.jitter)
 
 /**
  * A message of the current term's leader arrived: candidates become followers, followers restart their election

@@ -11,6 +11,7 @@ import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import { type NodeState, otherVoters, type Readings, type StepContext } from "./NodeState.ts"
+import * as SlowDisk from "./SlowDisk.ts"
 import * as Succession from "./Succession.ts"
 
 /** The number of voters before this node in the order, without `leader`; all voters if it is not a voter itself. */
@@ -67,7 +68,8 @@ export const deadlineAfter = (state: NodeState, leader: NodeId, { jitter, nowMil
 /**
  * The new deadline of a follower that has granted a pre-vote. Its slot is counted from now, because an election takes
  * some milliseconds and a second candidate would delay it. If its messages are lost, a node may ask for pre-votes again
- * and again, so a pre-vote postpones the deadline to 2t after the last message of a leader at the latest.
+ * and again, so a pre-vote postpones the deadline to 2t after the last message of a leader at the latest. With slow
+ * disks it waits longer, because the candidate asks for votes only when its own is durable.
  */
 export const deadlineAfterPreVote = (
   state: NodeState,
@@ -77,7 +79,8 @@ export const deadlineAfterPreVote = (
   const voters = Membership.sortedVoterIds(state.membership)
   const slots = slotAmong(voters, state, null) + 1 + jitter / 2
   const next = nowMillis + Math.floor(slots * slotMillis(voters.length, state.config))
-  return Math.max(deadlineMillis, Math.min(next, latestDeadline(state)))
+  const diskMillis = SlowDisk.electionTimeoutMillis(state, nowMillis) - state.config.electionTimeoutMillis
+  return Math.max(deadlineMillis, Math.min(next, latestDeadline(state)) + diskMillis)
 }
 
 /**

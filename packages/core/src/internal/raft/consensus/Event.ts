@@ -25,6 +25,12 @@ export interface HeartbeatDue {
   readonly _tag: "HeartbeatDue"
 }
 
+/** This process has not run for a while since the previous turn. It is the first event of its turn. */
+export interface Paused {
+  readonly _tag: "Paused"
+  readonly millis: number
+}
+
 /**
  * Entries that callers propose. Up to a limit on their size, all that one turn takes from the mailbox form one
  * event.
@@ -67,6 +73,8 @@ export interface Persisted {
   readonly ticket: number
   /** The last index of the log after that write. */
   readonly lastIndex: number
+  /** How long the disk took, without the pauses of this process. Absent if nobody has measured it. */
+  readonly writeMillis?: number
 }
 
 /** The node has become part of a cluster. */
@@ -104,6 +112,7 @@ export type Event =
   | Received
   | ElectionDue
   | HeartbeatDue
+  | Paused
   | Proposed
   | ReadsRequested
   | MembershipRequested

@@ -59,7 +59,10 @@ export const onAppendEntries = (
   const appended = appendNewEntries(following, message.blocks, context.emit)
   // Entries that a snapshot covers were committed, so the leader's log contains them (Leader Completeness).
   const verifiedIndex = LogIndex.max(lastIndexOf(message), following.log.base.index)
-  acknowledge(appended, from, { round: message.round, verifiedIndex, isNew: appended !== following }, context)
+  // A repeated probe is the leader's heartbeat, even if it has grown by new entries, so it must not wait for the disk.
+  const isRepeated = following.role._tag === "Follower" && message.prevLogIndex < following.role.verifiedIndex
+  const isNew = appended !== following && !isRepeated
+  acknowledge(appended, from, { round: message.round, verifiedIndex, isNew }, context)
   return Quorum.followLeaderCommit(withVerified(appended, verifiedIndex), message.leaderCommit, verifiedIndex)
 }
 

@@ -206,6 +206,12 @@ export interface NodeState {
   readonly snapshot: SnapshotMeta | undefined
   readonly commitIndex: LogIndex.LogIndex
   readonly durability: Durability
+  /** How long the last two writes took, and when the last one ended (see `SlowDisk`). */
+  readonly recentWrites: {
+    readonly lastMillis: number
+    readonly previousMillis: number
+    readonly endedMillis: number
+  }
   /** The id of the next request to the leader. Starts at random, so that replies from before a restart match none. */
   readonly nextRequestId: number
   /** When this node last received a message of any leader, or `-Infinity`. Kept when the role changes. */
@@ -292,6 +298,7 @@ export const initial = (options: {
       hardStateTicket: 0,
       durableIndex: log.lastIndex
     },
+    recentWrites: { lastMillis: 0, previousMillis: 0, endedMillis: options.readings.nowMillis },
     nextRequestId: options.firstRequestId,
     lastLeaderContactMillis: Number.NEGATIVE_INFINITY,
     clockRefusalMillis: undefined,
@@ -302,7 +309,8 @@ export const initial = (options: {
       leader: null,
       leaderContactMillis: Number.NEGATIVE_INFINITY,
       electionDeadlineMillis:
-        options.readings.nowMillis + electionDelayMillis(options.config, options.readings.jitter),
+        options.readings.nowMillis +
+        electionDelayMillis(options.config.electionTimeoutMillis, options.readings.jitter),
       verifiedIndex: LogIndex.zero,
       reads: []
     }
@@ -313,8 +321,8 @@ export const initial = (options: {
  * A delay of whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). Followers of a leader
  * use `ElectionTimeout` instead.
  */
-export const electionDelayMillis = (config: ResolvedConfig, jitter: number): number =>
-  config.electionTimeoutMillis + Math.floor(config.electionTimeoutMillis * jitter)
+export const electionDelayMillis = (timeoutMillis: number, jitter: number): number =>
+  timeoutMillis + Math.floor(timeoutMillis * jitter)
 
 /** The state of a node that is the leader. */
 export type LeaderState = NodeState & { readonly role: Leader }

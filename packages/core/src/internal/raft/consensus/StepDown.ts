@@ -16,10 +16,10 @@ import {
   type StepContext
 } from "./NodeState.ts"
 import { quorumContactMillis } from "./Quorum.ts"
+import * as SlowDisk from "./SlowDisk.ts"
 
 /** A heartbeat interval has passed: the leader sends a heartbeat to every peer, or steps down. */
-export const onHeartbeatDue = (before: NodeState, context: StepContext): NodeState => {
-  const state = withoutPause(before, context)
+export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Leader") return state
   const silentMillis = context.nowMillis - quorumContactMillis(state, context)
@@ -39,28 +39,6 @@ export const onHeartbeatDue = (before: NodeState, context: StepContext): NodeSta
 }
 
 /**
- * After a pause of the whole process, its timers fire before it reads the messages that arrived meanwhile. The pause
- * must not count as silence of the peers or the disk. It is detected by a heartbeat that is an election timeout late.
- * For the disk a shorter block counts too, because a write needs several turns of the event loop, and each may be blocked.
- */
-const withoutPause = (state: NodeState, context: Readings): NodeState => {
-  const { role, config } = state
-  if (role._tag !== "Leader") return state
-  const pausedMillis = context.nowMillis - role.heartbeatMillis - config.heartbeatIntervalMillis
-  if (pausedMillis <= config.heartbeatIntervalMillis / 2) return state
-  const disk = {
-    ...role.disk,
-    sinceMillis: Math.min(context.nowMillis, role.disk.sinceMillis + pausedMillis)
-  }
-  if (pausedMillis <= config.electionTimeoutMillis) return { ...state, role: { ...role, disk } }
-  const progress = role.progress.map((known) => ({
-    ...known,
-    contactMillis: Math.min(context.nowMillis, known.contactMillis + pausedMillis)
-  }))
-  return { ...state, role: { ...role, progress, disk } }
-}
-
-/**
  * When this node last received a message of a leader, or, as the leader, had contact with a quorum; `-Infinity` for
  * never.
  */
@@ -68,7 +46,7 @@ export const lastContactMillis = (state: NodeState, nowMillis: number): number =
   state.role._tag === "Leader" ? quorumContactMillis(state, { nowMillis }) : state.lastLeaderContactMillis
 
 /**
- * Makes a leader step down when its disk has made no progress for an election timeout. If the majority needs this disk,
+ * Makes a leader step down when its disk has stalled, and that of another voter has not. If the majority needs this disk,
  * nothing is committed, and the leader's heartbeats prevent an election; otherwise its queue of writes grows. It names a
  * successor first (thesis, section 3.10), so that clients wait only for an election and not for another timeout.
  */
@@ -76,17 +54,21 @@ export const checkDisk = (state: NodeState, context: StepContext): NodeState => 
   if (!isLeader(state)) return state
   const disk = diskProgress(state, context)
   const stalledMillis = context.nowMillis - disk.sinceMillis
-  if (stalledMillis < state.config.electionTimeoutMillis) return { ...state, role: { ...state.role, disk } }
+  const isStalled = stalledMillis >= SlowDisk.stallTimeoutMillis(state, context.nowMillis)
+  if (!isStalled || !isOvertaken(state)) return { ...state, role: { ...state.role, disk } }
   LeadershipTransfer.nominateSuccessor(state, context)
   return Election.stepDown(state, { _tag: "DiskStalled", forMillis: stalledMillis }, context)
 }
 
+/** Whether another voter has stored entries that this leader has not. Otherwise no successor would do better. */
+const isOvertaken = (state: LeaderState): boolean =>
+  otherVoters(state).some(
+    (voter) => (state.role.progress.get(voter)?.matchIndex ?? 0) > state.durability.durableIndex
+  )
+
 /** The disk's progress. The time restarts whenever a write has become durable or none is outstanding. */
-const diskProgress = (state: LeaderState, context: Readings): Leader["disk"] => {
-  const { durability, role } = state
+const diskProgress = ({ durability, role }: LeaderState, context: Readings): Leader["disk"] => {
   const { durableTicket, lastTicket } = durability
-  // A single voter has no successor.
-  const isAlone = otherVoters(state).length === 0
-  const isMoving = isAlone || durableTicket === lastTicket || durableTicket > role.disk.durableTicket
+  const isMoving = durableTicket === lastTicket || durableTicket > role.disk.durableTicket
   return isMoving ? { durableTicket, sinceMillis: context.nowMillis } : role.disk
 }

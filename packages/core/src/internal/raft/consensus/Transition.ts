@@ -17,12 +17,14 @@ import * as Lease from "./Lease.ts"
 import * as LogMatching from "./LogMatching.ts"
 import * as MessageCheck from "./MessageCheck.ts"
 import type { NodeState, StepContext } from "./NodeState.ts"
+import * as Pauses from "./Pauses.ts"
 import * as PreferredLeader from "./PreferredLeader.ts"
 import * as Quorum from "./Quorum.ts"
 import * as ReadIndex from "./ReadIndex.ts"
 import * as Reconfiguration from "./Reconfiguration.ts"
 import * as Replay from "./Replay.ts"
 import * as Replication from "./Replication.ts"
+import * as SlowDisk from "./SlowDisk.ts"
 import * as Snapshotting from "./Snapshotting.ts"
 import * as StableStorage from "./StableStorage.ts"
 import * as StepDown from "./StepDown.ts"
@@ -45,6 +47,8 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
       return Election.onElectionDue(state, context)
     case "HeartbeatDue":
       return onHeartbeatDue(state, context)
+    case "Paused":
+      return Pauses.onPaused(state, event.millis, context)
     case "Proposed":
       return Replication.onProposed(state, event.entries, context)
     case "ReadsRequested":
@@ -88,7 +92,7 @@ const onPeerLost = (state: NodeState, peer: NodeId, context: StepContext): NodeS
 }
 
 const onPersisted = (state: NodeState, event: Persisted, context: StepContext): NodeState => {
-  const durable = StableStorage.persisted(state, event)
+  const durable = SlowDisk.onWritten(StableStorage.persisted(state, event), event, context)
   const voted = Election.onOwnVoteDurable(durable, context)
   return ReadIndex.confirmReads(Quorum.advanceCommitIndex(voted), context.emit)
 }

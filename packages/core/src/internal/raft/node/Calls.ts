@@ -101,6 +101,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     PendingCalls.runTimeouts({
       timeoutMillis,
       nowMillis,
+      extensionMillis: node.health.slownessSince,
       calls: [proposals, reads, forwarder]
     })
   )

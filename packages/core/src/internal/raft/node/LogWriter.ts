@@ -4,44 +4,42 @@
  * While a write is in progress, all later ones wait and are then written together (group commit). After each write the
  * actor receives the ticket up to which everything is durable. A failed write stops the node and is never retried.
  */
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
-import * as Monotonic from "../../../Monotonic.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
-import type { LogStore, StorageError, WriteBatch } from "../ports/RaftStorage.ts"
-import type { Persist } from "../consensus/Action.ts"
-import type { Persisted } from "../consensus/Event.ts"
+import { OnBlockingFsync } from "../ports/BlockingFsync.ts"
+import type { StorageError, WriteBatch } from "../ports/RaftStorage.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { HealthMonitor } from "../trace/Health.ts"
+import type { Node } from "./Node.ts"
 
 /**
  * Runs until the storage fails.
  *
- * `writes` needs no capacity. It is bounded on a follower by the leader's limits for entries in flight; on a leader
- * because it steps down when its disk makes no progress for an election timeout (see StepDown); on a single voter, which
- * does not step down, by `maxUncommittedBytes`.
+ * `writes` needs no capacity. It is bounded on a follower by the leader's limits for entries in flight. A leader whose
+ * disk has stalled steps down if another voter stores its entries (see StepDown). Otherwise it commits nothing, and
+ * `maxUncommittedBytes` is the bound.
  */
-export const run = Effect.fnUntraced(function* (
-  writes: Queue.Dequeue<Persist>,
-  store: Pick<LogStore, "write">,
-  onPersisted: (event: Persisted) => void,
-  health: Pick<HealthMonitor, "fsyncMillis">
-): Effect.fn.Return<never, StorageError> {
-  const clock = yield* Clock.Clock
-  while (true) {
-    const batch = yield* Queue.takeAll(writes)
-    const startMillis = Monotonic.millisOf(clock)
-    yield* store.write(mergeAll(batch))
-    health.fsyncMillis = Monotonic.millisOf(clock) - startMillis
-    const { ticket, lastIndex } = batch.at(-1)!
-    onPersisted({ _tag: "Persisted", ticket, lastIndex })
-    yield* Metric.update(RaftMetrics.fsyncSeconds, health.fsyncMillis / 1000)
-  }
-})
+export const run = (node: Node): Effect.Effect<never, StorageError> =>
+  Effect.gen(function* () {
+    const { health, nowMillis, pauses, store, writes } = node
+    const onPersisted = node.mailbox.post
+    while (true) {
+      const batch = yield* Queue.takeAll(writes)
+      const startMillis = nowMillis()
+      const pausedBeforeMillis = pauses.ownTotalAt(startMillis)
+      yield* store.write(mergeAll(batch))
+      const endMillis = nowMillis()
+      const pausedMillis = pauses.ownTotalAt(endMillis) - pausedBeforeMillis
+      const writeMillis = Math.max(0, endMillis - startMillis - pausedMillis)
+      health.onWritten(writeMillis, pausedMillis)
+      const { ticket, lastIndex } = batch.at(-1)!
+      onPersisted({ _tag: "Persisted", ticket, lastIndex, writeMillis })
+      yield* Metric.update(RaftMetrics.fsyncSeconds, writeMillis / 1000)
+    }
+  }).pipe(Effect.provideService(OnBlockingFsync, node.pauses.onBlockingFsync))
 
 /** Combines several writes into one. */
 const mergeAll = (batches: ReadonlyArray<WriteBatch>): WriteBatch => batches.reduce(merge)

@@ -23,6 +23,7 @@ import * as LogIndex from "../model/LogIndex.ts"
 import type { Membership } from "../model/Membership.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/NodeStatus.ts"
+import { PauseDetector } from "../model/PauseDetector.ts"
 import type { LogStore } from "../ports/RaftStorage.ts"
 import { RaftTrace } from "../trace/RaftTrace.ts"
 import { HealthMonitor } from "../trace/Health.ts"
@@ -92,6 +93,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   yield* Queue.offer(applyCh, { log: state.log, commitIndex: state.commitIndex, snapshotIndex })
   const applied = yield* SubscriptionRef.make(LogIndex.zero)
   const reads = new PendingReads(config.requestTimeoutMillis)
+  const pauses = new PauseDetector(config, nowMillis)
   const checked = yield* Latch.make(prepared?.needsCheck !== true)
 
   return {
@@ -108,6 +110,10 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     /** The wall clock, in milliseconds since the epoch. */
     wallMillis,
     takeReadings,
+    /** The time in which this process did not run. No timeout that blames a peer or the disk counts it. */
+    pauses,
+    /** The sum of the pauses that the rules have been told. Only a turn assigns it. */
+    reportedPauseMillis: MutableRef.make(0),
     /** A random number, so that no earlier run of the node has used it. */
     randomNumber,
     /** Identifies this run of the node to its peers. */
@@ -135,7 +141,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
       readableIndex: () => reads.readableIndex?.() ?? SubscriptionRef.getUnsafe(applied),
       isChecked: () => checked.isOpen(),
       nowMillis,
-      wallMillis
+      wallMillis,
+      pauses
     }),
     proposals: new AppendedProposals(),
     reads

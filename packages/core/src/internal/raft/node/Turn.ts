@@ -31,6 +31,11 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
     isStopping: node.isStopping.current,
     emit: (action: Action) => void actions.push(action)
   }
+  const pausedMillis = node.pauses.totalAt(context.nowMillis)
+  if (pausedMillis > node.reportedPauseMillis.current) {
+    events.unshift({ _tag: "Paused", millis: pausedMillis - node.reportedPauseMillis.current })
+    MutableRef.set(node.reportedPauseMillis, pausedMillis)
+  }
   const before = node.state()
   let state = before
   for (const event of events) {
@@ -56,7 +61,7 @@ const maxBlockBytes = 8 * 1024 * 1024
 export const eventsOf = (
   batch: ReadonlyArray<Mail>,
   reads: Pick<PendingReads, "has">
-): Pick<Turn, "events" | "proposed"> => {
+): { readonly events: Array<Event>; readonly proposed: Turn["proposed"] } => {
   const events: Array<Event> = []
   const proposed: Array<Array<PendingProposal>> = []
   const readIds: Array<number> = []

@@ -52,7 +52,7 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   const describePeers = (): PeerStatuses => {
     const { config, role } = state()
     if (role._tag !== "Leader") return []
-    // As of the last heartbeat, which has taken the pauses of this process out of the contact times.
+    // As of the last heartbeat, because a pause of this process leaves the contact times only in the next turn.
     const sinceMillis = role.heartbeatMillis - config.electionTimeoutMillis
     return peersOf(state()).map((nodeId) => ({
       nodeId,

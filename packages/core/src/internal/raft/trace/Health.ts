@@ -3,18 +3,21 @@
  *
  * The *lag* is the age of the applied state: the time since the last contact with a leader whose commit index this node
  * has applied. So it grows without a leader, and also while a follower hears the leader but does not keep up, whatever
- * the reason is.
+ * the reason is. The limits do not count the pauses of this process, after which the leader's messages wait in a socket.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { Lagging, NoLeader } from "../../../RaftError.ts"
 import type { Event } from "../consensus/Event.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
+import * as SlowDisk from "../consensus/SlowDisk.ts"
 import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import { describeClock, describeHealth, type Health } from "../model/NodeStatus.ts"
+import type { PauseDetector } from "../model/PauseDetector.ts"
 import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
+import * as Slowness from "./Slowness.ts"
 
 /** The limit for the lag and for the age of a write that waits for fsync, in election timeouts. An election takes less. */
 const limitInElectionTimeouts = 4
@@ -30,6 +33,7 @@ export interface Sources {
   readonly isChecked: () => boolean
   readonly nowMillis: () => number
   readonly wallMillis: () => number
+  readonly pauses: PauseDetector
 }
 
 export class HealthMonitor {
@@ -43,8 +47,10 @@ export class HealthMonitor {
   private quorumContactMillis = Number.NEGATIVE_INFINITY
   private wasOutdated = false
   private outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
-  /** The duration of the last write to the log, with its fsync. The log writer sets it. */
-  fsyncMillis = 0
+  /** The duration of the last write to the log, with its fsync. */
+  private fsyncMillis = 0
+  /** The duration of the slowest write since the last check. */
+  private slowestWriteMillis = 0
   /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
   isDiverged = false
   /** The state lacks migrations of this binary. The application sets it. */
@@ -73,13 +79,30 @@ export class HealthMonitor {
     if (lastTicket > this.unflushed.end) this.unflushed.add(lastTicket, nowMillis)
   }
 
+  /** A write to the log took `writeMillis`, not counting the `pausedMillis` in which this process did not run. */
+  onWritten(writeMillis: number, pausedMillis: number): void {
+    this.fsyncMillis = writeMillis
+    // A write needs several turns of the event loop, and a part of each pause goes unnoticed.
+    if (writeMillis > pausedMillis) this.slowestWriteMillis = Math.max(this.slowestWriteMillis, writeMillis)
+  }
+
+  /** The sum of the pauses of this process that its disk has not caused. */
+  readonly pausedMillis = (): number => this.node.pauses.ownTotalAt(this.node.nowMillis())
+
+  /** The time that this node's own pauses and its slow disk may have cost a call that began at `sinceMillis`. */
+  readonly slownessSince = (sinceMillis: number, nowMillis: number): number => {
+    const state = this.node.state()
+    const diskMillis = SlowDisk.stallTimeoutMillis(state, nowMillis) - state.config.electionTimeoutMillis
+    return this.node.pauses.pausedSince(sinceMillis, nowMillis) + diskMillis
+  }
+
   /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
   readonly leaderCommitIndex = (): number => this.unapplied.end
 
   /** The age of the applied state; infinite if the node has not been up to date since it started. */
   readonly lagMillis = (): number => {
     const nowMillis = this.node.nowMillis()
-    return nowMillis - (this.unapplied.sinceMillis() ?? this.contactMillis(this.node.state(), nowMillis))
+    return nowMillis - this.upToDateMillis(nowMillis)
   }
 
   /** Why the node must not serve streams now. A node that has just started gets the time of the limit to catch up. */
@@ -95,15 +118,17 @@ export class HealthMonitor {
   readonly current = (): Health => {
     const nowMillis = this.node.nowMillis()
     const lagMillis = this.lagMillis()
-    const unflushedMillis = nowMillis - (this.unflushed.sinceMillis() ?? nowMillis)
+    const unflushedMillis = this.ranSince(this.unflushed.sinceMillis() ?? nowMillis, nowMillis)
     const checked = this.isMigrating ? "Migrating" : "Healthy"
     const upToDate = this.isDiverged ? "Diverged" : this.node.isChecked() ? checked : "Checking"
     const state = this.node.state()
     const wallMillis = this.node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
+    const isStalled =
+      unflushedMillis > Math.max(this.limitMillis, SlowDisk.stallTimeoutMillis(state, nowMillis))
     return {
       // A stalled disk is reported first, because it causes the other problems.
-      state: unflushedMillis > this.limitMillis ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
+      state: isStalled ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
       lagMillis: Number.isFinite(lagMillis) ? Math.round(lagMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
       fsyncMillis: Math.round(this.fsyncMillis * 1000) / 1000,
@@ -118,6 +143,11 @@ export class HealthMonitor {
     const warnOfClock = makeClockWarning(this.node.nowMillis)
     let logged: Health["state"] = "Healthy"
     yield* Effect.sleep(this.limitMillis)
+    const warnOfSlowness = Slowness.makeWarnings(
+      electionTimeoutMillis,
+      this.node.nowMillis,
+      this.pausedMillis
+    )
     while (true) {
       yield* Effect.sleep(electionTimeoutMillis)
       const reason = this.whyOutdated()
@@ -128,6 +158,9 @@ export class HealthMonitor {
       }
       const health = this.current()
       yield* warnOfClock(health)
+      const { slowestWriteMillis } = this
+      this.slowestWriteMillis = 0
+      yield* warnOfSlowness(slowestWriteMillis)
       // Lost connections and elections have their own log lines.
       if (health.state === logged || health.state === "NoLeader") continue
       logged = health.state
@@ -139,8 +172,10 @@ export class HealthMonitor {
   })
 
   private lagProblem(): NoLeader | Lagging | undefined {
+    const nowMillis = this.node.nowMillis()
+    const lagMillis = this.ranSince(this.upToDateMillis(nowMillis), nowMillis)
     // Hysteresis: otherwise a node whose lag is near the limit would take streams and end them again and again.
-    this.wasOutdated = this.lagMillis() > (this.wasOutdated ? this.limitMillis / 2 : this.limitMillis)
+    this.wasOutdated = lagMillis > (this.wasOutdated ? this.limitMillis / 2 : this.limitMillis)
     if (!this.wasOutdated) return undefined
     return this.unapplied.sinceMillis() === undefined || !this.hasContact()
       ? new NoLeader({ waitedMillis: this.limitMillis })
@@ -149,7 +184,16 @@ export class HealthMonitor {
 
   private hasContact(): boolean {
     const nowMillis = this.node.nowMillis()
-    return nowMillis - this.contactMillis(this.node.state(), nowMillis) <= this.limitMillis
+    return this.ranSince(this.contactMillis(this.node.state(), nowMillis), nowMillis) <= this.limitMillis
+  }
+
+  /** This node has applied everything that was committed at that time. */
+  private upToDateMillis(nowMillis: number): number {
+    return this.unapplied.sinceMillis() ?? this.contactMillis(this.node.state(), nowMillis)
+  }
+
+  private ranSince(sinceMillis: number, nowMillis: number): number {
+    return nowMillis - sinceMillis - this.node.pauses.pausedSince(sinceMillis, nowMillis)
   }
 
   private contactMillis(state: NodeState, nowMillis: number): number {

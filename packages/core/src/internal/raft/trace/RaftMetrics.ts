@@ -48,8 +48,14 @@ export const oldestUnflushedSeconds = Metric.gauge("raft_oldest_unflushed_write_
 })
 
 export const fsyncSeconds = Metric.histogram("raft_fsync_duration_seconds", {
-  description: "Time to write a batch to the log, with its fsync",
+  description: "Time to write a batch to the log, with its fsync, without pauses of the process",
   boundaries: boundsSeconds
+})
+
+/** It misses up to a fifth of an election timeout of each pause (see `PauseDetector`). */
+export const pausedSeconds = Metric.counter("raft_paused_seconds_total", {
+  description: "Time in which the process did not run: its event loop was blocked, or it got no CPU time",
+  incremental: true
 })
 
 export const clockSkewSeconds = Metric.gauge("raft_clock_skew_seconds", {

@@ -104,6 +104,7 @@ export const register = Effect.fnUntraced(function* (
     gauge(RaftMetrics.healthy, () => (isHealthy() ? 1 : 0)),
     gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000),
     gauge(RaftMetrics.oldestUnflushedSeconds, () => node.health.current().unflushedMillis / 1000),
+    counter(RaftMetrics.pausedSeconds, () => node.health.pausedMillis() / 1000),
     gauge(RaftMetrics.clockSkewSeconds, () => node.health.current().clockSkewSeconds),
     gauge(RaftMetrics.logAheadSeconds, () => node.health.current().logAheadSeconds),
     gauge(RaftMetrics.peers, () => PeerDirectory.peers(node.state()).size),

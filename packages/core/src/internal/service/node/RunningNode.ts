@@ -88,7 +88,10 @@ export interface RunningNode
   /** The applied state, or a later one, when it has passed its check. */
   readonly backup: Effect.Effect<SnapshotStream, RaftError | StorageError, Scope.Scope>
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
-  readonly health: Pick<HealthMonitor, "current" | "isMigrating" | "lagMillis" | "whyOutdated">
+  readonly health: Pick<
+    HealthMonitor,
+    "current" | "isMigrating" | "lagMillis" | "pausedMillis" | "whyOutdated"
+  >
   /** Fails when the node stops or is not up to date. */
   readonly untilOutdated: Effect.Effect<never, RaftError>
   readonly waiting: () => Waiting

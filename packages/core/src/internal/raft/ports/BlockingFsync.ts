@@ -1,0 +1,14 @@
+import * as Context from "effect/Context"
+import { constVoid } from "effect/Function"
+
+/**
+ * A storage calls this right after an fsync that has blocked the event loop for long, with its duration in milliseconds.
+ * The node then reports a slow disk. Otherwise it would only see that its process has paused.
+ *
+ * @category references
+ * @since 0.1.0
+ */
+export const OnBlockingFsync = Context.Reference<(millis: number) => void>(
+  "@effect-raft/core/OnBlockingFsync",
+  { defaultValue: () => constVoid }
+)
