@@ -55,6 +55,8 @@ const inWords = (flight: Flight): string => {
       return "Is your state like mine?"
     case "ForwardProposal":
       return "A client wants this written down."
+    case "ForwardAbandoned":
+      return "My client has given up."
     case "ForwardReply":
       return "Here is the answer for your client."
   }

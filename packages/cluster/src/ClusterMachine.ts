@@ -92,6 +92,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
     RefreshRunner: {
       payload: { ...Sender, shards: Strings },
       success: Strings,
+      renewsLease: true,
       apply: (state, { shards, ...sender }, meta) => {
         state.runners.renew(sender, meta)
         return reply(state, state.locks.renew(processOf(sender), shards, meta))

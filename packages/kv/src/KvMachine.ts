@@ -103,6 +103,7 @@ const define = <Self>(historyBytes: number) =>
         payload: ofLease,
         success: Schema.Int,
         error: KvError.LeaseNotFound,
+        renewsLease: true,
         allow: Rules.toAllow(Rules.changeLease),
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.renew(state.store, lease, meta))
       },

@@ -70,7 +70,8 @@ const requests: Each<ClientRequest> = {
   AwaitLeader: { _tag: "AwaitLeader", id: 6, otherThan: NodeId.make("n1") },
   Subscribe: { _tag: "Subscribe", id: 7, creditBytes: 65_536, request: bytes },
   Credit: { _tag: "Credit", id: 7, creditBytes: 32_768 },
-  Cancel: { _tag: "Cancel", id: 7 }
+  Cancel: { _tag: "Cancel", id: 7 },
+  Abandon: { _tag: "Abandon", id: 7 }
 }
 
 const answers: Each<ClientAnswer> = {

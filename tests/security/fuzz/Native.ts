@@ -90,7 +90,11 @@ export const fuzz = Effect.fnUntraced(function* (port: number, values: Values, c
   })
   const reasons = new Set<string>()
   const exchange = Effect.fnUntraced(function* (requests: ReadonlyArray<ClientRequest>) {
-    const pending = new Set(requests.filter((request) => !isStreamRequest(request)).map(({ id }) => id))
+    const pending = new Set(
+      requests
+        .filter((request) => request._tag !== "Abandon" && !isStreamRequest(request))
+        .map(({ id }) => id)
+    )
     // It is answered only when the leader changes.
     for (const { _tag, id } of requests) if (_tag === "AwaitLeader") pending.delete(id)
     for (const request of requests) connection.send(request)

@@ -170,6 +170,7 @@ const describeMessage = (message: RaftMessage): string => {
     case "TimeoutNow":
       return `(term ${message.term}) start an election now`
     case "ForwardProposal":
+    case "ForwardAbandoned":
     case "ForwardReply":
       return message._tag
   }

@@ -88,7 +88,7 @@ export const clientTestOf =
 /** A test on a cluster of tallies. */
 export const clientTest = clientTestOf(Tally)
 
-const remoteAccessTo = <Methods>(
+export const remoteAccessTo = <Methods>(
   machine: { readonly internals: Internals<Methods> },
   cluster: Nodes
 ): Effect.Effect<RemoteAccess<Methods>, never, Scope.Scope> =>

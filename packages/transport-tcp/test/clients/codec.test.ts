@@ -27,7 +27,8 @@ const Request = Schema.Union([
   Schema.TaggedStruct("AwaitLeader", { id: Id, otherThan: NodeId }),
   Schema.TaggedStruct("Subscribe", { id: Id, creditBytes: Id, request: Schema.Uint8Array }),
   Schema.TaggedStruct("Credit", { id: Id, creditBytes: Id }),
-  Schema.TaggedStruct("Cancel", { id: Id })
+  Schema.TaggedStruct("Cancel", { id: Id }),
+  Schema.TaggedStruct("Abandon", { id: Id })
 ])
 
 const Answer = Schema.Union([

@@ -46,6 +46,7 @@ export const commands = {
   /** Keeps the claims of these consumers. */
   RenewConsumers: {
     payload: RenewRequest,
+    renewsLease: true,
     apply: (state: ClusterState, { consumers }: Payload<typeof RenewRequest>, meta: ApplyMeta) => {
       state.queues.renew(consumers, meta)
       return done(state)

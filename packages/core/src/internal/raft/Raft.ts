@@ -9,6 +9,7 @@
  * | applier | committed entries in `applyCh` |
  * | role fibers, until role or term change | timers, votes and snapshots to send (see RoleFibers) |
  * | inbox | forwarded commands, their replies, and the application's messages |
+ * | admission | room in the log for commands that wait, while this node leads |
  * | timeouts | the request timeout of the oldest call |
  * | status watch | a change of role, term or leader, for calls that wait for a leader |
  * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's chunks |

@@ -178,6 +178,7 @@ clusterTest(
       assert.deepInclude(error.reason, { _tag: "OutcomeUnknown", index: LogIndex.plus(firstIndex, 1) })
       assert.deepStrictEqual(cluster.leaders(), [leader])
       assert.deepStrictEqual(cluster.local(leader).running.waiting(), {
+        queued: 0,
         proposals: 0,
         reads: 0,
         forwarded: 0

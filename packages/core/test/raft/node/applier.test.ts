@@ -65,6 +65,7 @@ const make = Effect.fnUntraced(function* (
   const proposals = new AppendedProposals()
   const restoredBytes: Array<number> = []
   const node = {
+    config: { requestTimeoutMillis: 1000 },
     nowMillis,
     applyCh: yield* Queue.sliding<ApplyMessage>(1),
     applied: yield* SubscriptionRef.make(index(0)),

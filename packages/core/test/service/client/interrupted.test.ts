@@ -64,7 +64,7 @@ const interruptMany = Effect.fnUntraced(function* (
 const waiting = (cluster: TallyCluster) =>
   Effect.forEach(cluster.nodeIds, (nodeId) => Effect.sync(cluster.local(nodeId).running.waiting))
 
-const idle = { proposals: 0, reads: 0, forwarded: 0 }
+const idle = { queued: 0, proposals: 0, reads: 0, forwarded: 0 }
 
 clientTest(
   "thousands of interrupted proposals and reads leave no slot and no fiber behind",

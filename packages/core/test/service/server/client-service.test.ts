@@ -111,7 +111,12 @@ clientTest("the reads of a client that disconnects are cancelled without an answ
     end()
     assert.strictEqual(cluster.local(leader).running.waiting().reads, 0)
     yield* cluster.advance(3000)
-    assert.deepStrictEqual(cluster.local(leader).running.waiting(), { proposals: 0, reads: 0, forwarded: 0 })
+    assert.deepStrictEqual(cluster.local(leader).running.waiting(), {
+      queued: 0,
+      proposals: 0,
+      reads: 0,
+      forwarded: 0
+    })
     assert.deepStrictEqual(answers, [])
   })
 )

@@ -24,6 +24,7 @@ const Plain = Schema.Union([
   RaftMessage.InstallSnapshot,
   RaftMessage.InstallSnapshotReply,
   RaftMessage.ForwardProposal,
+  RaftMessage.ForwardAbandoned,
   RaftMessage.ForwardReply,
   RaftMessage.RequestCheck,
   RaftMessage.RequestMigration,

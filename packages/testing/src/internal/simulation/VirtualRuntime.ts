@@ -121,14 +121,15 @@ export class Execution<A, E> {
       this.endless = Exit.die(new Endless(this.nowMillis))
       return true
     }
-    const task = this.ready.take()
+    // A timer is overdue only if a test has moved the clock, for code that takes time. It comes first, as in an event loop.
+    const task = this.timers.nextDueMillis < this.nowMillis ? undefined : this.ready.take()
     if (task !== undefined) {
       task()
     } else {
       const timer = this.timers.pop()
       if (timer === undefined) return false
       if (timer.dueMillis > this.nowMillis) this.eventsNow = 0
-      this.nowMillis = timer.dueMillis
+      this.nowMillis = Math.max(this.nowMillis, timer.dueMillis)
       timer.fire()
     }
     return true

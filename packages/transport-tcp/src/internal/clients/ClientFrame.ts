@@ -37,7 +37,8 @@ export const requestKinds = {
   AwaitLeader: 6,
   Subscribe: 7,
   Credit: 8,
-  Cancel: 9
+  Cancel: 9,
+  Abandon: 10
 } as const
 
 /**
@@ -77,6 +78,8 @@ export const requestToItem = (request: ClientRequest): FrameItem => {
       return { id: request.id, kind: requestKinds.Credit, bytes: withCredit(request.creditBytes, nothing) }
     case "Cancel":
       return { id: request.id, kind: requestKinds.Cancel, bytes: nothing }
+    case "Abandon":
+      return { id: request.id, kind: requestKinds.Abandon, bytes: nothing }
   }
 }
 
@@ -151,6 +154,8 @@ export const toRequest = (id: number, kind: number, bytes: Uint8Array): ClientRe
       return { _tag: "Credit", id, creditBytes: creditIn(bytes) }
     case requestKinds.Cancel:
       return { _tag: "Cancel", id }
+    case requestKinds.Abandon:
+      return { _tag: "Abandon", id }
     default:
       throw new MalformedFrame({ detail: `a request of kind ${kind}, which is not defined` })
   }

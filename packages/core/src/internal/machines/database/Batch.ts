@@ -89,7 +89,7 @@ const noEffects: Effects = {
   steps: []
 }
 
-/** Returns a function that makes the entries for the first proposals, at least for one. It throws only a fault of this node. */
+/** Returns a function that takes proposals with `next` until its batch is full, and makes their entries. It throws only a fault of this node. */
 export const make = ({
   checkDuration,
   config,
@@ -241,7 +241,7 @@ export const make = ({
     return { before, after: batch.stateName, timestampMillis: batch.clock.timestampMillis, ...effects }
   }
 
-  return (proposals: ReadonlyArray<CheckedEntry>, clock: LogClock): ReadonlyArray<CheckedEntry> => {
+  return (next: () => CheckedEntry | undefined, clock: LogClock): ReadonlyArray<CheckedEntry> => {
     const { state, version } = replica.view().current
     const { membership, self } = nodeState()
     const schedule = new PlannedSchedule(replica.schedule)
@@ -258,7 +258,7 @@ export const make = ({
     evaluation.evaluate(state, () => {
       const isOver = TimeSlice.begin(nowMillis)
       let batchBytes = 0
-      for (const proposal of proposals) {
+      for (let proposal = next(); proposal !== undefined; proposal = next()) {
         const candidate = parseEntry(proposal)!
         const command = willRun(candidate) ? evaluate(proposal, candidate, batch) : undefined
         const payload = encode(proposal.payload, candidate.body, command)

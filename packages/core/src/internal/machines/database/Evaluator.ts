@@ -9,8 +9,13 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
-import { OutcomeUnknown, Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
-import type { TimedCalls } from "../../raft/calls/PendingCalls.ts"
+import { OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
+import {
+  describeRush,
+  ProposalQueue,
+  type QueueingNode,
+  type Waiting
+} from "../../raft/calls/ProposalQueue.ts"
 import type { AppendedProposals, CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
 import * as Reasons from "../../raft/calls/Reasons.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
@@ -22,66 +27,33 @@ import * as Batch from "./Batch.ts"
 import { hasCommand } from "./EvaluatedCommand.ts"
 
 /** What the evaluator needs of its node. */
-interface EvaluatingNode extends Batch.Options {
+interface EvaluatingNode extends Batch.Options, QueueingNode {
   readonly wallMillis: () => number
   readonly disk: DiskState | undefined
   readonly proposals: AppendedProposals
   /** The log's clock at the last applied entry. */
   readonly appliedClock: () => LogClock
   readonly appliedBeyond: (index: number) => Effect.Effect<void>
+  readonly describeBlockedLog: () => string | undefined
   /** Offers an evaluated entry to the actor. */
   readonly submit: (entry: CheckedEntry) => PendingProposal
-}
-
-interface Call {
-  readonly proposal: PendingProposal
-  /** Counts the calls in the order of their arrival. */
-  readonly number: number
-  readonly arrivedMillis: number
 }
 
 const maxBatchCommands = 512
 
 export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
-  const { config, nowMillis, proposals } = node
+  const { nowMillis, proposals } = node
   const evaluateBatch = Batch.make(node)
-  /** In the order of their arrival. It is no Queue, because a stale call returns to its place. */
-  const waiting: Array<Call> = []
-  let waitingBytes = 0
-  let arrivals = 0
+  /** What the last batch has taken to evaluate, for each command. */
+  let millisPerCommand = 0
+  const queue = new ProposalQueue(node, () => node.describeBlockedLog() ?? describeRush(millisPerCommand))
   const wakeUps = yield* Queue.dropping<void>(1)
+  /** The commands of the batch that is being evaluated. */
+  let evaluating: ReadonlyArray<Waiting> = []
   /** The batch that is proposed, and not yet applied. */
-  let proposed: ReadonlyArray<{ readonly call: Call; readonly entry: PendingProposal }> = []
+  let proposed: ReadonlyArray<{ readonly waiting: Waiting; readonly entry: PendingProposal }> = []
 
-  const insert = (call: Call): void => {
-    waiting.splice(waiting.findLastIndex(({ number }) => number < call.number) + 1, 0, call)
-    waitingBytes += call.proposal.payload.byteLength
-  }
-
-  const take = (count: number): ReadonlyArray<Call> => {
-    const calls = waiting.splice(0, count)
-    for (const { proposal } of calls) waitingBytes -= proposal.payload.byteLength
-    return calls
-  }
-
-  /** A waiting call has had no effect: it was not proposed, or its entry was stale. */
-  const refuse = (count: number, reason: RaftErrorReason): void =>
-    proposals.refuse(
-      take(count).map(({ proposal }) => proposal),
-      reason
-    )
-
-  const onStepDown = (): void => refuse(waiting.length, Reasons.refusal("NotLeader", node.state()))
-
-  const timeouts: TimedCalls = {
-    oldestMillis: () => waiting[0]?.arrivedMillis,
-    expire: (sinceMillis) => {
-      const firstInTime = waiting.findIndex(({ arrivedMillis }) => arrivedMillis > sinceMillis)
-      const count = firstInTime === -1 ? waiting.length : firstInTime
-      if (count > 0)
-        refuse(count, new Overloaded({ bound: "requestTimeout", limit: config.requestTimeoutMillis }))
-    }
-  }
+  const onStepDown = (): void => queue.refuseAll(Reasons.refusal("NotLeader", node.state()))
 
   /** Whether this node leads, has applied the entries of all earlier leaders, and the log names its engine. */
   const isReady = (): boolean => {
@@ -94,9 +66,9 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
   }
 
   /** The log's clock as an entry would have it that is appended now. */
-  const readClock = (): LogClock => {
+  const readClock = (atMillis: number): LogClock => {
     const applied = node.appliedClock()
-    const clocks = { nowMillis: nowMillis(), wallMillis: node.wallMillis() }
+    const clocks = { nowMillis: atMillis, wallMillis: node.wallMillis() }
     const timestampMillis = Math.floor(Timestamps.current(node.state(), clocks))
     const uptimeMillis = applied.uptimeMillis + timestampMillis - applied.timestampMillis
     return { ...applied, timestampMillis, uptimeMillis }
@@ -106,27 +78,34 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     try: () => {
       // The role may have ended while a commit of the files had the lock.
       if (!isReady()) return
-      const calls = waiting.slice(0, maxBatchCommands).filter(isAwaited)
-      const entries = evaluateBatch(
-        calls.map(({ proposal }) => proposal),
-        readClock()
-      )
-      const next = calls[entries.length]
-      take(next === undefined ? maxBatchCommands : waiting.indexOf(next))
-      proposed = entries.map((entry, at) => ({ call: calls[at]!, entry: node.submit(entry) }))
+      const taken: Array<Waiting> = []
+      const next = () => {
+        const waiting = taken.length < maxBatchCommands ? queue.take() : undefined
+        if (waiting !== undefined) taken.push(waiting)
+        return waiting?.call
+      }
+      // If the evaluation throws, the node stops, and `failAll` must find these commands.
+      evaluating = taken
+      const beganMillis = nowMillis()
+      const entries = evaluateBatch(next, readClock(beganMillis))
+      if (queue.size > 0 && entries.length > 0)
+        millisPerCommand = (nowMillis() - beganMillis) / entries.length
+      evaluating = []
+      proposed = entries.map((entry, at) => ({ waiting: taken[at]!, entry: node.submit(entry) }))
     },
     catch: (cause) => SnapshotRestorer.failure(node.appliedClock().index, cause)
   })
 
   const report = (position: number, outcome: Outcome): void => {
-    const { call } = proposed[position]!
-    if (Exit.isSuccess(outcome) && EntryResult.fromReply(outcome.value.reply)._tag === "Stale") insert(call)
-    else Deferred.doneUnsafe(call.proposal.outcome, outcome)
+    const { waiting } = proposed[position]!
+    if (Exit.isSuccess(outcome) && EntryResult.fromReply(outcome.value.reply)._tag === "Stale")
+      queue.putBack(waiting)
+    else Deferred.doneUnsafe(waiting.call.outcome, outcome)
   }
 
   const run = Effect.gen(function* () {
     while (true) {
-      if (waiting.length === 0) yield* Queue.take(wakeUps)
+      if (queue.size === 0) yield* Queue.take(wakeUps)
       else if (node.state().role._tag !== "Leader") onStepDown()
       else if (!isReady()) yield* node.appliedBeyond(node.appliedClock().index)
       else {
@@ -136,8 +115,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
           report
         )
         proposed = []
-        // The timer has not seen the stale calls while they were proposed.
-        timeouts.expire(nowMillis() - config.requestTimeoutMillis)
+        queue.shed()
         // The applier has resumed this fiber, and has its own batch to finish.
         yield* Effect.yieldNow
       }
@@ -146,7 +124,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
 
   return {
     run,
-    timeouts,
+    queue,
     onStepDown,
     /** Whether the entry has a command that must be evaluated. */
     accepts: (entry: CheckedEntry): boolean => entry.machine === node.replica.machine.id && hasCommand(entry),
@@ -154,21 +132,17 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     offer: (proposal: PendingProposal): RaftErrorReason | undefined => {
       const state = node.state()
       if (state.role._tag !== "Leader") return Reasons.refusal("NotLeader", state)
-      if (waitingBytes >= config.maxUncommittedBytes) return Reasons.refusal("TooMuchUncommitted", state)
-      if (waiting.length >= config.maxQueuedRequests)
-        return new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests })
-      insert({ proposal, number: arrivals++, arrivedMillis: nowMillis() })
-      if (waiting.length === 1) Queue.offerUnsafe(wakeUps, undefined)
-      return undefined
+      const refusal = queue.add(proposal)
+      if (queue.size === 1) Queue.offerUnsafe(wakeUps, undefined)
+      return refusal
     },
     /** The node stops, and has closed its mailbox. */
     failAll: (reason: RaftErrorReason): void => {
-      refuse(waiting.length, reason)
+      for (const waiting of evaluating) queue.putBack(waiting)
+      queue.refuseAll(reason)
       const unknown = new OutcomeUnknown({ detail: "the node stopped before the command was applied" })
-      for (const { call, entry } of proposed)
-        Deferred.doneUnsafe(call.proposal.outcome, Effect.fail(entry.index === undefined ? reason : unknown))
+      for (const { entry, waiting } of proposed)
+        Deferred.doneUnsafe(waiting.call.outcome, Effect.fail(entry.index === undefined ? reason : unknown))
     }
   }
 })
-
-const isAwaited = ({ proposal }: Call): boolean => !Deferred.isDoneUnsafe(proposal.outcome)

@@ -433,6 +433,11 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
      * change only in a new version. Default: `false`.
      */
     readonly freesSpace?: boolean
+    /**
+     * The command is cheap, and keeps a lease or a lock alive. When commands wait because the leader is overloaded, it goes to
+     * the front of their queue, within a bounded share. Default: `false`.
+     */
+    readonly renewsLease?: boolean
     /** Without it, only operators may call this method. */
     readonly allow?: NoInfer<Allow<ReadState, Payload<At<P, K>>>>
     /**

@@ -42,6 +42,7 @@ const methodKeys = [
   "role",
   "allow",
   "freesSpace",
+  "renewsLease",
   "apply",
   "read",
   "open"

@@ -32,6 +32,7 @@ export type Handlers<C, Others, State, ReadState, Meta, Results> = {
     readonly apply: (state: State, payload: Payload<Commands<C>[K]>, meta: Meta) => Results[K & keyof Results]
     readonly role?: CertificateRole
     readonly freesSpace?: boolean
+    readonly renewsLease?: boolean
   }
 } & {
   readonly [K in keyof Queries<C>]: {

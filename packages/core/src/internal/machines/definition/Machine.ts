@@ -199,6 +199,7 @@ interface AnyCommand extends AnySchemas {
   readonly allow?: Allow<unknown, object>
   readonly role?: CertificateRole
   readonly freesSpace?: boolean
+  readonly renewsLease?: boolean
   readonly apply: (
     state: unknown,
     payload: object,

@@ -8,11 +8,12 @@ import type { Application } from "../../raft/Application.ts"
 import * as PendingCalls from "../../raft/calls/PendingCalls.ts"
 import type { CheckedEntry, ForwardingNode, Outcome } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
+import { hasCommand } from "../database/EvaluatedCommand.ts"
 import * as Evaluator from "../database/Evaluator.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { ForwardProposal } from "../../raft/model/RaftMessage.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
-import type { Offer } from "../../raft/node/Calls.ts"
+import type { Offer } from "../../raft/node/LogAdmission.ts"
 import * as ProposalSpans from "./ProposalSpans.ts"
 import * as Handover from "../database/Handover.ts"
 import * as ProposalCheck from "../replica/ProposalCheck.ts"
@@ -32,6 +33,8 @@ export interface MachineCalls
   readonly check: Handover.Check
   /** Answers a leader that only asks whether this node understands a command (see `Handover`). `false` for a real command. */
   readonly answerProbe: (from: NodeId, message: ForwardProposal) => boolean
+  /** The number of commands that wait in front of the log. */
+  readonly queued: () => number
   readonly onStepDown: () => void
 }
 
@@ -65,7 +68,13 @@ export const make = Effect.fnUntraced(function* (node: Host) {
     return machine.firstVersion > 0 && kind !== "Upgrade" ? new NotLeader({ leader: null }) : undefined
   }
 
-  const offerToActor: Offer = (proposal) => checkMachine(proposal) ?? calls.offerToActor(proposal)
+  /** The schedule's own records, such as the end of a job's attempt, are few and run no handler, so they do not wait. */
+  const offerToLog: Offer = (proposal) =>
+    checkMachine(proposal) ??
+    (proposal.kind === "Schedule" && !hasCommand(proposal)
+      ? calls.admission.offerAtOnce(proposal)
+      : calls.offerByKind(proposal))
+  const offerEvaluated: Offer = (proposal) => checkMachine(proposal) ?? calls.admission.offerAtOnce(proposal)
 
   const evaluated = replicas.all.find(({ machine }) => machine.kind === "Disk")
   const evaluator =
@@ -76,17 +85,19 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       checkDuration: node.slowSteps.check,
       appliedClock: () => replicas.clock,
       appliedBeyond: applier.appliedBeyond,
-      submit: (entry) => submit(entry, "Applied", offerToActor)
+      refuse: calls.refuse,
+      describeBlockedLog: calls.admission.describeBlockedLog,
+      submit: (entry) => submit(entry, "Applied", offerEvaluated)
     }))
 
   /** A command of a state on disk goes to the evaluator, which submits what its handler has done. */
   const offer: Offer =
     evaluator === undefined
-      ? offerToActor
+      ? offerToLog
       : (proposal) =>
           evaluator.accepts(proposal)
             ? (checkMachine(proposal) ?? evaluator.offer(proposal))
-            : offerToActor(proposal)
+            : offerToLog(proposal)
 
   /** The first calls of a machine wait for its migrations, or if its earlier versions were deleted, for an `Upgrade`. */
   const afterCreation = <A, E>(entry: CheckedEntry | undefined, call: () => Effect.Effect<A, E>) =>
@@ -145,7 +156,12 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       handover.run({ forward: forwarder.forward, transferLeadership: admin.transferLeadership })
     )
   if (evaluator !== undefined) {
-    const timeouts = { timeoutMillis: config.requestTimeoutMillis, nowMillis, calls: [evaluator.timeouts] }
+    const timeouts = {
+      timeoutMillis: config.requestTimeoutMillis,
+      nowMillis,
+      extensionMillis: node.health.slownessSince,
+      calls: [evaluator.queue]
+    }
     yield* supervisor.fork("evaluator", evaluator.run)
     yield* supervisor.fork("evaluatorTimeouts", PendingCalls.runTimeouts(timeouts))
   }
@@ -179,6 +195,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       peers.send(from, { _tag: "ForwardReply", term, requestId, outcome: { _tag: "Failed", reason } })
       return true
     },
+    queued: () => calls.admission.queue.size + (evaluator?.queue.size ?? 0),
     onStepDown: () => evaluator?.onStepDown(),
     onStop: (reason) => {
       evaluator?.failAll(reason)

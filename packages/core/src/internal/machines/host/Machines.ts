@@ -4,6 +4,7 @@
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import type { Application } from "../../raft/Application.ts"
+import { isForwardingMessage } from "../../raft/calls/Forwarding.ts"
 import * as MessageCheck from "../../raft/consensus/MessageCheck.ts"
 import * as Migrator from "./Migrator.ts"
 import * as StateChecks from "./StateChecks.ts"
@@ -36,7 +37,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
     },
     onMessage: (from, message) => {
       if (message._tag === "ForwardProposal") return calls.answerProbe(from, message)
-      if (message._tag === "ForwardReply" || !MessageCheck.isMember(node.state(), from)) return false
+      if (isForwardingMessage(message) || !MessageCheck.isMember(node.state(), from)) return false
       if (message._tag === "RequestMigration") Queue.offerUnsafe(migrationRequests, message)
       else checks.onMessage(from, message)
       return true

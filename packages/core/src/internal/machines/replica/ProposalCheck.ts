@@ -50,21 +50,24 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
   }
 
   const checkCall = ({ machine, version }: Replica, proposal: Proposal): Proposal | Rejection => {
-    const { kind, payload } = proposal
+    const { kind, onWait, payload } = proposal
     const bytes = Envelope.findCommand(proposal)
     if (bytes !== undefined && bytes.byteLength > maxBytes)
       return new CommandTooLarge({ bytes: bytes.byteLength, maxBytes })
     try {
       const envelope = kind === "Session" ? Envelope.parseRecord(payload) : Envelope.parse(payload)
-      if (bytes === undefined) return proposal
+      // A record without a command opens a session, or else keeps one alive or closes it.
+      if (bytes === undefined) return { ...proposal, isRenewal: envelope.session?._tag !== "Open" }
       const command = machine.command.decodeBody(envelope)
       const { caller, key } = envelope
       const detail = key && IdempotencyKey.validate(IdempotencyKey.toCall(key, caller))
       if (detail !== undefined) return new InvalidArgument({ method: command._tag, detail })
-      if (!Versions.checkCommand(machine, version(), command, bytes))
-        return { kind, machine: machine.id, payload }
       // A command counts as at least 64 bytes, so that tiny commands do not make the list long.
-      return { kind, machine: machine.id, payload, decoded: keep(command, Math.max(64, bytes.byteLength)) }
+      const decoded = Versions.checkCommand(machine, version(), command, bytes)
+        ? keep(command, Math.max(64, bytes.byteLength))
+        : undefined
+      const isRenewal = machine.definition.commands[command._tag]?.renewsLease
+      return { kind, machine: machine.id, payload, decoded, isRenewal, onWait }
     } catch (cause) {
       return cause instanceof VersionNotActive ? cause : new InvalidCommand({ detail: messageOf(cause) })
     }

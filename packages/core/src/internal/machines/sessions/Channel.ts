@@ -33,7 +33,7 @@ import { StorageError } from "../../raft/ports/RaftStorage.ts"
 export interface Channel {
   /**
    * Replicates a command, and returns the reply. Fails with `InvalidCommand` if the bytes are not a command. Interruption
-   * ends only the wait: the command may still be applied.
+   * drops a command that still waits in front of the log. The caller does not learn that: it may also be applied.
    */
   readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Uint8Array, RaftError>
   /** Answers a query. Fails with `InvalidQuery` if the bytes are not a query. */

@@ -35,6 +35,10 @@ import {
 import type { Channel, ProposeOptions } from "./Channel.ts"
 import type { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
 import { Deadline } from "./Deadline.ts"
+import * as Monotonic from "../../../Monotonic.ts"
+import * as Refusals from "../../raft/trace/Refusals.ts"
+import * as RetryBudget from "./RetryBudget.ts"
+import { Sequences, sessionWait } from "./Sequences.ts"
 import type { Request, SessionAnswer } from "./SessionRecord.ts"
 
 /** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
@@ -59,8 +63,8 @@ export interface Session {
   readonly limits: SessionLimits
 
   /**
-   * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried. If the call
-   * fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
+   * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried, and
+   * `Overloaded` only within a budget (see `RetryBudget`). If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
    *
    * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
    * applied once a later command has succeeded that was sent while no earlier one was pending.
@@ -113,7 +117,10 @@ const openSession = (
       ),
       ({ session }) => (Deferred.isDoneUnsafe(expiry) ? Effect.void : close(channel, session))
     )
-    const sequences = new Sequences(limits.maxReplies)
+    const nowMillis = () => Monotonic.millisOf(clock)
+    const countRefusals = yield* Refusals.make(nowMillis, Effect.runForkWith(yield* Effect.context()))
+    const sequences = new Sequences(limits.maxReplies, nowMillis, countRefusals)
+    const budget = new RetryBudget.RetryBudget()
     /** Whether the group has replied since the last check of `keepAlive`. */
     let hasReplied = true
 
@@ -133,6 +140,7 @@ const openSession = (
     const proposeUntil: OpenSession["proposeUntil"] = (deadline, command, options) =>
       Effect.uninterruptibleMask((restore) => {
         const sequence = sequences.begin()
+        budget.calls += 1
         const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
           if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))
           if (!sequences.hasCapacity(sequence))
@@ -154,9 +162,10 @@ const openSession = (
           })
         })
         return Effect.onExit(
-          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline))),
+          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline, budget))),
           (exit) => {
-            sequences.end(sequence)
+            if (exit._tag === "Success") budget.answers += 1
+            sequences.end(sequence, exit)
             return observe(exit)
           }
         )
@@ -354,79 +363,6 @@ const timerSlackMillis = 1
 
 const shuttingDown = () => fromReason(new ShuttingDown())
 
-/**
- * The sequence numbers of one session's commands. The group keeps the reply to a command until all earlier commands have
- * ended. So a command is sent only if its number is less than `window` above the lowest pending one.
- */
-class Sequences {
-  /** The lowest pending number. All lower ones are acknowledged. */
-  acknowledgedBelow = 1
-  private next = 1
-  /** The pending numbers. A command that waits for room has a Deferred. */
-  private readonly pending = new Map<number, Deferred.Deferred<void> | undefined>()
-  private readonly maxWindow: number
-  private window: number
-  /** Commands below this number may be sent. */
-  private sendBelow = 1
-
-  constructor(maxReplies: number) {
-    this.maxWindow = maxReplies
-    this.window = maxReplies
-    this.moveWindow()
-  }
-
-  get isBusy(): boolean {
-    return this.pending.size > 0
-  }
-
-  begin(): number {
-    const sequence = this.next++
-    this.pending.set(sequence, undefined)
-    return sequence
-  }
-
-  end(sequence: number): void {
-    this.pending.delete(sequence)
-    while (this.acknowledgedBelow < this.next && !this.pending.has(this.acknowledgedBelow)) {
-      this.acknowledgedBelow += 1
-    }
-    // Slow growth, because each refused command is an entry in the log.
-    this.window = Math.min(this.maxWindow, this.window + 1 / 8)
-    this.moveWindow()
-  }
-
-  /**
-   * The group refused this command without applying it: the kept replies to the commands from `acknowledgedBelow` up to it
-   * fill `maxSessionReplyBytes`. So fewer commands are sent at a time.
-   */
-  refused(sequence: number, acknowledgedBelow: number): void {
-    this.window = Math.min(this.window, sequence - acknowledgedBelow)
-    this.sendBelow = Math.min(this.sendBelow, sequence)
-    this.moveWindow()
-  }
-
-  hasCapacity(sequence: number): boolean {
-    return sequence < this.sendBelow
-  }
-
-  /** Completes when the command may be sent. */
-  room(sequence: number): Effect.Effect<void> {
-    const room = Deferred.makeUnsafe<void>()
-    this.pending.set(sequence, room)
-    // Without the yield, the command would run inside of the call that ended another one.
-    return Effect.andThen(Deferred.await(room), Effect.yieldNow)
-  }
-
-  /** Wakes the commands for which there is room now, in order. */
-  private moveWindow(): void {
-    const end = this.acknowledgedBelow + Math.floor(this.window)
-    while (this.sendBelow < end) {
-      const room = this.pending.get(this.sendBelow++)
-      if (room !== undefined) Deferred.doneUnsafe(room, Exit.void)
-    }
-  }
-}
-
 /** The delays between attempts: short at first, at most about half a second. */
 const initialBackoffMillis = 10
 const pauses = Schedule.jittered(
@@ -440,7 +376,8 @@ const pauses = Schedule.jittered(
 const retry = <A>(
   call: Effect.Effect<A, RaftError>,
   deadline: Deadline,
-  earlier?: RaftError
+  earlier?: RaftError,
+  budget?: RetryBudget.RetryBudget
 ): Effect.Effect<A, RaftError> =>
   Effect.suspend(() => {
     let mayHaveTakenEffect = earlier?.outcome === "unknown"
@@ -454,7 +391,7 @@ const retry = <A>(
           mayHaveTakenEffect ||= error.outcome === "unknown"
         })
       ),
-      Effect.retry({ schedule: inTime, while: shouldRetry }),
+      Effect.retry({ schedule: inTime, while: (error) => mayRetry(error, deadline, budget) }),
       Effect.mapError((error) => deadline.withTotalWait(error)),
       Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error))
     )
@@ -464,11 +401,25 @@ const retry = <A>(
 const retryAfter = <A>(
   error: RaftError,
   call: Effect.Effect<A, RaftError>,
-  deadline: Deadline
+  deadline: Deadline,
+  budget?: RetryBudget.RetryBudget
 ): Effect.Effect<A, RaftError> =>
-  shouldRetry(error) && initialBackoffMillis < deadline.remainingMillis
-    ? Effect.delay(retry(call, deadline, error), initialBackoffMillis)
-    : Effect.fail(deadline.withTotalWait(error))
+  Effect.flatMap(mayRetry(error, deadline, budget), (isAllowed) =>
+    isAllowed && initialBackoffMillis < deadline.remainingMillis
+      ? Effect.delay(retry(call, deadline, error, budget), initialBackoffMillis)
+      : Effect.fail(deadline.withTotalWait(error))
+  )
+
+/** After `Overloaded`, a command backs off for longer, and the budget decides. */
+const mayRetry = (
+  error: RaftError,
+  deadline: Deadline,
+  budget: RetryBudget.RetryBudget | undefined
+): Effect.Effect<boolean> => {
+  if (!shouldRetry(error)) return Effect.succeed(false)
+  if (budget === undefined || error.reason._tag !== "Overloaded") return Effect.succeed(true)
+  return deadline.remainingMillis > RetryBudget.maxBackoffMillis ? budget.mayRetry : Effect.succeed(false)
+}
 
 /** A session retries what is retryable, unless that needs another node, another session, or a wait that would hold up its later commands. */
 const shouldRetry = ({ reason }: RaftError): boolean =>
@@ -477,7 +428,7 @@ const shouldRetry = ({ reason }: RaftError): boolean =>
   !awaitsRollout(reason) &&
   reason._tag !== "SessionExpired" &&
   // The command has already waited for room.
-  !(reason._tag === "Overloaded" && reason.bound === "maxSessionReplies")
+  !(reason._tag === "Overloaded" && (reason.bound === "maxSessionReplies" || reason.bound === sessionWait))
 
 /** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
 const isFinal = ({ reason }: RaftError): boolean =>

@@ -37,7 +37,7 @@ const shareOfPatience = 1 / 4
 const lossesPerAnswer = 1 / 2
 
 /** This share of the waiting calls may be lost at once without a consequence, as when one client closes. */
-const toleratedShare = 1 / 8
+const toleratedShare = 1 / 16
 
 /**
  * A queue that is first come, first served while callers wait, and prefers the newer calls when callers give up.

@@ -2,7 +2,8 @@
  * Forwards commands to the leader, and handles commands that other nodes have forwarded.
  *
  * This is not part of consensus: the leader treats a forwarded command like one of its own clients' commands. If no
- * reply arrives, the command may or may not have reached the leader, so the call ends with `OutcomeUnknown`.
+ * reply arrives, the command may or may not have reached the leader, so the call ends with `OutcomeUnknown`. When a caller
+ * gives up, the leader is told, so that it can drop a command that still waits in front of its log.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -11,7 +12,13 @@ import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../../RaftEr
 import type { EntryId } from "../model/LogEntry.ts"
 import { isNodeFault } from "../errors/Reason.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { ForwardOutcome, ForwardProposal, ForwardReply, RaftMessage } from "../model/RaftMessage.ts"
+import type {
+  ForwardAbandoned,
+  ForwardOutcome,
+  ForwardProposal,
+  ForwardReply,
+  RaftMessage
+} from "../model/RaftMessage.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import type { ForwardDedup } from "./ForwardDedup.ts"
@@ -34,7 +41,7 @@ export interface Forwarder {
   readonly onMessage: (from: NodeId, message: ForwardingMessage, propose: ProposeForwarded) => void
   /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
   readonly expire: (sinceMillis: number) => void
-  /** When the oldest pending command was sent. */
+  /** When the timeout of the oldest pending command has begun. */
   readonly oldestMillis: () => number | undefined
   /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
   readonly onPeerLost: (peer: NodeId) => void
@@ -47,10 +54,10 @@ export interface Forwarder {
 }
 
 /** A message that does not concern the rules. */
-export type ForwardingMessage = ForwardProposal | ForwardReply
+export type ForwardingMessage = ForwardProposal | ForwardAbandoned | ForwardReply
 
 export const isForwardingMessage = (message: RaftMessage): message is ForwardingMessage =>
-  message._tag === "ForwardProposal" || message._tag === "ForwardReply"
+  message._tag === "ForwardProposal" || message._tag === "ForwardReply" || message._tag === "ForwardAbandoned"
 
 interface ForwardedCommand {
   readonly leader: NodeId
@@ -71,6 +78,13 @@ export const make = (options: {
   readonly send: (to: NodeId, message: RaftMessage) => boolean
 }): Forwarder => {
   const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
+  /** At the leader: the commands of each peer that have had to wait for the log, with the functions that drop them. */
+  const queued = new Map<NodeId, Map<number, () => void>>()
+  /**
+   * When the reply to the command that was then the oldest has arrived, if younger ones were pending. Their timeouts begin
+   * only then: a leader that is working off its queue is slow, not dead, and it refuses what waits for too long itself.
+   */
+  let progressMillis = Number.NEGATIVE_INFINITY
   let hasStopped = false
 
   const forward: Forwarder["forward"] = Effect.fnUntraced(function* (
@@ -89,21 +103,32 @@ export const make = (options: {
     // A message that was dropped before it was sent certainly had no effect.
     return yield* Effect.ensuring(
       isSent ? Deferred.await(outcome) : Effect.succeed(notAccepted),
-      Effect.sync(() => waiting.take(requestId))
+      Effect.sync(() => {
+        waiting.take(requestId)
+        if (isSent && !Deferred.isDoneUnsafe(outcome))
+          options.send(leader, { _tag: "ForwardAbandoned", term, requestId })
+      })
     )
   })
 
   /** Only a reply from the node to which the command was sent counts. */
   const onReply = (from: NodeId, { outcome, requestId }: ForwardReply): void => {
     const command = waiting.get(requestId)
-    if (command?.leader === from) Deferred.doneUnsafe(command.outcome, Effect.succeed(outcome))
+    if (command?.leader !== from) return
+    if (waiting.size > 1 && waiting.oldest() === command) progressMillis = options.nowMillis()
+    Deferred.doneUnsafe(command.outcome, Effect.succeed(outcome))
   }
 
   const onRequest = (from: NodeId, message: ForwardProposal, propose: ProposeForwarded): void => {
     const { kind, machine, payload, requestId, term } = message
     const reply = (outcome: ForwardOutcome): boolean =>
       options.send(from, { _tag: "ForwardReply", term: options.currentTerm(), requestId, outcome })
+    const onWait = (abandon: () => void): void => {
+      if (!queued.has(from)) queued.set(from, new Map())
+      queued.get(from)!.set(requestId, abandon)
+    }
     const resolve = (outcome: ForwardOutcome): void => {
+      queued.get(from)?.delete(requestId)
       if (!reply(outcome) && outcome._tag === "Applied") reply(withoutReply(outcome))
     }
     const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
@@ -113,11 +138,20 @@ export const make = (options: {
     // the membership is checked after the command was recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
     return options.runFork(
-      Effect.match(propose({ kind, machine, payload }, from, Spans.fromTraceParent(message.traceParent)), {
-        onSuccess: (applied) => resolve({ _tag: "Applied", ...applied }),
-        onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
-      })
+      Effect.match(
+        propose({ kind, machine, payload, onWait }, from, Spans.fromTraceParent(message.traceParent)),
+        {
+          onSuccess: (applied) => resolve({ _tag: "Applied", ...applied }),
+          onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
+        }
+      )
     )
+  }
+
+  const onAbandoned = (from: NodeId, requestId: number): void => {
+    const abandon = queued.get(from)?.get(requestId)
+    queued.get(from)?.delete(requestId)
+    abandon?.()
   }
 
   const failUnknown = ({ leader, outcome }: ForwardedCommand): void =>
@@ -126,14 +160,24 @@ export const make = (options: {
   return {
     forward,
     // The ids are in the order in which the commands were sent.
-    expire: (sinceMillis) =>
-      waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failUnknown),
-    oldestMillis: () => waiting.oldest()?.sentMillis,
+    expire: (sinceMillis) => {
+      if (progressMillis <= sinceMillis)
+        waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failUnknown)
+    },
+    oldestMillis: () => {
+      const oldest = waiting.oldest()
+      return oldest && Math.max(oldest.sentMillis, progressMillis)
+    },
     onMessage: (from, message, propose) => {
       if (message._tag === "ForwardReply") onReply(from, message)
+      else if (message._tag === "ForwardAbandoned") onAbandoned(from, message.requestId)
       else onRequest(from, message, propose)
     },
-    onPeerLost: (peer) => waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown),
+    onPeerLost: (peer) => {
+      waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown)
+      // The peer does the same, and so waits for none of its commands any more.
+      for (const requestId of Array.from(queued.get(peer)?.keys() ?? [])) onAbandoned(peer, requestId)
+    },
     onFailover: (next) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
     failAll: () => {
       hasStopped = true

@@ -20,6 +20,13 @@ import { PendingCalls, type TimedCalls } from "./PendingCalls.ts"
 /** A new entry, with what the node has learned when it checked the entry. */
 export interface CheckedEntry extends NewEntry {
   readonly decoded?: DecodedCommand | undefined
+  /** It keeps a session or a lease alive, and so may pass the commands that wait (see `ProposalQueue`). */
+  readonly isRenewal?: boolean | undefined
+  /**
+   * For a caller in another process, who cannot interrupt a fiber here. Called if the entry has to wait, with a function to
+   * call when that caller gives up. The proposal then fails, unless it has already been taken from the queue.
+   */
+  readonly onWait?: ((abandon: () => void) => void) | undefined
 }
 
 /** A command as the application has decoded it, which saves the leader a second decoding. */
@@ -49,13 +56,15 @@ export interface PendingProposal extends CheckedEntry {
   readonly outcome: Deferred.Deferred<Applied, RaftErrorReason>
   /** Known as soon as the entry is in this leader's log. */
   index: LogIndex.LogIndex | undefined
+  /** Set if it has had to wait. Tells its queue that the caller has given up. */
+  onAbandoned: (() => void) | undefined
 }
 
 /** A node that accepts proposals. */
 export interface ProposingNode {
   /**
-   * Proposes an entry on this node and waits. Interruption ends only the wait; the entry may still be applied. `caller` is
-   * the caller's span.
+   * Proposes an entry on this node and waits. Interruption drops an entry that still waits in front of the log; any other
+   * may still be applied. `caller` is the caller's span.
    */
   readonly propose: (
     entry: CheckedEntry,
@@ -173,6 +182,7 @@ export class AppendedProposals implements TimedCalls {
   private abandon(proposal: PendingProposal): Effect.Effect<unknown> {
     const { index } = proposal
     if (index !== undefined && this.byIndex.get(index)?.proposal === proposal) this.byIndex.take(index)
+    if (!Deferred.isDoneUnsafe(proposal.outcome)) proposal.onAbandoned?.()
     return Deferred.interrupt(proposal.outcome)
   }
 

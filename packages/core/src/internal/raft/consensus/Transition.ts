@@ -203,6 +203,7 @@ const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context
       return Snapshotting.onInstallReply(state, from, message, context)
     case "StaleTerm":
     case "ForwardProposal":
+    case "ForwardAbandoned":
     case "ForwardReply":
     case "RequestCheck":
     case "RequestMigration":

@@ -147,7 +147,9 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
   limit: Schema.Finite
 }) {
   override get message() {
-    return `Overloaded: ${this.bound} (${this.limit}) is reached; try again later`
+    return this.bound.endsWith("WaitMillis")
+      ? `Overloaded: the call has waited behind others for ${this.limit} ms (${this.bound}), and had no effect; try again later`
+      : `Overloaded: ${this.bound} (${this.limit}) is reached; try again later`
   }
 
   get outcome(): Outcome {

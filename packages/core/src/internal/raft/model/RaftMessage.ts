@@ -221,6 +221,13 @@ export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
 })
 export type ForwardProposal = typeof ForwardProposal.Type
 
+/** The caller of a forwarded command has given up. The leader drops the command if it is not in the log yet. */
+export const ForwardAbandoned = Schema.TaggedStruct("ForwardAbandoned", {
+  term: Term,
+  requestId: Schema.Natural
+})
+export type ForwardAbandoned = typeof ForwardAbandoned.Type
+
 /** The outcome of a forwarded command. */
 export const ForwardOutcome = Schema.TaggedUnion({
   /** Applied at `index`. `reply` is the state machine's encoded reply, or a `SessionAnswer`. */
@@ -295,6 +302,7 @@ export const RaftMessage = Schema.Union([
   InstallSnapshot,
   InstallSnapshotReply,
   ForwardProposal,
+  ForwardAbandoned,
   ForwardReply,
   RequestCheck,
   RequestMigration,
@@ -313,6 +321,7 @@ export const isReply = (tag: RaftMessage["_tag"]): boolean =>
 export const concernsRules = ({ _tag }: RaftMessage): boolean =>
   _tag !== "ForwardProposal" &&
   _tag !== "ForwardReply" &&
+  _tag !== "ForwardAbandoned" &&
   _tag !== "StateDigest" &&
   _tag !== "RequestCheck" &&
   _tag !== "RequestMigration"

@@ -49,8 +49,14 @@ export const restAfter = (stepMillis: number): Effect.Effect<void> =>
  * @since 0.1.0
  */
 export interface Shared {
-  /** Runs `work` at once if the slice has time left. Otherwise it waits for a later slice, in order of arrival. */
-  readonly run: <A>(work: () => A) => Effect.Effect<A>
+  /**
+   * Runs `work` at once if the slice has time left. Otherwise it waits for a later slice, in order of arrival. `wrapWait` may
+   * observe that wait, and fail instead of running the work.
+   */
+  readonly run: <A, E = never>(
+    work: () => A,
+    wrapWait?: (wait: Effect.Effect<void>) => Effect.Effect<void, E>
+  ) => Effect.Effect<A, E>
   /** Waits for a slice, in order of arrival. Everything that the fiber then does counts towards it, until its next wait. */
   readonly awaitTurn: Effect.Effect<void>
   /** The fiber that begins new slices, and lets the waiting fibers continue. After it has ended, nothing waits. */
@@ -94,11 +100,11 @@ export const makeShared = Effect.fnUntraced(function* (
   }
 
   return {
-    run: (work) =>
+    run: (work, wrapWait) =>
       Effect.suspend(() =>
         spentMillis < lengthMillis || hasEnded
           ? Effect.succeed(timed(work))
-          : Effect.map(enqueue(), () => timed(work))
+          : Effect.map(wrapWait?.(enqueue()) ?? enqueue(), () => timed(work))
       ),
     awaitTurn: Effect.suspend(() => (hasEnded ? Effect.void : enqueue())),
     serve: Effect.gen(function* () {

@@ -19,8 +19,10 @@ import { until } from "../model/Condition.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import type { RaftTracer } from "../trace/RaftTrace.ts"
+import { Pace } from "./Pace.ts"
 
 /** A batch ends after this many entries, or when its time slice is over. */
 export const maxBatchEntries = 512
@@ -35,6 +37,7 @@ export interface ApplyMessage {
 
 /** What the applier needs of its node. */
 export interface ApplyingNode {
+  readonly config: Pick<ResolvedConfig, "requestTimeoutMillis">
   readonly applyCh: Queue.Dequeue<ApplyMessage>
   /** The index of the last applied entry, which the applier sets after each batch. */
   readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
@@ -57,12 +60,16 @@ export interface AppliedSnapshots {
 
 /** How far the state machine is (`lastApplied` in the paper). Only the fiber of {@link run} changes it. */
 export class Applier {
+  readonly pace: Pace
+  /** Whether the application has postponed the next entry. */
+  isPostponed = false
   private readonly node: ApplyingNode
   private applied = LogIndex.zero
   private restored = LogIndex.zero
 
   constructor(node: ApplyingNode) {
     this.node = node
+    this.pace = new Pace(node.config.requestTimeoutMillis / 6)
   }
 
   readonly appliedIndex = (): LogIndex.LogIndex => this.applied
@@ -109,6 +116,7 @@ export class Applier {
       }
       return undefined
     } finally {
+      this.pace.onBatch(this.applied - first + 1, beganMillis, endMillis)
       application.onApplied?.(log, this.applied, beganMillis, endMillis)
       // Callers are answered after the batch, because completing a Deferred runs them. They get their answers even if
       // the machine has failed on a later entry.
@@ -153,6 +161,7 @@ export const run = Effect.fnUntraced(function* (
       const batch = Effect.try({
         try: () => {
           postponed = applier.applyBatch(message, application)
+          applier.isPostponed = postponed !== undefined
           node.reads.readableIndex = postponed?.readableIndex
         },
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)

@@ -1,6 +1,7 @@
 /**
  * The path of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The actor
  * completes it if the rules refuse the request, the applier when the entry is applied, and a timer after the timeout.
+ * While the leader's log is full, commands first wait in front of the mailbox (see LogAdmission).
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -9,29 +10,36 @@ import * as AdminCalls from "../calls/AdminCalls.ts"
 import { ForwardDedup } from "../calls/ForwardDedup.ts"
 import * as Forwarding from "../calls/Forwarding.ts"
 import * as PendingCalls from "../calls/PendingCalls.ts"
+import { callerGaveUp, type QueueingNode } from "../calls/ProposalQueue.ts"
 import type { CheckedEntry, PendingProposal, ProposingNode } from "../calls/Proposals.ts"
 import type { ReadingNode } from "../calls/Reads.ts"
 import * as MessageCheck from "../consensus/MessageCheck.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
+import * as Refusals from "../trace/Refusals.ts"
 import type { Applier } from "./Applier.ts"
+import * as LogAdmission from "./LogAdmission.ts"
+import type { Offer } from "./LogAdmission.ts"
 import type { Request } from "./Mailbox.ts"
 import type { Node } from "./Node.ts"
 import type { Peers } from "./Peers.ts"
 import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
-/** Takes a proposal on its way to the log, or returns why it is refused. */
-export type Offer = (proposal: PendingProposal) => RaftErrorReason | undefined
-
-export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead"> {
+export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead">, Pick<QueueingNode, "refuse"> {
   /**
    * Begins a proposal without waiting for it (`Start` in the labs). If the node takes proposals, it goes to `offer`, by
-   * default that of the actor.
+   * default `offerByKind`.
    */
   readonly submit: (entry: CheckedEntry, until: PendingProposal["until"], offer?: Offer) => PendingProposal
-  readonly offerToActor: Offer
+  /**
+   * Lets a command wait for room in the log. The kinds of entries that keep the system alive never wait, nor does a caller who
+   * was promised a position at once.
+   */
+  readonly offerByKind: Offer
+  readonly admission: Pick<Admission, "describeBlockedLog" | "offerAtOnce" | "queue">
+  readonly countRefusals: Refusals.CountRefusals
   /** Whether this node's leadership in that term has ended with a transfer. */
   readonly hasHandedOver: (term: number) => boolean
   readonly admin: AdminCalls.AdminCalls
@@ -46,6 +54,8 @@ export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead"> {
   readonly failOthers: (reason: RaftErrorReason) => void
 }
 
+type Admission = Effect.Success<ReturnType<typeof LogAdmission.make>>
+
 export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier) {
   const { config, mailbox, nowMillis, proposals, reads, supervisor } = node
 
@@ -56,25 +66,43 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       ? undefined
       : new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests }))
 
-  const offerToActor: Offer = (proposal) => enqueue({ _tag: "Propose", proposal })
+  const countRefusals = yield* Refusals.make(nowMillis, supervisor.runFork)
+  const refuse: Calls["refuse"] = (refused, reason, cause) => {
+    if (reason._tag === "Overloaded" && reason !== callerGaveUp) countRefusals(reason, refused.length, cause)
+    proposals.refuse(refused, reason)
+  }
+
+  const admission = yield* LogAdmission.make(node, applier, refuse, (proposal) =>
+    enqueue({ _tag: "Propose", proposal })
+  )
+  yield* supervisor.fork("admission", admission.run)
+  const offerByKind: Offer = (proposal) =>
+    proposal.until === "Applied" &&
+    (proposal.kind === "Command" || proposal.kind === "Session" || proposal.kind === "Schedule")
+      ? admission.offer(proposal)
+      : admission.offerAtOnce(proposal)
   let isStopping = false
 
-  const submit: Calls["submit"] = ({ decoded, kind, machine = 0, payload }, until, offer = offerToActor) => {
+  const submit: Calls["submit"] = (entry, until, offer = offerByKind) => {
+    const { decoded, isRenewal, kind, machine = 0, onWait, payload } = entry
     const proposal: PendingProposal = {
       kind,
       machine,
       payload,
       decoded,
+      isRenewal,
+      onWait,
       until,
       outcome: Deferred.makeUnsafe(),
-      index: undefined
+      index: undefined,
+      onAbandoned: undefined
     }
     const refusal =
       supervisor.stopped() ??
       (isStopping && node.state().role._tag === "Leader" ? new ShuttingDown() : undefined) ??
       checkBackpressure(node.state(), applier.appliedIndex()) ??
       offer(proposal)
-    if (refusal !== undefined) proposals.refuse([proposal], refusal)
+    if (refusal !== undefined) refuse([proposal], refusal)
     return proposal
   }
 
@@ -102,7 +130,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       timeoutMillis,
       nowMillis,
       extensionMillis: node.health.slownessSince,
-      calls: [proposals, reads, forwarder]
+      calls: [admission.queue, proposals, reads, forwarder]
     })
   )
 
@@ -110,7 +138,10 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const calls: Calls = {
     hasHandedOver: (term) => term === handedOverTerm,
     submit,
-    offerToActor,
+    offerByKind,
+    admission,
+    refuse,
+    countRefusals,
     propose: (entry, _, until = "Applied") => Effect.suspend(() => proposals.await(submit(entry, until))),
     confirmRead: ({ machine, mayUseLease }) =>
       Effect.suspend(() =>
@@ -119,7 +150,9 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     admin,
     forwarder,
     settle: (turn) => {
+      admission.onTaken()
       settle(node, calls, turn, applier.appliedIndex())
+      if (admission.queue.size > 0) admission.onTurn(turn)
       if (turn.before.role._tag !== "Leader" || turn.after.role._tag === "Leader") return
       if (turn.before.role.transfer !== undefined) handedOverTerm = turn.before.currentTerm
     },
@@ -128,6 +161,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     },
     failProposals: (reason) => {
       const unhandled = mailbox.close()
+      admission.queue.refuseAll(reason)
       proposals.failAll()
       for (const mail of unhandled)
         if (mail._tag === "Propose" && mail.proposal.index === undefined)
@@ -158,7 +192,7 @@ const checkBackpressure = (state: NodeState.NodeState, applied: LogIndex.LogInde
 /** Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the first answer. */
 const settle = (
   node: Node,
-  { admin, forwarder }: Pick<Calls, "admin" | "forwarder">,
+  { admin, forwarder, refuse }: Pick<Calls, "admin" | "forwarder" | "refuse">,
   turn: Turn,
   applied: LogIndex.LogIndex
 ): void => {
@@ -176,7 +210,7 @@ const settle = (
   for (const action of actions) {
     if (action._tag === "ProposalsAppended") proposals.answerSubmitted(proposed[block++]!, action.term)
     else if (action._tag === "ProposalsRefused")
-      proposals.refuse(proposed[block++]!, Reasons.refusal(action.reason, after))
+      refuse(proposed[block++]!, Reasons.refusal(action.reason, after))
     else if (action._tag === "ReadsConfirmed") reads.confirm(action.readIds, action.readIndex, applied)
     else if (action._tag === "ReadsRefused")
       reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))

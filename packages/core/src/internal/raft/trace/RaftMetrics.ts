@@ -91,7 +91,13 @@ export const proposals = Metric.counter("raft_proposals_total", {
   incremental: true
 })
 
-/** By `kind`: `proposals`, `reads` or `forwarded`, as in `Raft.Waiting`. */
+/** By `bound`, the limit that the `Overloaded` error names. */
+export const refusedCalls = Metric.counter("raft_refused_calls_total", {
+  description: "Calls that were refused because of overload, by the limit that was reached",
+  incremental: true
+})
+
+/** By `kind`: `queued` in front of the leader's log, `proposals` in that log, `reads`, or `forwarded` to the leader. */
 export const waitingCalls = Metric.gauge("raft_waiting_calls", { description: "Calls that wait, by kind" })
 
 export const oldestProposalSeconds = Metric.gauge("raft_oldest_proposal_seconds", {

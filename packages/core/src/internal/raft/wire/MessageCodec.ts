@@ -69,7 +69,8 @@ const rare = schemaCodec(
     Message.InstallSnapshotReply,
     Message.RequestCheck,
     Message.StateDigest,
-    Message.RequestMigration
+    Message.RequestMigration,
+    Message.ForwardAbandoned
   ])
 )
 

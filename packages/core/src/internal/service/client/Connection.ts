@@ -37,6 +37,9 @@ export interface Call {
   answer: Deferred.Deferred<Uint8Array, RaftErrorReason>
   /** It was sent and not answered yet. */
   isSent: boolean
+  /** The connection on which it was last sent, and its id there. */
+  connection?: Connection | undefined
+  requestId?: number
 }
 
 /** Why a connection takes no more calls, and where they should go instead, if that is known. */
@@ -124,6 +127,8 @@ export class Connection implements ConnectionHandler {
     const excess = checkRequestSize(request, wire.handshake)
     if (excess === undefined && wire.send(request)) {
       call.isSent = true
+      call.connection = this
+      call.requestId = id
       this.isBusy.openUnsafe()
       return true
     }
@@ -131,6 +136,13 @@ export class Connection implements ConnectionHandler {
     if (excess !== undefined) Deferred.doneUnsafe(call.answer, Effect.fail(excess))
     else this.retire({ problem: `the connection with ${this.endpoint} is closing`, state: "Down" })
     return excess !== undefined
+  }
+
+  /** Tells the node that the caller has given up. The call stays pending until the node has answered it. */
+  abandon(call: Call): void {
+    call.connection = undefined
+    if (this.pending.get(call.requestId!) === call)
+      this.wire?.send({ _tag: "Abandon", id: call.requestId! >>> 0 })
   }
 
   /** Takes no more calls. Returns `false` if it was retired before. */

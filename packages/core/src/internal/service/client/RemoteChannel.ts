@@ -6,7 +6,7 @@
  * and a command only while it certainly had no effect. Otherwise the call fails with `QueryStalled` or `OutcomeUnknown`, and
  * the caller decides.
  *
- * Interruption ends only the wait: a command that was already sent may still be applied.
+ * After an interruption the node drops a call that still waits. A command that was already sent may also be applied.
  */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"

@@ -130,8 +130,8 @@ export class Router {
   }
 
   /**
-   * Sends a request, and again while that is safe. A command carries the caller's span. Interruption ends only the wait: a
-   * command may still be applied. `deadline` can end the call before its timeout.
+   * Sends a request, and again while that is safe. A command carries the caller's span. After an interruption the node drops
+   * the request if it still waits; a command may also be applied. `deadline` can end the call before its timeout.
    */
   call(
     request: Call["request"],
@@ -147,6 +147,8 @@ export class Router {
         failFast,
         answer: Deferred.makeUnsafe(),
         isSent: false,
+        connection: undefined,
+        requestId: -1,
         sinceMillis: this.nowMillis(),
         id: -1,
         aborted: undefined
@@ -227,6 +229,7 @@ export class Router {
   private remove(call: RoutedCall): void {
     this.calls.take(call.id)
     this.leaveBacklog(call)
+    if (call.isSent) call.connection?.abandon(call)
   }
 
   private leaveBacklog(call: RoutedCall): void {

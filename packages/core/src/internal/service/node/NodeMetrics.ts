@@ -114,7 +114,7 @@ export const register = Effect.fnUntraced(function* (
     ...(["applied", "none", "unknown"] as const).map((outcome) =>
       counter(Metric.withAttributes(RaftMetrics.proposals, { outcome }), () => proposals.outcomes[outcome])
     ),
-    ...(["proposals", "reads", "forwarded"] as const).map((kind) =>
+    ...(["queued", "proposals", "reads", "forwarded"] as const).map((kind) =>
       gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => node.waiting()[kind])
     ),
     histogram(RaftMetrics.proposalSeconds, proposals.durations),

@@ -37,6 +37,8 @@ import type { AfterCatchUp } from "../../machines/live/FirstAnswers.ts"
 
 /** The number of calls that wait. */
 export interface Waiting {
+  /** Commands that wait in front of this leader's log. */
+  readonly queued: number
   /** Proposals in this leader's log that are not applied yet. */
   readonly proposals: number
   readonly reads: number
@@ -51,7 +53,7 @@ export interface RunningNode
     Pick<AdminCalls, "changeMembership" | "transferLeadership">,
     Pick<Applier, "appliedIndex" | "restoredIndex">,
     Pick<MachineApplier, "tookEffect">,
-    Pick<Calls, "hasHandedOver">,
+    Pick<Calls, "countRefusals" | "hasHandedOver">,
     Pick<MachineCalls, "check" | "proposeAll">,
     Pick<Host, "config" | "owner" | "replicas" | "wallMillis">,
     Pick<Handshakes, "clusterId" | "missingBootstrapMembers" | "refusals">,
@@ -70,12 +72,17 @@ export interface RunningNode
   readonly estimateStateBytes: () => number
   readonly quotaOf: (replica: Replica) => Quota | undefined
   readonly schedulerOf: (replica: Replica) => Scheduler
-  /** Calls `f` with a replica's state: after a quorum round or under a lease, or without `options` with whatever is applied. */
+  /**
+   * Calls `f` with a replica's state: after a quorum round or under a lease, or without `options` with whatever is applied.
+   * It is for callers, and fails with `Overloaded` if it has to wait for too long behind their other reads.
+   */
   readonly readState: <A>(
     replica: Replica,
     f: (applied: AppliedState) => A,
     options?: ReadOptions
   ) => Effect.Effect<A, RaftErrorReason>
+  /** Whether `readState` waits for so long that its callers may give up. */
+  readonly areReadsQueued: () => boolean
   readonly finishSlowQuery: FinishSlowQuery
   /** A replica's `subscribe`, with a warning for each slow step. */
   readonly subscribeTo: (replica: Replica) => Subscribe

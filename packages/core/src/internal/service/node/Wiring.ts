@@ -25,6 +25,7 @@ import * as MutableRef from "effect/MutableRef"
 import * as Scope from "effect/Scope"
 import { fromReason } from "../../../RaftError.ts"
 import type { StartError } from "../../../RaftNode.ts"
+import * as ReadQueue from "../../raft/calls/ReadQueue.ts"
 import * as Reads from "../../raft/calls/Reads.ts"
 import * as Host from "../../machines/host/Host.ts"
 import * as Machines from "../../machines/host/Machines.ts"
@@ -78,6 +79,20 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     node.config.heartbeatIntervalMillis / 2
   )
   const subscriberSlices = yield* TimeSlice.makeShared(node.nowMillis, TimeSlice.subscriberSliceMillis)
+  const readQueue = ReadQueue.make(slices, {
+    timeoutMillis: node.config.requestTimeoutMillis,
+    nowMillis: node.nowMillis,
+    countRefusals: raft.calls.countRefusals
+  })
+  const makeReadApplied =
+    (inSlice: ReadQueue.ReadQueue["run"]): RunningNode["readApplied"] =>
+    (read, check) =>
+      Effect.flatten(
+        inSlice(() => {
+          const reason = supervisor.stopped() ?? check?.()
+          return reason === undefined ? Effect.succeed(slowSteps.time("a read", read)) : Effect.fail(reason)
+        })
+      )
 
   const untilOutdated = Effect.raceFirst(
     supervisor.ended,
@@ -107,14 +122,16 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
       const { checkRemoved, machine, view } = replica
       const read = () => f(view())
       return readOptions === undefined
-        ? running.readApplied(read, checkRemoved)
+        ? forCallers.readApplied(read, checkRemoved)
         : Reads.read(
-            running,
+            forCallers,
             read,
             { mayUseLease: readOptions.mayUseLease, machine: machine.id },
             checkRemoved
           )
     },
+    areReadsQueued: readQueue.isLong,
+    countRefusals: raft.calls.countRefusals,
     finishSlowQuery: SlowQueries.make(node, snapshots.onDisk, (f, check) => running.readApplied(f, check)),
     awaitSubscriberTurn: subscriberSlices.awaitTurn,
     timeRead: (read) => slowSteps.time("a read", read),
@@ -149,17 +166,12 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     changeMembership: raft.calls.admin.changeMembership,
     transferLeadership: raft.calls.admin.transferLeadership,
     waiting: () => ({
+      queued: calls.queued(),
       proposals: node.proposals.size,
       reads: node.reads.size,
       forwarded: raft.calls.forwarder.size()
     }),
-    readApplied: (read, check) =>
-      Effect.flatten(
-        slices.run(() => {
-          const reason = supervisor.stopped() ?? check?.()
-          return reason === undefined ? Effect.succeed(slowSteps.time("a read", read)) : Effect.fail(reason)
-        })
-      ),
+    readApplied: makeReadApplied(slices.run),
     backup: Effect.suspend(() =>
       node.checked.isOpen()
         ? snapshots.backup
@@ -182,6 +194,8 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     ended: supervisor.ended,
     failure: supervisor.failure
   }
+  /** The reads of callers may be refused. The node's own reads, such as those of live queries and probes, only wait. */
+  const forCallers: Reads.ReadingNode = { ...running, readApplied: makeReadApplied(readQueue.run) }
   for (const { machine, view } of replicas.listed) {
     const applied = view()
     applied.monitor = Monitor.make(running, machine, Object.keys(withoutBuiltIns(machine.definition.queries)))
@@ -216,7 +230,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
       yield* fork("crons", Effect.andThen(checks.replayed, scheduler.runCrons(activeVersion)))
       yield* fork(
         "liveQueries",
-        replica.liveQueries().run((f) => running.readState(replica, f))
+        replica.liveQueries().run((f) => running.readApplied(f, replica.checkRemoved))
       )
     }
   })

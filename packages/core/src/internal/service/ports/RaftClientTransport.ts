@@ -110,7 +110,7 @@ export class RaftClientTransport extends Context.Service<
 export interface AcceptedConnection {
   /**
    * Accepts requests and returns immediately. Each request gets exactly one answer, unless the connection ends
-   * before or the request concerns a stream. The bytes may be views of a buffer, which must not be modified afterwards.
+   * before, or the request is an `Abandon` or concerns a stream. The bytes may be views of a buffer, which must not be modified afterwards.
    */
   readonly take: (requests: ReadonlyArray<ClientRequest>) => void
   /**
@@ -292,6 +292,15 @@ export interface AwaitLeaderRequest {
   readonly otherThan: NodeId
 }
 
+/**
+ * The caller of the request with this id has given up. If that request still waits, it fails with `Overloaded`. Otherwise it
+ * gets its usual answer. This message gets no answer of its own.
+ */
+export interface AbandonRequest {
+  readonly _tag: "Abandon"
+  readonly id: number
+}
+
 /** Open a stream of items. */
 export interface SubscribeRequest {
   readonly _tag: "Subscribe"
@@ -335,7 +344,12 @@ export type ProposalRequest = ProposeRequest | OpenSessionRequest | SessionReque
  * @category models
  * @since 0.1.0
  */
-export type ClientRequest = ProposalRequest | QueryRequest | AwaitLeaderRequest | StreamRequest
+export type ClientRequest =
+  | ProposalRequest
+  | QueryRequest
+  | AwaitLeaderRequest
+  | AbandonRequest
+  | StreamRequest
 
 /**
  * Whether a request appends to the log.
@@ -362,7 +376,7 @@ export const neededRoles = {
   Session: "writer",
   Query: "reader",
   AwaitLeader: "reader"
-} as const satisfies Record<Exclude<ClientRequest, StreamRequest>["_tag"], CertificateRole>
+} as const satisfies Record<Exclude<ClientRequest, AbandonRequest | StreamRequest>["_tag"], CertificateRole>
 
 /** The reply to a command, the answer to a query, a `SessionAnswer`, or the leader's address. */
 export interface DoneAnswer {

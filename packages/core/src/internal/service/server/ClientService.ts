@@ -6,9 +6,11 @@
  * began (thesis, section 6.4).
  *
  * Requests are not forwarded: a node that is not the leader redirects the client. While there is no leader, they wait
- * for a short time (see AwaitLeader). The commands of a client that disconnects remain in the log.
+ * for a short time (see AwaitLeader). When a client abandons a request or disconnects, what still waits is dropped, and
+ * commands that are in the log remain there.
  */
 import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
@@ -40,6 +42,7 @@ import {
   type RaftErrorReason,
   ShuttingDown
 } from "../../../RaftError.ts"
+import { callerGaveUp } from "../../raft/calls/ProposalQueue.ts"
 import type { Applied, Outcome, Proposal } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
@@ -177,6 +180,8 @@ class ServedConnection implements AcceptedConnection {
   /** The size of the pending queries. */
   private queryBytes = 0
   private readonly streams: ConnectionStreams
+  /** The requests that have had to wait, with the functions that drop them. */
+  private readonly waiting = new Map<number, () => void>()
   private inFlight = 0
   private hasEnded = false
   /** When the first malformed request of the current batch was refused. */
@@ -204,6 +209,7 @@ class ServedConnection implements AcceptedConnection {
     const { role } = this.client
     const queries: Record<QueryConsistency, Array<QueryRequest>> = { stale: [], linearizable: [] }
     const commands: Array<CheckedRequest> = []
+    const abandoned: Array<number> = []
     this.firstMalformedMillis = undefined
     this.batchRefusal = undefined
     for (const request of requests) {
@@ -215,9 +221,14 @@ class ServedConnection implements AcceptedConnection {
         this.streams.take(signed, pending === this.replica ? refusal() : this.batchRefusal)
         continue
       }
+      if (request._tag === "Abandon") {
+        // The request may be in this batch.
+        abandoned.push(request.id)
+        continue
+      }
       this.inFlight += 1
       if (this.inFlight > maxClientRequests) {
-        this.failed(request.id, new Overloaded({ bound: "maxClientRequests", limit: maxClientRequests }))
+        this.refuse(request.id, new Overloaded({ bound: "maxClientRequests", limit: maxClientRequests }))
       } else if (role !== undefined && !CertificateRole.includes(role, neededRoles[request._tag])) {
         this.failed(request.id, new Forbidden({ role, needed: neededRoles[request._tag] }))
       } else if (request._tag === "AwaitLeader") {
@@ -231,6 +242,7 @@ class ServedConnection implements AcceptedConnection {
     this.proposeAll(commands)
     this.query(queries.stale)
     this.query(queries.linearizable)
+    for (const id of abandoned) this.waiting.get(id)?.()
   }
 
   end(): void {
@@ -250,7 +262,8 @@ class ServedConnection implements AcceptedConnection {
     const { node } = this
     const { failFast, id, traceParent } = request
     const signed = this.sender === undefined ? request : ClientGuard.withCaller(request, this.sender)
-    const proposal = this.batchRefusal ?? toProposal(signed, node, this.replica, this.sender)
+    const onWait = (abandon: () => void) => void this.waiting.set(id, abandon)
+    const proposal = this.batchRefusal ?? toProposal(signed, node, this.replica, this.sender, onWait)
     if ("_tag" in proposal)
       return proposal._tag === "VersionNotActive"
         ? this.admitAfterSwitch(request, proposal)
@@ -367,8 +380,13 @@ class ServedConnection implements AcceptedConnection {
     const { config } = node
     const bytes = requests.reduce((sum, { query }) => sum + query.byteLength, 0)
     const failAll = (reason: RaftErrorReason) => requests.forEach(({ id }) => this.failed(id, reason))
-    if (this.queryBytes + bytes > reservedQueryBytes && this.shared.queryBytes >= config.maxUncommittedBytes)
-      return failAll(new Overloaded({ bound: "maxUncommittedBytes", limit: config.maxUncommittedBytes }))
+    if (
+      this.queryBytes + bytes > reservedQueryBytes &&
+      this.shared.queryBytes >= config.maxUncommittedBytes
+    ) {
+      const reason = new Overloaded({ bound: "maxUncommittedBytes", limit: config.maxUncommittedBytes })
+      return requests.forEach(({ id }) => this.refuse(id, reason))
+    }
     const count = (more: number): void => {
       this.queryBytes += more
       this.shared.queryBytes += more
@@ -391,6 +409,19 @@ class ServedConnection implements AcceptedConnection {
 
   /** Answers for one time slice at a time. An answer may be large, so it is computed when the client has read earlier ones. */
   private answer(requests: ReadonlyArray<QueryRequest>): Effect.Effect<void> {
+    if (!this.node.areReadsQueued()) return this.answerTogether(requests)
+    // The wait will be long, so each query gets a place of its own in the queue, and can leave it.
+    return Effect.forEach(
+      requests,
+      (request) => this.untilAbandoned(request.id, this.answerTogether([request])),
+      {
+        concurrency: "unbounded",
+        discard: true
+      }
+    )
+  }
+
+  private answerTogether(requests: ReadonlyArray<QueryRequest>): Effect.Effect<void> {
     const { node } = this
     /** Returns the queries that are left. */
     const answerSlice = (view: AppliedState): ReadonlyArray<QueryRequest> => {
@@ -409,7 +440,8 @@ class ServedConnection implements AcceptedConnection {
       return requests.slice(answered)
     }
     return Effect.matchEffect(this.node.readState(this.replica, answerSlice), {
-      onSuccess: (left) => (left.length === 0 ? Effect.void : this.writable.whenOpen(this.answer(left))),
+      onSuccess: (left) =>
+        left.length === 0 ? Effect.void : this.writable.whenOpen(Effect.suspend(() => this.answer(left))),
       onFailure: (reason) => Effect.sync(() => requests.forEach(({ id }) => this.failed(id, reason)))
     })
   }
@@ -424,17 +456,27 @@ class ServedConnection implements AcceptedConnection {
       if (!(cause instanceof SlowQuery)) return this.failed(id, invalidQuery(cause).reason)
       const ask = (snapshot: AppliedState) =>
         evaluate(node, replica.machine, snapshot, query, identity, caller)
-      return this.fork(
-        Effect.match(node.finishSlowQuery(cause, ask), {
-          onSuccess: (bytes) => {
-            const capacity = this.client.room?.()
-            return typeof capacity === "object" ? this.failed(id, capacity) : this.done(id, bytes)
-          },
-          onFailure: (reason) => this.failed(id, reason)
-        })
-      )
+      const finished = Effect.match(node.finishSlowQuery(cause, ask), {
+        onSuccess: (bytes) => {
+          const capacity = this.client.room?.()
+          return typeof capacity === "object" ? this.failed(id, capacity) : this.done(id, bytes)
+        },
+        onFailure: (reason) => this.failed(id, reason)
+      })
+      return this.fork(this.untilAbandoned(id, finished))
     }
     return this.done(id, answer)
+  }
+
+  /** Interrupts the effect that answers a query when the client abandons the query. */
+  private untilAbandoned(id: number, answer: Effect.Effect<void>): Effect.Effect<void> {
+    const abandoned = Deferred.makeUnsafe<void>()
+    const abandon = () => void Deferred.doneUnsafe(abandoned, Effect.void)
+    this.waiting.set(id, abandon)
+    return Effect.map(Effect.raceFirst(answer, Deferred.await(abandoned)), () => {
+      // Otherwise the query has its answer, or another fiber has taken it over.
+      if (this.waiting.get(id) === abandon && Deferred.isDoneUnsafe(abandoned)) this.failed(id, callerGaveUp)
+    })
   }
 
   resume(): void {
@@ -467,6 +509,7 @@ class ServedConnection implements AcceptedConnection {
     const excess = checkSize(bytes, this.client, isApplied)
     if (excess !== undefined) return this.failed(id, excess)
     this.inFlight -= 1
+    this.waiting.delete(id)
     if (!this.hasEnded) this.client.answer({ _tag: "Done", id, bytes })
   }
 
@@ -480,8 +523,14 @@ class ServedConnection implements AcceptedConnection {
       this.batchRefusal ??= new Overloaded({ bound: "maxMalformedMillis", limit: maxMalformedMillis })
   }
 
+  private refuse(id: number, reason: Overloaded): void {
+    this.node.countRefusals(reason)
+    this.failed(id, reason)
+  }
+
   private failed(id: number, reason: RaftErrorReason): void {
     this.inFlight -= 1
+    this.waiting.delete(id)
     this.onFailure(reason)
     if (this.hasEnded) return
     const leaderAt = reason._tag === "NotLeader" ? (knownLeader(this.node)?.at ?? null) : null
@@ -541,7 +590,8 @@ const toProposal = (
   request: ProposalRequest,
   { check, config }: RunningNode,
   { machine: { id: machine } }: Replica,
-  sender: Caller | undefined
+  sender: Caller | undefined,
+  onWait: Proposal["onWait"]
 ): Proposal | RaftErrorReason => {
   switch (request._tag) {
     case "OpenSession": {
@@ -549,17 +599,18 @@ const toProposal = (
       return {
         kind: "Session",
         machine,
-        payload: sender === undefined ? open : Envelope.addOwner(open, sender)
+        payload: sender === undefined ? open : Envelope.addOwner(open, sender),
+        onWait
       }
     }
     case "Propose":
-      return check({ kind: "Command", machine, payload: request.command })
+      return check({ kind: "Command", machine, payload: request.command, onWait })
     case "Session":
       // With a sender, `addOwner` has made such a record invalid.
       if (sender === undefined && Envelope.hasOwner(request.record))
         return new InvalidCommand({ detail: "a client cannot name the owner of a session" })
       return Envelope.readSessionTag(request.record) === "Open"
         ? new InvalidCommand({ detail: "a client cannot open a session with its own limits" })
-        : check({ kind: "Session", machine, payload: request.record })
+        : check({ kind: "Session", machine, payload: request.record, onWait })
   }
 }

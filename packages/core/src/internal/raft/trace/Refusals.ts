@@ -1,0 +1,35 @@
+/** Counts the calls that were refused with `Overloaded`, and warns about them at a bounded rate. */
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import type { Overloaded } from "../../../RaftError.ts"
+import * as LogThrottle from "../model/LogThrottle.ts"
+import * as RaftMetrics from "./RaftMetrics.ts"
+
+/** `cause` says why the limit was reached, and what to do, if the name of the limit does not. */
+export type CountRefusals = (reason: Overloaded, count?: number, cause?: () => string) => void
+
+const warningIntervalMillis = 10_000
+
+/** A refusal must be cheap, so it starts no fiber unless a warning is due. */
+export const make = Effect.fnUntraced(function* (
+  nowMillis: () => number,
+  runFork: (effect: Effect.Effect<void>) => unknown
+): Effect.fn.Return<CountRefusals> {
+  const context = yield* Effect.context()
+  const throttle = LogThrottle.make(warningIntervalMillis)
+  const byBound = new Map<string, { readonly metric: Metric.Counter<number>; unreported: number }>()
+  return ({ bound, limit }, count = 1, cause) => {
+    const refused = byBound.get(bound) ?? {
+      metric: Metric.withAttributes(RaftMetrics.refusedCalls, { bound }),
+      unreported: 0
+    }
+    byBound.set(bound, refused)
+    refused.metric.updateUnsafe(count, context)
+    refused.unreported += count
+    if (throttle(bound, nowMillis()) === undefined) return
+    const calls = refused.unreported === 1 ? "1 call was" : `${refused.unreported} calls were`
+    const why = cause === undefined ? "" : `. ${cause()}`
+    refused.unreported = 0
+    runFork(Effect.logWarning(`Overloaded: ${calls} refused at the limit ${bound} (${limit})${why}`))
+  }
+})

@@ -1,0 +1,233 @@
+/** Overload of whole nodes. A command takes 10 ms, so the cluster can serve almost 100 a second. */
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Metric from "effect/Metric"
+import type * as Scope from "effect/Scope"
+import { describe, expect, it } from "vitest"
+import * as Session from "../../../src/internal/machines/sessions/Session.ts"
+import { arrive, type Call, Mill, run, takeTurns, tally, timed, type World } from "../../support/Rush.ts"
+
+type Door = (world: World) => Effect.Effect<Mill["Service"], unknown, Scope.Scope>
+
+const withSession = {
+  "the leader": ({ cluster, leader }) => cluster.connect(leader),
+  "a follower": ({ cluster, follower }) => cluster.connect(follower),
+  "a remote client": ({ remote }) =>
+    Effect.flatMap(remote.client(), ({ channel }) =>
+      Effect.map(Session.make(channel), Mill.internals.makeMethods)
+    )
+} satisfies Record<string, Door>
+
+const withoutSession = {
+  "the leader, without a session": ({ cluster, leader }) => Effect.succeed(cluster.methods(leader)),
+  "a follower, without a session": ({ cluster, follower }) => Effect.succeed(cluster.methods(follower)),
+  "a remote client, without a session": ({ remote }) => remote.client()
+} satisfies Record<string, Door>
+
+const doors = Object.entries<Door>({ ...withSession, ...withoutSession })
+
+const work =
+  (mill: Mill["Service"], millis = 10, replyBytes = 0): Call =>
+  (id) =>
+    mill.Work({ id, millis, replyBytes })
+
+/** Eight seconds at three times the capacity, and then a trickle. */
+const rush = Effect.fnUntraced(function* (world: World, call: Call, patienceMillis = 2000) {
+  const term = world.cluster.state(world.leader).currentTerm
+  const during = yield* arrive(call, { perSecond: 300, seconds: 8, patienceMillis })
+  const recovery = yield* arrive(call, { perSecond: 10, seconds: 3, patienceMillis })
+  const after = yield* arrive(call, { perSecond: 10, seconds: 1, patienceMillis })
+  const results = [...(yield* during.results), ...(yield* recovery.results)]
+  expect(results.filter(({ hadNoEffect, id }) => hadNoEffect && world.applied.has(id))).toEqual([])
+  expect(world.cluster.state(world.leader).currentTerm).toBe(term)
+  const answered = results.filter(({ end }) => end === "Answered").length
+  const wasted = results.filter(({ end, id }) => end !== "Answered" && world.applied.has(id)).length
+  const slowestAfterMillis = Math.max(...(yield* after.results).map(({ tookMillis }) => tookMillis))
+  return { answered, wasted, slowestAfterMillis, after: tally(yield* after.results) }
+})
+
+describe("a rush of callers who give up after 2 s", () => {
+  const expectGoodput = (seen: Effect.Success<ReturnType<typeof rush>>) => {
+    expect(seen.answered).toBeGreaterThan(0.8 * 800)
+    expect(seen.wasted).toBeLessThan(0.2 * 800)
+    expect(seen.after).toEqual({ Answered: 10 })
+    expect(seen.slowestAfterMillis).toBeLessThan(100)
+  }
+
+  it.each(doors)("through %s is served at the capacity, and is forgotten when it ends", (_, open) => {
+    expectGoodput(run((world) => Effect.flatMap(open(world), (mill) => rush(world, work(mill)))))
+  })
+
+  it("is served at the capacity when large replies make the commands wait in their session", () => {
+    expectGoodput(
+      run((world) =>
+        Effect.flatMap(world.cluster.connect(world.leader), (mill) => rush(world, work(mill, 10, 2048)))
+      )
+    )
+  })
+
+  it("is served at the capacity after a time of cheap commands", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = yield* world.cluster.connect(world.leader)
+      yield* takeTurns(work(mill, 0), 200, 10)
+      return yield* rush(world, work(mill))
+    })
+    expectGoodput(run(scenario))
+  })
+
+  it.each([doors[0]!, doors[2]!])("of queries through %s is served at the capacity", (_, open) => {
+    const count =
+      (mill: Mill["Service"]): Call =>
+      (id) =>
+        mill.Count({ id, millis: 10, replyBytes: 0 })
+    expectGoodput(run((world) => Effect.flatMap(open(world), (mill) => rush(world, count(mill)))))
+  })
+
+  it("is counted, and causes a warning that names the cause at a bounded rate", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const { results } = yield* arrive(work(world.cluster.methods(world.leader)), {
+        perSecond: 300,
+        seconds: 8,
+        patienceMillis: 2000
+      })
+      const refused = tally(yield* results).Overloaded
+      const counted = (yield* Metric.snapshot).filter(({ id }) => id === "raft_refused_calls_total")
+      expect(counted).toMatchObject([
+        { attributes: { bound: "commandWaitMillis", node: world.leader }, state: { count: refused } }
+      ])
+      expect(world.warnings.filter((text) => text.startsWith("Overloaded"))).toEqual([
+        expect.stringMatching(
+          /calls were refused at the limit commandWaitMillis.* A handler takes about [\d.]+ ms/
+        )
+      ])
+    })
+    run(scenario)
+  })
+})
+
+it("a session does not retry the refusals of a rush whose callers never give up", () => {
+  const scenario = Effect.fnUntraced(function* (world: World) {
+    const call = work(yield* world.cluster.connect(world.leader))
+    const results = yield* (yield* arrive(call, { perSecond: 300, seconds: 12 })).results
+    const { Answered = 0, Overloaded = 0, ...others } = tally(results)
+    expect(others).toEqual({})
+    expect(Answered).toBeGreaterThan(1100)
+    expect(Overloaded).toBeGreaterThan(1200)
+    expect(Math.max(...results.map(({ tookMillis }) => tookMillis))).toBeLessThan(15_000)
+  })
+  run(scenario)
+})
+
+describe("patient callers are not refused", () => {
+  const patiently = (open: Door, call: (mill: Mill["Service"]) => Call, callers: number, rounds: number) =>
+    tally(run((world) => Effect.flatMap(open(world), (mill) => takeTurns(call(mill), callers, rounds))))
+
+  it.each(doors)("256 through %s", (_, open) => {
+    expect(patiently(open, work, 256, 4)).toEqual({ Answered: 1024 })
+  })
+
+  it.each(Object.entries<Door>(withSession))("256 through %s, with replies of 1 KiB", (_, open) => {
+    expect(patiently(open, (mill) => work(mill, 10, 1024), 256, 4)).toEqual({ Answered: 1024 })
+  })
+
+  it.each(Object.entries<Door>(withSession))(
+    "600 through %s, who wait beyond the request timeout",
+    (_, open) => {
+      expect(patiently(open, work, 600, 3)).toEqual({ Answered: 1800 })
+    }
+  )
+
+  it("10,000 cheap commands at once", () => {
+    expect(patiently(withSession["the leader"], (mill) => work(mill, 0.1), 10_000, 1)).toEqual({
+      Answered: 10_000
+    })
+  })
+
+  it("256 beside others who give up long before their turn", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
+      const call = work(cluster.methods(leader))
+      const patient = yield* Effect.forkChild(takeTurns(call, 256, 3))
+      yield* Effect.sleep(1000)
+      yield* arrive(call, { perSecond: 200, seconds: 5, patienceMillis: 200 })
+      return tally(yield* Fiber.join(patient))
+    })
+    expect(run(scenario)).toEqual({ Answered: 768 })
+  })
+})
+
+it.each(doors)("a waiting command whose caller at %s gives up is never applied", (_, open) => {
+  const scenario = Effect.fnUntraced(function* (world: World) {
+    const call = work(yield* open(world))
+    yield* takeTurns(call, 1, 5)
+    const ahead = yield* Effect.forkChild(takeTurns(call, 100, 1))
+    yield* Effect.sleep(10)
+    const { end, id } = yield* timed(call, 200)
+    expect(end).toBe("GaveUp")
+    expect(tally(yield* Fiber.join(ahead))).toEqual({ Answered: 100 })
+    yield* takeTurns(call, 1, 1)
+    expect(world.applied.has(id)).toBe(false)
+    expect(world.cluster.local(world.leader).running.waiting()).toMatchObject({ queued: 0, proposals: 0 })
+  })
+  run(scenario)
+})
+
+describe("what keeps the system alive", () => {
+  /** A queue of two seconds. */
+  const fillQueue = Effect.fnUntraced(function* ({ cluster, leader }: World) {
+    const call = work(cluster.methods(leader))
+    yield* takeTurns(call, 1, 5)
+    const callers = yield* Effect.forkScoped(takeTurns(call, 200, 3))
+    yield* Effect.sleep(100)
+    return callers
+  })
+
+  it("a renewal, a session's keep-alive and a change of members pass the waiting commands", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const { cluster, follower, leader } = world
+      const session = yield* Session.open(cluster.hosted(follower).channel)
+      yield* fillQueue(world)
+      const keepAlive = { _tag: "KeepAlive", session: session.id, acknowledgedBelow: 1 } as const
+      const calls: ReadonlyArray<Call> = [
+        (id) => cluster.methods(follower).Renew({ id, millis: 0, replyBytes: 0 }),
+        () => Session.send(cluster.hosted(follower).channel, keepAlive),
+        () =>
+          cluster.node(leader).changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
+      ]
+      for (const call of calls) {
+        const { end, tookMillis } = yield* timed(call)
+        expect([end, tookMillis < 1000]).toEqual(["Answered", true])
+      }
+    })
+    run(scenario)
+  })
+
+  it("a flood of renewals leaves a share to other commands", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = world.cluster.methods(world.leader)
+      yield* Effect.forkScoped(takeTurns((id) => mill.Renew({ id, millis: 1, replyBytes: 0 }), 400, 20))
+      return tally(yield* Effect.delay(takeTurns(work(mill, 1), 10, 10), 1000))
+    })
+    expect(run(scenario)).toEqual({ Answered: 100 })
+  })
+
+  it("timers are delayed by a rush, but all run", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = world.cluster.methods(world.leader)
+      yield* mill.Schedule({ id: -100, count: 50, millis: 10, replyBytes: 0 })
+      yield* rush(world, work(mill), 500)
+      return Array.from(world.applied).filter((id) => id < 0).length
+    })
+    expect(run(scenario)).toBe(50)
+  })
+
+  it("the commands that wait at a leader which hands over are served by the next one", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const callers = yield* fillQueue(world)
+      yield* world.cluster.node(world.leader).transferLeadership({ to: world.follower })
+      const results = yield* Fiber.join(callers)
+      expect(results.filter(({ hadNoEffect }) => hadNoEffect)).toEqual([])
+      expect(tally(results).Answered).toBeGreaterThan(580)
+    })
+    run(scenario)
+  })
+})
