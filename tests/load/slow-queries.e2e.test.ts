@@ -176,27 +176,23 @@ it.live("a WAL that has grown behind a query is reset before the next one, altho
   })
 )
 
-it.live(
-  "while the child is busy, a medium query does not wait, the queue is bounded, and allow runs again",
-  () =>
-    Effect.gen(function* () {
-      const { ledger } = yield* withFiles()
-      const running = yield* Effect.forkChild(ledger.Read({ texts: [runaway] }))
-      const child = yield* awaitChild()
-      const ofAnn = yield* Effect.forkChild(
-        Effect.provideService(ledger.Report(), Caller.Current, { kind: "web", id: "ann" })
-      )
-      expect(yield* ledger.Read({ texts: [`${scan} WHERE id <= 9000`] })).toContain("900000")
-      const refused = yield* Effect.raceAll(Array.from({ length: 70 }, () => messageOf(ledger.Report())))
-      expect(refused).toContain("maxSlowQueries")
-      yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
-      yield* Fiber.interrupt(running)
-      expect((yield* Effect.flip(Fiber.join(ofAnn))).reason._tag).toBe("AccessDenied")
-      yield* FileCluster.waitUntil(
-        Effect.sync(() => Children.isRunning(child)),
-        (isRunning) => !isRunning
-      )
-    })
+it.live("while the child is busy, a medium query does not wait, and allow runs again", () =>
+  Effect.gen(function* () {
+    const { ledger } = yield* withFiles()
+    const running = yield* Effect.forkChild(ledger.Read({ texts: [runaway] }))
+    const child = yield* awaitChild()
+    const ofAnn = yield* Effect.forkChild(
+      Effect.provideService(ledger.Report(), Caller.Current, { kind: "web", id: "ann" })
+    )
+    expect(yield* ledger.Read({ texts: [`${scan} WHERE id <= 9000`] })).toContain("900000")
+    yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
+    yield* Fiber.interrupt(running)
+    expect((yield* Effect.flip(Fiber.join(ofAnn))).reason._tag).toBe("AccessDenied")
+    yield* FileCluster.waitUntil(
+      Effect.sync(() => Children.isRunning(child)),
+      (isRunning) => !isRunning
+    )
+  })
 )
 
 it.live("a child that was killed is replaced, and without one a query runs under maxQueryRows", () =>
@@ -259,11 +255,12 @@ it.live("even without maxQueryRows, endless queries that find the child busy lea
     const calls = [1, 2, 3].map((digit) => messageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
     const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
     expect(first).toContain("has exceeded queryTimeout")
-    for (const message of waiting) expect(message).toContain("Overloaded: queryTimeout")
+    // Their waits end at about the time when the child is free again.
+    for (const message of waiting) expect(message).toMatch(/slowQueryWaitMillis|has exceeded queryTimeout/)
   })
 )
 
-it.live("a burst of cheap searches is answered, although it exceeds the queue", () =>
+it.live("a burst of cheap searches is answered", () =>
   Effect.gen(function* () {
     const { ledger } = yield* withFiles()
     const search = ledger.Read({ texts: ["SELECT text FROM search('hello')"] })

@@ -382,8 +382,8 @@ const backoffMillis = 200
 /** The timeout of one request. Nodes answer sooner. */
 const operationTimeoutMillis = 30_000
 
-/** Longer than any `queryTimeout`. */
-const longestQuery = "61 minutes"
+/** A slow query may wait for its `queryTimeout` of at most an hour, and then run for as long. */
+const longestQuery = "121 minutes"
 
 const remainingUntil = (deadlineMillis: number) =>
   Effect.map(Monotonic.currentMillis, (nowMillis) => Math.max(1, Math.round(deadlineMillis - nowMillis)))

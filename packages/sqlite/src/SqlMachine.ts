@@ -160,8 +160,8 @@ export const Service =
        */
       readonly maxQueryRows?: number
       /**
-       * How long a query with slow statements may take, with its wait for the child process, before it fails with
-       * `QueryTooExpensive`. Default: 10 seconds; at most an hour.
+       * How long a query with slow statements may run before it fails with `QueryTooExpensive`. Before that, it may wait as
+       * long for the child process, or fails with `Overloaded`. Default: 10 seconds; at most an hour.
        */
       readonly queryTimeout?: Duration.Input
       /**

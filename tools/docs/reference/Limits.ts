@@ -100,9 +100,14 @@ export const limits = (): string =>
         limit("sqlite/sql/QueryRuns", "maxSlowStatements"),
         "run on the event loop"
       ],
-      ["slow queries per node", limit("sqlite/files/SlowQueries", "maxSlowQueries"), "`Overloaded`"],
+      ["waiting slow queries per node", limit("sqlite/files/ChildQueue", "maxSlowQueries"), "`Overloaded`"],
       [
-        "milliseconds of a slow query (`queryTimeout`), by default",
+        "milliseconds that a slow query waits (`slowQueryWaitMillis`), by default",
+        limit("sqlite/sql/Machine", "defaultQueryTimeoutMillis"),
+        "`Overloaded`"
+      ],
+      [
+        "milliseconds that a slow query runs (`queryTimeout`), by default",
         limit("sqlite/sql/Machine", "defaultQueryTimeoutMillis"),
         "`QueryTooExpensive`"
       ],

@@ -55,6 +55,7 @@ const start = Effect.gen(function* () {
   const onSlowQuery = yield* SlowQueries.make(database, () => ({ path: "unused", readers }))
   const prepared = database.statements.get("SELECT max(v) FROM t", handler)
   let queries = 0
+  const refusals: Array<string> = []
   /** Each query has different values. By default it finds that it cannot use the child, and runs on the event loop after all. */
   const ask = (trialMillis: number, overrides: Partial<QueryHost<string>> = {}) => {
     const slow = { key: `${++queries}`, prepared, values: [], isFirstOnly: false }
@@ -69,10 +70,18 @@ const start = Effect.gen(function* () {
       inTimeSlice: Effect.sync,
       commit: Effect.succeed(false),
       commitAgain: Effect.void,
+      countRefusals: ({ bound }, _, cause) => void refusals.push(`${bound}: ${cause?.()}`),
       ...overrides
     })
   }
-  return { advance, ask }
+  const tooExpensive = Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
+  /** Starts a query whose trial fails, and which never ends in its turn. */
+  const holdTurn = Effect.gen(function* () {
+    const hasTurn = yield* Latch.make()
+    const commit = Effect.andThen(hasTurn.open, Effect.never)
+    return { hasTurn, fiber: yield* forkNow(Effect.flip(ask(0, { ask: () => tooExpensive, commit }))) }
+  })
+  return { advance, ask, holdTurn, refusals }
 })
 
 describe("on virtual time", () => {
@@ -101,28 +110,42 @@ describe("on virtual time", () => {
     })
   )
 
-  it.effect.each([
-    { waitMillis: 4000, error: "QueryTooExpensive" },
-    { waitMillis: 6000, error: "Overloaded" }
-  ])(
-    "a query that has waited $waitMillis ms of its 10 s for its turn fails with $error",
-    ({ error, waitMillis }) =>
+  it.effect("a query that has waited for most of queryTimeout may still run for all of it", () =>
+    Effect.gen(function* () {
+      const { holdTurn } = yield* start
+      const first = yield* holdTurn
+      yield* first.hasTurn.await
+      const second = yield* holdTurn
+      yield* TestClock.adjust(9000)
+      yield* Fiber.interrupt(first.fiber)
+      yield* second.hasTurn.await
+      yield* TestClock.adjust(handler.timeoutMillis - 1)
+      expect(second.fiber.pollUnsafe()).toBeUndefined()
+      yield* TestClock.adjust(1)
+      expect(yield* Fiber.join(second.fiber)).toMatchObject({
+        _tag: "QueryTooExpensive",
+        bound: "queryTimeout"
+      })
+    })
+  )
+
+  it.effect(
+    "a query that still waits for its trial after queryTimeout is refused, and the node learns why",
+    () =>
       Effect.gen(function* () {
-        const { ask } = yield* start
-        const tooExpensive = Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
-        const holdTurn = Effect.gen(function* () {
-          const hasTurn = yield* Latch.make()
-          const commit = Effect.andThen(hasTurn.open, Effect.never)
-          return { hasTurn, fiber: yield* forkNow(Effect.flip(ask(0, { ask: () => tooExpensive, commit }))) }
-        })
+        const { ask, holdTurn, refusals } = yield* start
         const first = yield* holdTurn
         yield* first.hasTurn.await
         const second = yield* holdTurn
-        yield* TestClock.adjust(waitMillis)
+        const third = yield* forkNow(Effect.flip(ask(0, { inTimeSlice: () => Effect.never })))
+        yield* TestClock.adjust(1000)
         yield* Fiber.interrupt(first.fiber)
         yield* second.hasTurn.await
-        yield* TestClock.adjust(handler.timeoutMillis - waitMillis)
-        expect(yield* Fiber.join(second.fiber)).toMatchObject({ _tag: error, bound: "queryTimeout" })
+        yield* TestClock.adjust(handler.timeoutMillis - 1000)
+        expect(third.pollUnsafe()).toMatchObject({
+          value: { _tag: "Overloaded", bound: "slowQueryWaitMillis" }
+        })
+        expect(refusals).toEqual([expect.stringMatching(/^slowQueryWaitMillis: .*has last begun Report/)])
       })
   )
 })

@@ -6,7 +6,7 @@
  * state, which is no older than that of the first run, while commands go on in the main connection.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import { messageOf, Overloaded, type RaftErrorReason } from "@effect-raft/core/RaftError"
+import { messageOf } from "@effect-raft/core/RaftError"
 import { type QueryHost, SlowQuery } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Data from "effect/Data"
@@ -25,11 +25,9 @@ import { QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import type { Handler, Prepared } from "../sql/Statements.ts"
 import { stopwatch } from "../sql/Stopwatch.ts"
+import * as ChildQueue from "./ChildQueue.ts"
 import { isDamage } from "./FileErrors.ts"
 import type { Readers } from "./Generation.ts"
-
-/** The queries that may have or wait for the child. */
-const maxSlowQueries = 64
 
 /** The child ends after this time without a query. */
 const childIdleMillis = 30_000
@@ -57,8 +55,6 @@ class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> 
 
 /** A query, and the last slow statement that it has come to. */
 interface Call {
-  /** When it got the child, by `Clock`. */
-  turnMillis?: number
   readonly method: string
   prepared: Prepared
 }
@@ -77,10 +73,10 @@ export const make = Effect.fnUntraced(function* (
   const clock = yield* Clock.Clock
   const nowMillis = () => Monotonic.millisOf(clock)
   const shared = yield* RcRef.make({ acquire: Child.start("Low"), idleTimeToLive: childIdleMillis })
-  const turn = yield* Semaphore.make(1)
+  const queue = yield* ChildQueue.make
   const trying = yield* Semaphore.make(1)
   let restUntilMillis = -Infinity
-  let queued = 0
+  let latestMethod = "no query"
   let failedStart: { readonly error: NoChild; readonly untilMillis: number } | undefined
   /** The hashes of slow statements, with their values, for which an attempt on the event loop would be in vain. */
   const tooExpensive = new Set<number>()
@@ -97,16 +93,20 @@ export const make = Effect.fnUntraced(function* (
   const askOnEventLoop = <A>(host: QueryHost<A>, because: string) =>
     Effect.flatten(host.inTimeSlice(() => askOn(host, main, new QueryRuns(false, because))))
 
-  const isWorthTrying = (hashes: Hashes) =>
-    (queued > 0 || current().readers.isWalLarge()) &&
+  const isWorthTrying = (ticket: ChildQueue.Ticket, hashes: Hashes) =>
+    (!ticket.hasTurn() || current().readers.isWalLarge()) &&
     !tooExpensive.has(hashes.withValues) &&
     nowMillis() >= (suspendedUntilMillis.get(hashes.text) ?? -Infinity)
 
   /** What the event loop can answer does not wait behind a report. `undefined` if the query needs the child. */
-  const tryOnEventLoop = Effect.fnUntraced(function* <A>(host: QueryHost<A>, hashes: Hashes) {
+  const tryOnEventLoop = Effect.fnUntraced(function* <A>(
+    host: QueryHost<A>,
+    ticket: ChildQueue.Ticket,
+    hashes: Hashes
+  ) {
     const restMillis = restUntilMillis - nowMillis()
-    if (restMillis > 0 && isWorthTrying(hashes)) yield* Effect.sleep(restMillis)
-    if (!isWorthTrying(hashes)) return undefined
+    if (restMillis > 0 && isWorthTrying(ticket, hashes)) yield* Effect.sleep(restMillis)
+    if (!isWorthTrying(ticket, hashes)) return undefined
     return yield* host.inTimeSlice(() => {
       const runs = new QueryRuns(false, "the child process is busy")
       const beganMillis = stopwatch.now()
@@ -184,7 +184,7 @@ export const make = Effect.fnUntraced(function* (
   })
 
   const askWithChild = Effect.fnUntraced(function* <A>(host: QueryHost<A>, call: Call) {
-    call.turnMillis ??= nowMillis()
+    latestMethod = call.method
     const child = yield* acquireChild
     if (!(yield* host.commit))
       return yield* new NoChild({
@@ -211,49 +211,55 @@ export const make = Effect.fnUntraced(function* (
     }
   }, Effect.scoped)
 
-  const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, { key }: SlowStatement, call: Call) {
-    const hashes = { withValues: Hash.string(key), text: Hash.string(call.prepared.text) }
-    const tried = isWorthTrying(hashes) ? yield* tryOnEventLoop(host, hashes) : undefined
-    if (tried !== undefined) return yield* tried
-    if (queued >= maxSlowQueries)
-      return yield* new Overloaded({ bound: "maxSlowQueries", limit: maxSlowQueries })
-    const inTurn = askWithChild(host, call).pipe(
-      Effect.tapErrorTag("ChildEnded", ({ message }) =>
-        Effect.logWarning(`The child process for slow queries is lost: ${message}`)
-      ),
-      Effect.retry({ times: maxChildren - 1, while: ({ _tag }) => _tag === "ChildEnded" }),
-      Semaphore.withPermit(turn)
-    )
-    return yield* Effect.acquireUseRelease(
-      Effect.sync(() => queued++),
-      () => inTurn,
-      () => Effect.sync(() => queued--)
-    ).pipe(
-      Effect.catchTags({
-        NoChild: ({ because }) => askOnEventLoop(host, because),
-        ChildEnded: ({ message }) => askOnEventLoop(host, `the child process was lost twice (${message})`)
-      })
-    )
-  })
-
-  return (handler: Handler, slow: SlowStatement): Error =>
-    new SlowQuery((host) => {
-      const call: Call = { method: handler.name!, prepared: slow.prepared }
-      const [beganMillis, duration] = [nowMillis(), handler.timeoutMillis!]
-      const checkTime = (share: number) =>
-        Effect.sync(() => main.stats.checkLimit(call.method, call.prepared, "queryTimeout", share))
-      return finish(host, slow, call).pipe(
+  /** `queryTimeout` counts from the query's turn. So a query never begins without the time to finish, nor is blamed for its wait. */
+  const askInTurn = <A>(host: QueryHost<A>, handler: Handler, call: Call) => {
+    const duration = handler.timeoutMillis!
+    const checkTime = (share: number) =>
+      Effect.sync(() => main.stats.checkLimit(call.method, call.prepared, "queryTimeout", share))
+    return Effect.flatMap(Effect.sync(nowMillis), (beganMillis) =>
+      askWithChild(host, call).pipe(
+        Effect.tapErrorTag("ChildEnded", ({ message }) =>
+          Effect.logWarning(`The child process for slow queries is lost: ${message}`)
+        ),
+        Effect.retry({ times: maxChildren - 1, while: ({ _tag }) => _tag === "ChildEnded" }),
+        Effect.catchTags({
+          NoChild: ({ because }) => askOnEventLoop(host, because),
+          ChildEnded: ({ message }) => askOnEventLoop(host, `the child process was lost twice (${message})`)
+        }),
         Effect.tap(() => checkTime(Math.min(1, (nowMillis() - beganMillis) / duration))),
         Effect.timeoutOrElse({
           duration,
-          // A query that has mostly waited for others is not to blame, and may succeed later.
-          orElse: (): Effect.Effect<never, RaftErrorReason> =>
-            (call.turnMillis ?? Infinity) - beganMillis > duration / 2
-              ? Effect.fail(new Overloaded({ bound: "queryTimeout", limit: duration }))
-              : Effect.andThen(checkTime(Infinity), timedOut(handler))
+          orElse: () => Effect.andThen(checkTime(Infinity), timedOut(handler))
         })
       )
-    })
+    )
+  }
+
+  /** A query waits for its trial and for the child at the same time, so that the queue sees all of its wait. */
+  const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, handler: Handler, slow: SlowStatement) {
+    const ticket = yield* queue.enter(handler.timeoutMillis!)
+    const hashes = { withValues: Hash.string(slow.key), text: Hash.string(slow.prepared.text) }
+    if (isWorthTrying(ticket, hashes)) {
+      const endOfTrial = Effect.flatMap(ticket.awaitTurn, () =>
+        isWorthTrying(ticket, hashes) ? Effect.never : Effect.undefined
+      )
+      const tried = yield* Effect.raceFirst(tryOnEventLoop(host, ticket, hashes), endOfTrial)
+      if (tried !== undefined) return yield* tried
+    }
+    return yield* ticket.run(askInTurn(host, handler, { method: handler.name!, prepared: slow.prepared }))
+  }, Effect.scoped)
+
+  const describeCause = () =>
+    `Slow queries take turns at one child process, which has last begun ${latestMethod}. Add an index, or ask for less`
+
+  return (handler: Handler, slow: SlowStatement): Error =>
+    new SlowQuery((host) =>
+      Effect.tapError(finish(host, handler, slow), (reason) =>
+        Effect.sync(() => {
+          if (ChildQueue.isRefusal(reason)) host.countRefusals(reason, 1, describeCause)
+        })
+      )
+    )
 })
 
 /** A damaged page stops the node, as in the main connection. A child that runs out of memory or of temporary space does not. */

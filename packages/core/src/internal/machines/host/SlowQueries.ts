@@ -59,7 +59,8 @@ export const make = (
       },
       inTimeSlice: (work) => readApplied(work, replicas.onDisk!.checkRemoved),
       commit,
-      commitAgain: commitWithin(optionalCommitMillis)
+      commitAgain: commitWithin(optionalCommitMillis),
+      countRefusals: node.raft.calls.countRefusals
     })
     return Effect.raceFirst(finished, untilStopped)
   }

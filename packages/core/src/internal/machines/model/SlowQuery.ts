@@ -5,6 +5,7 @@
 import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { CountRefusals } from "../../raft/trace/Refusals.ts"
 
 /** What the node does for one slow query, whose answer is an `A`. */
 export interface QueryHost<A> {
@@ -16,6 +17,8 @@ export interface QueryHost<A> {
   readonly commit: Effect.Effect<boolean>
   /** Has the files commit even if nothing has changed, so that their `afterCommit` runs. It gives up after a short time. */
   readonly commitAgain: Effect.Effect<void>
+  /** Tells the node's metrics and log that the query was refused because of overload. */
+  readonly countRefusals: CountRefusals
 }
 
 export type FinishQuery = <A>(host: QueryHost<A>) => Effect.Effect<A, RaftErrorReason>
