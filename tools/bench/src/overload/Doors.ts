@@ -158,7 +158,7 @@ const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
       load
     )
   const terms = Effect.forEach(clients.Patient.slice(0, 3), (call) =>
-    Effect.map(call("Status", {}), (bytes) => Number(methods.Status.response().decode(bytes).raftTerm))
+    Effect.map(call("Status", {}), (bytes) => methods.Status.response().decode(bytes).raftTerm)
   )
   return { members, run, terms: Effect.mapError(terms, toBenchFailed) }
 })
