@@ -73,6 +73,16 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{node="n2"}', value: 1 }]
 
+  - name: lasting refusals are reported, and a short rush is not
+    interval: 1m
+    input_series:
+      - { series: 'raft_refused_calls_total{job="effect-raft",node="n1"}', values: 0+100x20 }
+      - { series: 'raft_refused_calls_total{job="effect-raft",node="n2"}', values: 0x12 5000x7 }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{alertname="CallsRefused",node="n1"}', value: 1 }]
+
   - name: a store that fills up is reported before it is full
     interval: 1m
     input_series:

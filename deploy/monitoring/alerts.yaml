@@ -87,6 +87,13 @@ groups:
         annotations:
           summary: The p99 fsync latency of {{ $labels.node }} of {{ $labels.job }} is {{ $value | humanizeDuration }}
 
+      - alert: CallsRefused
+        expr: rate(raft_refused_calls_total[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} is overloaded, and refuses calls at the limit {{ $labels.bound }}"
+
       - alert: LeaderChangesOften
         expr: max by (job, group) (increase(raft_leader_changes_total[1h])) > 5
         labels: { severity: warning }

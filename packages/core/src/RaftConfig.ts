@@ -68,7 +68,8 @@ export interface RaftConfig {
    */
   readonly snapshotTrailingEntries?: number | undefined
   /**
-   * How long proposals and reads wait for a leader before they fail with `NoLeader`, and how long a proposal waits
+   * How long proposals and reads wait for a leader before they fail with `NoLeader`, how long they wait behind
+   * other calls before they fail with `Overloaded`, and how long a proposal waits
    * for its result before it fails with `OutcomeUnknown`: on the leader from its entry in the log on, on another
    * node from when it is forwarded. Default: 3 seconds.
    */

@@ -14,7 +14,7 @@ const raftAdvice: Record<RaftTag, string> = {
   Unreachable: "Check endpoints and certificates.",
   Lagging: "Use another node.",
   ShuttingDown: "Use another node.",
-  Overloaded: "Retry with backoff.",
+  Overloaded: "Retry with backoff and jitter. See [overload](../concepts/overload.md).",
   QuotaExceeded: "Delete data, or raise the quota.",
   OutcomeUnknown:
     "Retry with the same idempotency key. Without one, first read whether the command was applied.",

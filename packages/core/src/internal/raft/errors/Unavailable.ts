@@ -136,7 +136,7 @@ export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("Outcom
 }
 
 /**
- * A limit was reached. The call had no effect. Try again later.
+ * The call has waited for too long behind others, or a limit was reached. It had no effect. Try again later.
  *
  * @category errors
  * @since 0.1.0
