@@ -184,7 +184,8 @@ const requirements: ReadonlyArray<Requirement> = [
         { _tag: "AwaitLeader", id: 6, otherThan: NodeId.make("n2") },
         { _tag: "Subscribe", id: 5, creditBytes: 0xffffffff, request: bytes(9, 7) },
         { _tag: "Credit", id: 5, creditBytes: 1 },
-        { _tag: "Cancel", id: 5 }
+        { _tag: "Cancel", id: 5 },
+        { _tag: "Abandon", id: 1 }
       ]
       for (const request of requests) connection.send(request)
       for (const request of requests) yield* expectSame(yield* node.request, request)

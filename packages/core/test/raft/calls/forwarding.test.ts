@@ -30,11 +30,19 @@ const request = (requestId: number): ForwardProposal => ({
 /** A leader that sends its replies to `sent`. */
 const makeLeader = (
   propose: Forwarder.ProposeForwarded,
-  { isMember, sent }: { readonly isMember: (id: NodeId) => boolean; readonly sent: Array<RaftMessage> },
+  {
+    isMember,
+    sent,
+    nowMillis = () => 0
+  }: {
+    readonly isMember: (id: NodeId) => boolean
+    readonly sent: Array<RaftMessage>
+    readonly nowMillis?: () => number
+  },
   send: (message: RaftMessage) => boolean = (message) => sent.push(message) > 0
 ) => {
   const forwarder = Forwarder.make({
-    nowMillis: () => 0,
+    nowMillis,
     firstRequestId: 1,
     dedup: new ForwardDedup(1 as Term),
     currentTerm: () => term,
@@ -45,7 +53,8 @@ const makeLeader = (
   })
   return {
     ...forwarder,
-    onMessage: (from: NodeId, message: ForwardProposal) => forwarder.onMessage(from, message, propose)
+    onMessage: (from: NodeId, message: Forwarder.ForwardingMessage) =>
+      forwarder.onMessage(from, message, propose)
   }
 }
 
@@ -121,4 +130,36 @@ it("a forwarded command has the term that its leader led, although a newer one h
   const led = (term - 1) as Term
   Effect.runSync(node.forward(sender, led, { kind: "Command", machine: 1, payload: new Uint8Array() }))
   expect(sent).toMatchObject([{ _tag: "ForwardProposal", term: led }])
+})
+
+it("a waiting command is dropped when its own sender abandons it or is lost", () => {
+  const dropped: Array<number> = []
+  const leader = makeLeader(
+    ({ onWait, payload }) => Effect.suspend(() => (onWait!(() => dropped.push(payload[0]!)), Effect.never)),
+    { isMember: () => true, sent: [] }
+  )
+  for (const requestId of [1, 2, 3]) leader.onMessage(sender, request(requestId))
+  leader.onMessage(NodeId.make("n5"), { _tag: "ForwardAbandoned", term, requestId: 1 })
+  leader.onMessage(sender, { _tag: "ForwardAbandoned", term, requestId: 2 })
+  expect(dropped).toEqual([2])
+  leader.onPeerLost(sender)
+  expect(dropped).toEqual([2, 1, 3])
+})
+
+it("a forwarded command does not time out while earlier ones are answered, but does behind later ones", () => {
+  let nowMillis = 0
+  const node = makeLeader(() => Effect.never, { isMember: () => true, sent: [], nowMillis: () => nowMillis })
+  const proposal = { kind: "Command", machine: 1, payload: new Uint8Array() } as const
+  const [, second] = [1, 2, 3].map(() => Effect.runFork(Effect.flip(node.forward(sender, term, proposal))))
+  const answer = (requestId: number, atMillis: number) => {
+    nowMillis = atMillis
+    const outcome = { _tag: "Failed", reason: new NotLeader({ leader: null }) } as const
+    node.onMessage(sender, { _tag: "ForwardReply", term, requestId, outcome })
+  }
+  answer(1, 2000)
+  answer(3, 2500)
+  node.expire(1999)
+  expect([node.oldestMillis(), second!.pollUnsafe()]).toEqual([2000, undefined])
+  node.expire(2000)
+  expect(second!.pollUnsafe()).toMatchObject({ value: { _tag: "OutcomeUnknown", outcome: "unknown" } })
 })
