@@ -79,7 +79,10 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
     const exited = Effect.callback<number | string>((resume) => {
       const status = child === undefined ? "not started" : (child.exitCode ?? child.signalCode)
       if (status !== null) return resume(Effect.succeed(status))
-      child?.once("exit", (code, signal) => resume(Effect.succeed(code ?? String(signal))))
+      const onExit = (code: number | null, signal: string | null) =>
+        resume(Effect.succeed(code ?? String(signal)))
+      child?.once("exit", onExit)
+      return Effect.sync(() => child?.off("exit", onExit))
     })
 
     const listening: Effect.Effect<void, BenchFailed> = Effect.suspend(() => {

@@ -8,6 +8,7 @@ import * as Schedule from "effect/Schedule"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import * as Chart from "../charts/Chart.ts"
+import type { Member } from "../cluster/Member.ts"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import { describe } from "../Measurement.ts"
 import * as Callers from "../overload/Callers.ts"
@@ -37,6 +38,12 @@ const printDetails = (heading: string, results: ReadonlyArray<Callers.Result>) =
       ...Figures.listErrors(results)
     ].join("\n  ")
   )
+
+/** The logs are deleted with the directory, and say what the servers took for the cause. */
+const printWarnings = Effect.fnUntraced(function* ({ id, logFile }: Member) {
+  const warnings = NodeFs.readFileSync(logFile, "utf8").match(/^.* (WARN|ERROR) .*/gm) ?? []
+  for (const line of warnings.slice(-6)) yield* Console.error(`${id}: ${line.slice(0, 240)}`)
+})
 
 /** Cold code is several times slower, and a capacity that is measured too low makes the rush too easy. */
 const warmUp = Effect.fnUntraced(
@@ -131,6 +138,7 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door)
       )
     }))
   )
+  yield* Effect.forEach(servers.members, printWarnings)
 }, Effect.scoped)
 
 const makeChart = (findings: ReadonlyArray<Finding>): Chart.Chart => ({
