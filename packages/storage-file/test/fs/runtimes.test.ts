@@ -2,6 +2,7 @@
 import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
 import { DatabaseSync } from "node:sqlite"
+import { OnBlockingFsync } from "@effect-raft/core/unstable"
 import { vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, describe, it, vi } from "@effect/vitest"
@@ -72,3 +73,25 @@ describe("a store", () => {
     })
   )
 })
+
+it.live("a slow fsync on the event loop is reported to the node", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const reported: Array<number> = []
+    let blocked = 0
+    yield* replaceFs({
+      fdatasyncSync: () => {
+        blocked += 1
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
+      },
+      fdatasync: ((_: number, done: Fs.NoParamCallback) => done(null)) as typeof fdatasync
+    })
+    // After a slow fsync of an earlier test, it takes many quick ones until the event loop is used again.
+    yield* withStore(
+      NodeLogFileSystem.layer,
+      (store) => Effect.repeat(store.write(vote(1, "n1")), { until: () => blocked > 0 }),
+      { directory, segmentBytes }
+    ).pipe(Effect.provideService(OnBlockingFsync, (millis) => void reported.push(millis)))
+    assert.lengthOf(reported, blocked)
+  })
+)

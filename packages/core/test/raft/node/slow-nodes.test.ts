@@ -146,9 +146,7 @@ describe("slow disks", () => {
       yield* write(nodes, 4)
       assert.strictEqual(nodes.term(), term)
       assert.lengthOf(nodes.warnings(`The disk is slow: a write to the log took ${millis} ms`), 3)
-      assert.isEmpty(nodes.warnings("did not run"))
-      for (const id of nodes.nodeIds)
-        assert.strictEqual((yield* nodes.node(id).status).health.state, "Healthy")
+      for (const text of ["did not run", "unhealthy"]) assert.isEmpty(nodes.warnings(text))
     })
 
     for (const size of [3, 5])

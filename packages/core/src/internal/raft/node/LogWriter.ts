@@ -15,6 +15,12 @@ import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { Node } from "./Node.ts"
 
+interface Writer extends Pick<Node, "nowMillis" | "pauses" | "writes"> {
+  readonly store: Pick<Node["store"], "write">
+  readonly mailbox: Pick<Node["mailbox"], "post">
+  readonly health: Pick<Node["health"], "onWritten">
+}
+
 /**
  * Runs until the storage fails.
  *
@@ -22,7 +28,7 @@ import type { Node } from "./Node.ts"
  * disk has stalled steps down if another voter stores its entries (see StepDown). Otherwise it commits nothing, and
  * `maxUncommittedBytes` is the bound.
  */
-export const run = (node: Node): Effect.Effect<never, StorageError> =>
+export const run = (node: Writer): Effect.Effect<never, StorageError> =>
   Effect.gen(function* () {
     const { health, nowMillis, pauses, store, writes } = node
     const onPersisted = node.mailbox.post
