@@ -21,11 +21,14 @@ const options = Config.mapEffect(Config.String("RAFT_OPTIONS").pipe(Config.withD
 )
 
 // A command may take half of the election timeout. A leader that crashes is replaced sooner, because its connections close.
+// A call must outlast an election.
+const timeouts = { electionTimeout: "2 seconds", requestTimeout: "6 seconds" } as const
+
 const node = NodeRaft.layerConfig(
   Shop,
   Config.map(options, (json) => ({
     ...json,
-    config: { electionTimeout: "2 seconds" as const, ...json.config }
+    config: { ...timeouts, ...json.config }
   }))
 )
 
