@@ -83,6 +83,16 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{alertname="CallsRefused",node="n1"}', value: 1 }]
 
+  - name: a node that keeps pausing is reported, and a single pause is not
+    interval: 1m
+    input_series:
+      - { series: 'raft_paused_seconds_total{job="effect-raft",node="n1"}', values: 0+12x20 }
+      - { series: 'raft_paused_seconds_total{job="effect-raft",node="n2"}', values: 0 50x19 }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{alertname="NodePauses",node="n1"}', value: 1 }]
+
   - name: a store that fills up is reported before it is full
     interval: 1m
     input_series:

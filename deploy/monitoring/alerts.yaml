@@ -94,6 +94,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is overloaded, and refuses calls at the limit {{ $labels.bound }}"
 
+      - alert: NodePauses
+        expr: rate(raft_paused_seconds_total[5m]) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} is blocked or without CPU for {{ $value | humanizePercentage }} of the time"
+
       - alert: LeaderChangesOften
         expr: max by (job, group) (increase(raft_leader_changes_total[1h])) > 5
         labels: { severity: warning }

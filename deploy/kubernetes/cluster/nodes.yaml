@@ -90,7 +90,7 @@ spec:
           resources:
             # Three times the data and 512 MiB (docs/guides/store/docker.md#what-a-container-needs), so this is for 512 MiB of data.
             requests: { cpu: 500m, memory: 2Gi }
-            # No limit for the processor: a node that has to pause for it loses its leadership.
+            # No limit for the processor: it makes a node pause, which delays calls and can cost the leadership.
             limits: { memory: 2Gi }
           securityContext:
             readOnlyRootFilesystem: true

@@ -71,7 +71,8 @@ export interface RaftConfig {
    * How long proposals and reads wait for a leader before they fail with `NoLeader`, how long they wait behind
    * other calls before they fail with `Overloaded`, and how long a proposal waits
    * for its result before it fails with `OutcomeUnknown`: on the leader from its entry in the log on, on another
-   * node from when it is forwarded. Default: 3 seconds.
+   * node from when it is forwarded. A node that has paused, or whose disk is slow, waits up to twice as long for a
+   * result. Default: 3 seconds.
    */
   readonly requestTimeout?: Duration.Input | undefined
   /**
