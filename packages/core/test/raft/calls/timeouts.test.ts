@@ -5,14 +5,22 @@ import * as TestClock from "effect/testing/TestClock"
 import { runTimeouts } from "../../../src/internal/raft/calls/PendingCalls.ts"
 
 /** When a call that began at 0 expires with a timeout of a second, if the timer fires `lateMillis` too late. */
-const expiryOf = Effect.fnUntraced(function* ({ lateMillis = 0, pausedMillis = 0 }) {
+const expiryOf = Effect.fnUntraced(function* ({
+  lateMillis = 0,
+  pausedMillis = 0
+}: {
+  lateMillis?: number
+  pausedMillis?: number
+}) {
   const clock = yield* TestClock.testClockWith(Effect.succeed)
   let offsetMillis = 0
   let expiredMillis: number | undefined
   const nowMillis = () => clock.currentTimeMillisUnsafe() + offsetMillis
   const call = {
     oldestMillis: () => (expiredMillis === undefined ? 0 : undefined),
-    expire: (sinceMillis: number) => void (sinceMillis >= 0 && (expiredMillis ??= nowMillis()))
+    expire: (sinceMillis: number) => {
+      if (sinceMillis >= 0) expiredMillis ??= nowMillis()
+    }
   }
   const timer = runTimeouts({
     timeoutMillis: 1000,

@@ -55,7 +55,7 @@ type Nodes = Effect.Success<ReturnType<typeof start>>
 
 const test = <E>(
   name: string,
-  body: (nodes: Nodes) => Generator<Effect.Effect<unknown, E>, void>,
+  body: (nodes: Nodes) => Generator<Effect.Effect<unknown, E>, void, never>,
   size = 3
 ) =>
   it.effect(name, () => {
@@ -124,6 +124,21 @@ describe("pauses", () => {
     assert.closeTo(nodes.local(follower).running.health.pausedMillis(), 4500, 100)
     assert.isBelow((yield* nodes.node(follower).status).health.fsyncMillis, 700)
     for (const text of ["disk", "unhealthy", "majority"]) assert.isEmpty(nodes.warnings(text))
+  })
+
+  test("short pauses, most of which goes unnoticed, are not reported as a slow disk", function* (nodes) {
+    const follower = nodes.followers[0]!
+    yield* nodes.disk.hang(nodes.ownerOf(follower))
+    yield* nodes.at(nodes.leader).Append({ text: "x" })
+    for (let round = 0; round < 5; round++) {
+      nodes.freeze(follower)
+      yield* nodes.advance(140)
+      yield* nodes.thaw([follower])
+    }
+    yield* nodes.disk.release(nodes.ownerOf(follower))
+    yield* nodes.advance("1 second")
+    assert.isAbove((yield* nodes.node(follower).status).health.fsyncMillis, 250)
+    assert.isEmpty(nodes.warnings("disk"))
   })
 })
 

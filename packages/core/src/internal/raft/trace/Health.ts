@@ -82,8 +82,9 @@ export class HealthMonitor {
   /** A write to the log took `writeMillis`, not counting the `pausedMillis` in which this process did not run. */
   onWritten(writeMillis: number, pausedMillis: number): void {
     this.fsyncMillis = writeMillis
-    // A write needs several turns of the event loop, and a part of each pause goes unnoticed.
-    if (writeMillis > pausedMillis) this.slowestWriteMillis = Math.max(this.slowestWriteMillis, writeMillis)
+    // Up to a tick of each pause goes unnoticed, which may be five times the noticed part. That must not blame the disk.
+    if (writeMillis > 10 * pausedMillis)
+      this.slowestWriteMillis = Math.max(this.slowestWriteMillis, writeMillis)
   }
 
   /** The sum of the pauses of this process that its disk has not caused. */
