@@ -5,6 +5,8 @@
 import type { MembershipChange } from "@effect-raft/core/internal/raft/model/Membership"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import * as DrawOverload from "@effect-raft/testing/internal/simulation/DrawOverload"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
 
 export type Aim = (drawn: Plan) => Plan
@@ -322,3 +324,9 @@ export const powerCuts: Aim = (plan) => {
   }
   return { ...plan, faults: faultsOf(plan, rng, { everyMillis: 150, longestMillis: 200 }, draw) }
 }
+
+/** A healthy cluster goes through one kind of overload, and must serve well during it and afterwards. */
+export const overloaded =
+  (scenario: DrawOverload.Scenario): Aim =>
+  ({ seed }) =>
+    DrawOverload.withScenario(DrawPlan.faultFreePlan(seed, { size: 3 }), scenario)

@@ -12,6 +12,7 @@ import { messageBugs } from "./MessageBugs.ts"
 import { migrationBugs } from "./MigrationBugs.ts"
 import { nodeBugs } from "./NodeBugs.ts"
 import { onDiskBugs } from "./OnDiskBugs.ts"
+import { overloadBugs } from "./OverloadBugs.ts"
 import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
 import { sessionBugs } from "./SessionBugs.ts"
@@ -34,6 +35,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...migrationBugs,
   ...jobBugs,
   ...liveQueryBugs,
+  ...overloadBugs,
   ...replayBugs,
   ...archiveBugs
 ]

@@ -114,6 +114,8 @@ export {
   isUsed,
   lastIndexOf
 } from "./internal/raft/ports/RaftStorage.ts"
+export * as RemoteChannel from "./internal/service/client/RemoteChannel.ts"
+export { clientAttribute } from "./internal/service/server/ClientService.ts"
 export * as LocalChannel from "./internal/service/server/LocalChannel.ts"
 export * as EntryResult from "./internal/machines/sessions/EntryResult.ts"
 export { replyNotKept } from "./internal/machines/sessions/KeyTable.ts"

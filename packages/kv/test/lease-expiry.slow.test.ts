@@ -1,6 +1,6 @@
 /** The end of leases in a cluster: the leader removes those that were not renewed. */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"

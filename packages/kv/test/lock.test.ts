@@ -1,6 +1,6 @@
 /** Locks and elections in a cluster in virtual time. */
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
-import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

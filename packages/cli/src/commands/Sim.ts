@@ -54,7 +54,8 @@ const flags = {
   ),
   faults: Flag.Literals("faults", SimSettings.faultKinds).pipe(
     Flag.withDescription(
-      "swarm: faults that depend on the seed; none: no faults, to measure the speed of the simulator; swarm by default"
+      "swarm: faults that depend on the seed; overload: rushes, slow handlers, slow disks and pauses; " +
+        "none: no faults, to measure the speed of the simulator; swarm by default"
     ),
     Flag.withDefault("swarm" as const)
   ),

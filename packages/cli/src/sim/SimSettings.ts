@@ -19,7 +19,7 @@ const disksOf =
 
 export const stateKinds = ["memory", "disk", "mixed"] as const
 
-export const faultKinds = ["swarm", "none"] as const
+export const faultKinds = ["swarm", "overload", "none"] as const
 
 /** The settings as plain data, to be sent to another thread. If one is `undefined`, it depends on the seed. */
 export const SimSettings = Schema.Struct({

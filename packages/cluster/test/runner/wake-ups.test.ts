@@ -1,6 +1,6 @@
 /** What wakes a runner that looks for messages only every 10 seconds. */
 import { NoLeader, RaftError, Unreachable } from "@effect-raft/core/RaftError"
-import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, it } from "@effect/vitest"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
 import * as Entity from "effect/cluster/Entity"

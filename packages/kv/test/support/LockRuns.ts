@@ -12,7 +12,7 @@
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
-import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as Clock from "effect/Clock"

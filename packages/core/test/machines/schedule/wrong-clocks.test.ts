@@ -1,6 +1,6 @@
 /** What timers and operators see of wall clocks that are wrong by a year. */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"

@@ -21,7 +21,7 @@ import {
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as Session from "../../../src/internal/machines/sessions/Session.ts"
 import type { SessionRecord } from "../../../src/internal/machines/sessions/SessionRecord.ts"
-import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { decodeCount, encodeText, Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as LocalSessions from "../../support/LocalSessions.ts"
 import { intercept, makeProposer, openSession } from "../../support/LocalSessions.ts"

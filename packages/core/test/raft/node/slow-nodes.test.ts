@@ -1,6 +1,6 @@
 /** Whole nodes whose processes pause or whose disks are slow, with the default timeouts. */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"

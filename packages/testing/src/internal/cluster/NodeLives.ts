@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
+import * as Scheduler from "effect/Scheduler"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import type { StartError } from "@effect-raft/core/RaftNode"
@@ -26,6 +27,7 @@ export interface Options {
   readonly environment: Layer.Layer<RaftTransport | RaftStorage>
   readonly seed: string
   readonly clockOf: (nodeId: NodeId) => Clock.Clock
+  readonly schedulerOf?: ((nodeId: NodeId) => Scheduler.Scheduler) | undefined
   /** The application of a node from its next start, if it has one. */
   readonly appOf: (nodeId: NodeId) => Pick<NodeApp.Options, "classes" | "context" | "layer"> | undefined
 }
@@ -72,6 +74,7 @@ export const make = (options: Options): NodeLives => {
       ).pipe(
         Random.withSeed(`${seed}/${nodeId}/${count}`),
         Effect.provideService(Clock.Clock, clockOf(nodeId)),
+        Effect.updateService(Scheduler.Scheduler, (inherited) => options.schedulerOf?.(nodeId) ?? inherited),
         Effect.onError((cause) => Scope.close(nodeScope, Exit.failCause(cause)))
       )
       const handle = Context.get(context, Handle)

@@ -14,6 +14,7 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import { identity } from "effect/Function"
 import * as Layer from "effect/Layer"
+import type * as Scheduler from "effect/Scheduler"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import type { RaftNode, StartError } from "@effect-raft/core/RaftNode"
@@ -91,6 +92,8 @@ export interface Options {
   readonly trace?: boolean
   /** Makes a node's clock from the cluster's clock, for example one that drifts, jumps or stops. */
   readonly clockOf?: (nodeId: NodeId, clock: Clock.Clock) => Clock.Clock
+  /** The scheduler of a node's fibers, for example one that can be held up. Default: that of the fiber that starts the node. */
+  readonly schedulerOf?: (nodeId: NodeId) => Scheduler.Scheduler
   /**
    * Whether replies and states are compared between nodes, and a difference fails the test. Default: true. Use `false`
    * for a machine that differs on purpose.
@@ -228,7 +231,8 @@ export const make = <Self, Name extends string, State, Command, Methods>(
         Layer.succeed(RaftRules, options.rules ?? Transition.apply)
       ),
       seed: options.seed,
-      clockOf: (nodeId) => clockOf(nodeId, clock)
+      clockOf: (nodeId) => clockOf(nodeId, clock),
+      schedulerOf: options.schedulerOf
     })
 
     /** A leader transfers its leadership before it stops, which takes time. */

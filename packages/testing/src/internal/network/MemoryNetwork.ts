@@ -120,6 +120,8 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     const senders = new Map<MemoryTransport.MemoryPeer, Sender>()
     const open = new Set<MemoryTransport.MemoryPeer>()
     const held = new Map<NodeId, Array<() => void>>()
+    /** Paused nodes during whose pause a node has opened or a link has changed. They connect when they resume. */
+    const mayLackConnections = new Set<NodeId>()
     const due = new Map<number, Array<Transmission>>()
     let settings = options.settings ?? reliable
 
@@ -158,8 +160,11 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
         link.settings = settingsOf(link)
       })
 
+    const postponeConnections = () => held.forEach((_, node) => mayLackConnections.add(node))
+
     const changeTopology = (change: () => void) => {
       change()
+      postponeConnections()
       eachLink((link) => {
         link.cut = topology.isCut(link)
       })
@@ -297,6 +302,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     }
 
     const notifyPeersFound = (peer: MemoryTransport.MemoryPeer) => {
+      postponeConnections()
       for (const other of reachable(peer)) {
         if (!MemoryTransport.connect(peer, other) || options.notifyLost === false) continue
         peer.handler.onPeerFound?.(other.nodeId)
@@ -349,6 +355,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
         const waiting = held.get(node) ?? []
         held.delete(node)
         for (const act of waiting) act()
+        if (!mayLackConnections.delete(node)) return
         for (const peer of open) if (peer.nodeId === node) notifyPeersFound(peer)
       },
       silence: (node) => {

@@ -61,6 +61,19 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   /** Of `snapshotsInstalled`, those with several machines. */
   mixedSnapshotsInstalled: number
   backupsRestored: number
+  /** Pauses of one node, and of all nodes together. */
+  pauses: number
+  commonPauses: number
+  /** Periods in which a disk was slow. */
+  slowDisks: number
+  /** Commands whose handler held up a node. */
+  slowHandlers: number
+  /** Acknowledgements in which a follower asked for no more entries. */
+  fullFollowers: number
+  /** Calls in a rush that were answered in time, that failed with `Overloaded`, and whose callers gave up. */
+  rushCallsAnswered: number
+  rushCallsRefused: number
+  rushCallsAbandoned: number
 }
 
 export const zero = (): Counters => ({
@@ -96,6 +109,14 @@ export const zero = (): Counters => ({
   replays: 0,
   mixedSnapshotsInstalled: 0,
   backupsRestored: 0,
+  pauses: 0,
+  commonPauses: 0,
+  slowDisks: 0,
+  slowHandlers: 0,
+  fullFollowers: 0,
+  rushCallsAnswered: 0,
+  rushCallsRefused: 0,
+  rushCallsAbandoned: 0,
   tornWrites: 0,
   failedFsyncs: 0,
   failedWrites: 0,
@@ -163,6 +184,8 @@ const count = (counters: Counters, action: Action, { log }: NodeState.NodeState)
     case "SendWhenDurable":
       if (action._tag === "SendWhenDurable") counters.heldBack += 1
       if (action.message._tag === "AppendEntriesRejected") counters.conflicts += 1
+      if (action.message._tag === "AppendEntriesAccepted" && action.message.isFull)
+        counters.fullFollowers += 1
       return
     case "ReadsConfirmed":
       counters.reads += action.readIds.length

@@ -2,6 +2,7 @@
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { NodeId } from "@effect-raft/core/Identity"
 import { type Rng, makeRng } from "../network/LinkFaults.ts"
+import * as DrawOverload from "./DrawOverload.ts"
 import type { Fault, Plan, ScheduledFault, Victim } from "./Plan.ts"
 import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
 
@@ -13,8 +14,8 @@ export interface Bounds {
   readonly operationsPerSecond?: number | undefined
   /** Interval of heartbeats. The election timeout becomes at least five times as long. */
   readonly heartbeatIntervalMillis?: number | undefined
-  /** "swarm", the default, selects random faults; "none" selects a cluster without faults. */
-  readonly faults?: "swarm" | "none" | undefined
+  /** "swarm", the default, selects random faults; "overload" rushes, pauses and slowness; "none" a cluster without faults. */
+  readonly faults?: "swarm" | "overload" | "none" | undefined
   /** Whether the nodes keep their states in simulated files. Default: in a quarter of the runs with faults. */
   readonly stateOnDisk?: boolean | undefined
   /** Whether wall clocks are wrong by up to a year. Default: in a tenth of the runs with faults. */
@@ -23,7 +24,9 @@ export interface Bounds {
 
 /** The plan for a seed. The same seed and bounds give the same plan. */
 export const draw = (seed: string, bounds: Bounds = {}): Plan => {
-  const plan = bounds.faults === "none" ? faultFreePlan(seed, bounds) : drawSwarmPlan(seed, bounds)
+  const plan = { swarm: drawSwarmPlan, overload: drawOverloadPlan, none: faultFreePlan }[
+    bounds.faults ?? "swarm"
+  ](seed, bounds)
   const { heartbeatIntervalMillis } = bounds
   return heartbeatIntervalMillis === undefined
     ? plan
@@ -35,6 +38,15 @@ const timing = (heartbeatIntervalMillis: number) => ({
   heartbeatIntervalMillis,
   electionTimeoutMillis: Math.max(500, 5 * heartbeatIntervalMillis)
 })
+
+/** Half of the runs are scenarios, which need a majority without the slow node, and the default timeouts. */
+const drawOverloadPlan = (seed: string, bounds: Bounds): Plan => {
+  const rng = makeRng(`${seed}/kind`)
+  const size = bounds.size ?? rng.oneOf([3, 3, 5])
+  return rng.happens(0.5) && size >= 3 && bounds.heartbeatIntervalMillis === undefined
+    ? DrawOverload.withScenario(faultFreePlan(seed, { ...bounds, size }), rng.oneOf(DrawOverload.scenarios))
+    : DrawOverload.amongFaults(drawSwarmPlan(seed, bounds))
+}
 
 const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
   const rng = makeRng(`${seed}/plan`)

@@ -1,18 +1,18 @@
 /** Injects the faults of a plan at their times, and ends each after its duration. */
-import type * as Clock from "effect/Clock"
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { Nodes } from "../cluster/Nodes.ts"
 import { Rng } from "../network/LinkFaults.ts"
+import type { Counters } from "./Coverage.ts"
 import type { LostData } from "./LostData.ts"
+import type { NodeProcess } from "./NodeProcess.ts"
 import * as Outsider from "./Outsider.ts"
 import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
+import type { Rush } from "./Rush.ts"
 
 type Operated = Pick<RaftNode.RaftNode["Service"], "changeMembership" | "transferLeadership">
 
@@ -37,7 +37,7 @@ export interface Target {
   }
   /** The first members of the cluster. */
   readonly bootstrapMembers: ReadonlyArray<NodeId>
-  readonly clockOf: (nodeId: NodeId) => NodeClock
+  readonly processOf: (nodeId: NodeId) => NodeProcess
   /** Whether a node has stopped, by itself or by a fault. */
   readonly hasStopped: (nodeId: NodeId) => boolean
   /** The duration of a write without a fault. */
@@ -48,6 +48,8 @@ export interface Target {
   readonly lostData: LostData
   /** Takes a backup at a node, as soon as that is possible. */
   readonly backUp: (nodeId: NodeId) => Effect.Effect<void>
+  readonly rush: (rush: Rush, millis: number) => Effect.Effect<void>
+  readonly counters: Counters
 }
 
 /** Runs the schedule to its end. */
@@ -58,7 +60,7 @@ export const run = (
   Effect.forEach(
     faults,
     ({ atMillis, forMillis, fault }) =>
-      Effect.suspend(() => inject(target, fault, Effect.sleep(forMillis))).pipe(Effect.delay(atMillis)),
+      Effect.suspend(() => inject(target, fault, forMillis)).pipe(Effect.delay(atMillis)),
     { concurrency: "unbounded", discard: true }
   )
 
@@ -74,14 +76,14 @@ export const healAll = (target: Target): Effect.Effect<void, RaftNode.StartError
     }
   })
 
-/** Resumes paused nodes and repairs disks. A node that is paused or waits for its disk cannot be stopped. */
-export const resumeAll = ({ cluster, clockOf }: Target): Effect.Effect<void> =>
+/** Resumes paused nodes, and repairs handlers and disks. A node that is paused or waits for its disk cannot be stopped. */
+export const resumeAll = ({ cluster, processOf }: Target): Effect.Effect<void> =>
   Effect.forEach(
     cluster.nodeIds,
     (nodeId) =>
       Effect.suspend(() => {
-        cluster.network.resume(nodeId)
-        clockOf(nodeId).resume()
+        processOf(nodeId).handlerMillis = 0
+        processOf(nodeId).resume()
         return cluster.disk.repair(cluster.ownerOf(nodeId))
       }),
     { discard: true }
@@ -121,14 +123,18 @@ const crash = (
 const inject = (
   target: Target,
   fault: Fault,
-  time: Effect.Effect<void>
+  forMillis: number
 ): Effect.Effect<void, RaftNode.StartError> => {
-  const { cluster, clockOf, diskMillisOf, setStorm } = target
+  const { cluster, counters, diskMillisOf, processOf, setStorm } = target
+  const time = Effect.sleep(forMillis)
   const { network, disk, ownerOf } = cluster
   const during = (begin: Effect.Effect<void>, end: Effect.Effect<void>) =>
     begin.pipe(Effect.andThen(time), Effect.andThen(end))
   const between = (begin: () => void, end: () => void) => during(Effect.sync(begin), Effect.sync(end))
-  const node = "node" in fault ? find(cluster, fault.node) : cluster.nodeIds[0]!
+  const node = "node" in fault && fault.node !== "all" ? find(cluster, fault.node) : cluster.nodeIds[0]!
+  const nodes = "node" in fault && fault.node === "all" ? cluster.nodeIds : [node]
+  const forEachNode = (change: (nodeId: NodeId) => Effect.Effect<void>) =>
+    Effect.forEach(nodes, change, { discard: true })
   switch (fault._tag) {
     case "Partition":
       return between(
@@ -164,27 +170,35 @@ const inject = (
       target.setMembers(node, [node, ...fault.members, "stranger"])
       return restart(cluster, node, time)
     case "Wipe":
-      return mayWipe(target, fault.nodes)
+      // A process that is held up would stop only later, and could use its disk after that counts as lost.
+      return mayWipe(target, fault.nodes) && !fault.nodes.some((nodeId) => processOf(nodeId).isHeldUp)
         ? Effect.forEach(fault.nodes, (nodeId) => wipe(target, nodeId, time), {
             concurrency: "unbounded",
             discard: true
           })
         : Effect.void
     case "Pause":
-      return between(
-        () => {
-          network.pause(node)
-          clockOf(node).pause()
-        },
-        () => {
-          clockOf(node).resume()
-          network.resume(node)
-        }
+      counters.pauses += 1
+      return pause(processOf(node), forMillis)
+    case "CommonPause":
+      counters.commonPauses += 1
+      return Effect.forEach(
+        cluster.nodeIds,
+        (nodeId, at) => pause(processOf(nodeId), forMillis + (fault.laterMillis[at] ?? 0)),
+        { concurrency: "unbounded", discard: true }
       )
+    case "SlowHandler":
+      return between(
+        () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = fault.handlerMillis)),
+        () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = 0))
+      )
+    case "Rush":
+      return target.rush(fault, forMillis)
     case "SlowDisk":
+      counters.slowDisks += nodes.length
       return during(
-        disk.setWriteLatency(ownerOf(node), fault.latencyMillis),
-        disk.setWriteLatency(ownerOf(node), diskMillisOf(node))
+        forEachNode((nodeId) => disk.setWriteLatency(ownerOf(nodeId), fault.latencyMillis)),
+        forEachNode((nodeId) => disk.setWriteLatency(ownerOf(nodeId), diskMillisOf(nodeId)))
       )
     case "HangingDisk":
       return during(disk.hang(ownerOf(node)), disk.release(ownerOf(node)))
@@ -195,7 +209,7 @@ const inject = (
         if (cluster.isUp(node)) yield* restart(cluster, node, Effect.void)
       })
     case "ClockJump":
-      return Effect.sync(() => clockOf(node).jump(fault.byMillis))
+      return Effect.sync(() => processOf(node).clock.jump(fault.byMillis))
     case "ChangeMembership":
       return atLeader(cluster, (node) => node.changeMembership(fault.change))
     case "Transfer":
@@ -213,6 +227,13 @@ const inject = (
       return sendFromOutsider(cluster, fault, time)
   }
 }
+
+const pause = (process: NodeProcess, millis: number) =>
+  Effect.gen(function* () {
+    process.pause()
+    yield* Effect.sleep(millis)
+    process.resume()
+  })
 
 /**
  * Whether the cluster must survive the loss of these disks (docs/decisions/cluster-identity.md): all its first members
@@ -251,9 +272,13 @@ const atLeader = (
   return leader === undefined ? Effect.void : Effect.ignore(ask(cluster.node(leader)))
 }
 
-/** Without a leader the fault affects the first node. */
-const find = (cluster: Target["cluster"], victim: Victim): NodeId =>
-  victim === "leader" ? (cluster.leaders()[0] ?? cluster.nodeIds[0]!) : victim
+/** If no node has the role, the fault affects the first node. */
+const find = ({ leaders, nodeIds }: Target["cluster"], victim: Victim): NodeId => {
+  if (victim === "leader") return leaders()[0] ?? nodeIds[0]!
+  return victim === "follower"
+    ? (nodeIds.find((nodeId) => !leaders().includes(nodeId)) ?? nodeIds[0]!)
+    : victim
+}
 
 /** Interval between two messages of an outsider. */
 const outsiderMillis = 5
@@ -300,62 +325,4 @@ const flap = (
     yield* Fiber.interrupt(flapping)
     both.forEach(network.repair)
   })
-}
-
-/**
- * A node's clock, derived from the simulation's clock. It runs slightly fast or slow, its wall clock jumps, and it
- * stops while the node is paused. A timer that becomes due during a pause fires after it.
- */
-
-export class NodeClock implements Clock.Clock {
-  private readonly world: Clock.Clock
-  /** Seconds of this clock per second of the simulation. */
-  private readonly rate: number
-  private wallOffsetMillis = 0
-  private readonly running = Latch.makeUnsafe(true)
-
-  constructor(world: Clock.Clock, driftPerMille: number) {
-    this.world = world
-    this.rate = 1 + driftPerMille / 1_000
-  }
-
-  /** Moves the wall clock. The monotonic clock does not change. */
-  jump(byMillis: number): void {
-    this.wallOffsetMillis += byMillis
-  }
-
-  pause(): void {
-    this.running.closeUnsafe()
-  }
-
-  resume(): void {
-    this.running.openUnsafe()
-  }
-
-  currentTimeMillisUnsafe(): number {
-    // Starts far from 0, so that a jump back does not give a negative time.
-    return Math.round(
-      1_000_000_000 + this.world.currentTimeMillisUnsafe() * this.rate + this.wallOffsetMillis
-    )
-  }
-
-  currentTimeNanosUnsafe(): bigint {
-    return BigInt(this.currentTimeMillisUnsafe()) * 1_000_000n
-  }
-
-  monotonicTimeNanosUnsafe(): bigint {
-    const nanos = this.world.monotonicTimeNanosUnsafe()
-    return this.rate === 1 ? nanos : BigInt(Math.round(Number(nanos) * this.rate))
-  }
-
-  readonly currentTimeMillis = Effect.sync(() => this.currentTimeMillisUnsafe())
-  readonly currentTimeNanos = Effect.sync(() => this.currentTimeNanosUnsafe())
-  readonly monotonicTimeNanos = Effect.sync(() => this.monotonicTimeNanosUnsafe())
-
-  sleep(duration: Duration.Duration): Effect.Effect<void> {
-    const slept = this.world.sleep(
-      this.rate === 1 ? duration : Duration.millis(Duration.toMillis(duration) / this.rate)
-    )
-    return Effect.andThen(slept, Latch.await(this.running))
-  }
 }

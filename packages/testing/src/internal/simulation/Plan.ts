@@ -11,9 +11,11 @@ import { NodeId } from "@effect-raft/core/Identity"
 
 const Nodes = Schema.Array(NodeId)
 
-/** The affected node: a fixed one, or the leader at the time of the fault. */
-const Victim = Schema.Union([NodeId, Schema.Literal("leader")])
+/** The affected node: a fixed one, or one that has this role at the time of the fault. */
+const Victim = Schema.Union([NodeId, Schema.Literals(["leader", "follower"])])
 export type Victim = typeof Victim.Type
+
+const VictimOrAll = Schema.Union([Victim, Schema.Literal("all")])
 
 /** A fault. Each ends by itself, except those that a restart of the node ends. */
 export const Fault = Schema.TaggedUnion({
@@ -37,10 +39,21 @@ export const Fault = Schema.TaggedUnion({
   OtherMembers: { node: Victim, members: Nodes },
   /** These disks are replaced by empty ones. Then an operator removes the members and adds them again, if possible. */
   Wipe: { nodes: Nodes },
-  /** The process is suspended: its clock stops, and messages to it wait. */
+  /** The process is suspended: its fibers, timers and messages wait, while its clock keeps running. */
   Pause: { node: Victim },
+  /** All processes are suspended together. Each resumes that much later than the fault ends, beginning with n1. */
+  CommonPause: { laterMillis: Schema.Array(Schema.Int) },
+  /** The handler of every command takes this long, and holds up its process meanwhile. */
+  SlowHandler: { node: VictimOrAll, handlerMillis: Schema.Int },
+  /** Further callers arrive at a fixed rate, in the processes of nodes or of a remote client, and give up after a while. */
+  Rush: {
+    at: Schema.Literals(["leader", "followers", "client"]),
+    hasSessions: Schema.Boolean,
+    perSecond: Schema.Finite,
+    patienceMillis: Schema.Int
+  },
   /** Every write takes this long. */
-  SlowDisk: { node: Victim, latencyMillis: Schema.Int },
+  SlowDisk: { node: VictimOrAll, latencyMillis: Schema.Int },
   /** Writes do not return. */
   HangingDisk: { node: Victim },
   /** The next write fails. The node stops itself and is restarted. */
@@ -66,6 +79,26 @@ export const ScheduledFault = Schema.Struct({
   fault: Fault
 })
 export type ScheduledFault = typeof ScheduledFault.Type
+
+/** How well the cluster must serve in a period. */
+const Expectation = Schema.TaggedUnion({
+  /** No node begins a new term. */
+  NoElection: {},
+  /** So many commands are answered before their callers give up, on average. */
+  Goodput: { perSecond: Schema.Finite },
+  /** Every call succeeds in this time. */
+  NormalService: { withinMillis: Schema.Int },
+  /** At the end, no node holds more entries that it has not applied. */
+  BoundedMemory: { unappliedBytes: Schema.Int }
+})
+export type Expectation = typeof Expectation.Type
+
+const ScheduledExpectation = Schema.Struct({
+  atMillis: Schema.Int,
+  forMillis: Schema.Int,
+  expectation: Expectation
+})
+export type ScheduledExpectation = typeof ScheduledExpectation.Type
 
 /** A run from its start until all faults have ended. */
 export const Plan = Schema.Struct({
@@ -115,6 +148,7 @@ export const Plan = Schema.Struct({
     leaseReads: Schema.optionalKey(Schema.Boolean),
     maxClockDriftPercent: Schema.optionalKey(Schema.Int),
     maxPromotionLagBytes: Schema.optionalKey(Schema.Int),
+    maxUncommittedBytes: Schema.optionalKey(Schema.Int),
     heartbeatIntervalMillis: Schema.optionalKey(Schema.Int),
     electionTimeoutMillis: Schema.optionalKey(Schema.Int)
   }),
@@ -128,6 +162,7 @@ export const Plan = Schema.Struct({
   rollsOut: Schema.optionalKey(Schema.Boolean),
   /** Whether peers are notified of a broken connection. */
   notifyLost: Schema.Boolean,
-  faults: Schema.Array(ScheduledFault)
+  faults: Schema.Array(ScheduledFault),
+  expectations: Schema.optionalKey(Schema.Array(ScheduledExpectation))
 })
 export type Plan = typeof Plan.Type

@@ -6,6 +6,7 @@ import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import {
   isStopReason,
@@ -169,10 +170,15 @@ export const makeClient = (select: () => Session.NodeChannel, counters: Coverage
     })
   )
 
+  // The callers of a rush share a client, and so its session.
+  const openOnce = Semaphore.makeUnsafe(1).withPermit(
+    Effect.suspend(() => (current === undefined ? open : Effect.succeed(current.session)))
+  )
+
   return {
     propose: (command) =>
       Effect.gen(function* () {
-        const session = current?.session ?? (yield* open)
+        const session = current?.session ?? (yield* openOnce)
         return yield* Effect.tapError(session.propose(command), (error) =>
           error.reason._tag === "SessionExpired" ? end : Effect.void
         )

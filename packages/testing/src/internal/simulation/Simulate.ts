@@ -12,6 +12,7 @@ import { toList } from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
+import * as Expectations from "./Expectations.ts"
 import type * as Plan from "./Plan.ts"
 import * as Simulation from "./Simulation.ts"
 import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
@@ -42,8 +43,12 @@ export interface RunOptions<M extends Machines = never> {
    * Default: 100 ms.
    */
   readonly heartbeatInterval?: Duration.Input | undefined
-  /** "swarm" selects a random set of faults for each seed, and "none" runs without faults. Default: "swarm". */
-  readonly faults?: "swarm" | "none" | undefined
+  /**
+   * "swarm" selects a random set of faults for each seed. "overload" selects rushes, slow handlers, slow disks and pauses;
+   * half of those runs have no other faults, and set their own clients and duration. "none" runs without faults.
+   * Default: "swarm".
+   */
+  readonly faults?: "swarm" | "overload" | "none" | undefined
   /** Makes the disks of a run, such as `SimulatedFiles.make`. Default: `Faults.makeMemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
   /**
@@ -163,7 +168,9 @@ export const simulate = <const M extends Machines>(
       const result = run(drawPlan(seed, options), options.trace)
       const { failure, plan } = result
       if (failure !== undefined) {
-        const shrunk = shrink(plan, (smaller) => run(smaller, false).failure?.property === failure.property)
+        const stillFails = (smaller: Plan.Plan) => run(smaller, false).failure?.property === failure.property
+        // Expectations fit only their own plan: without its rush, any cluster would miss the goodput.
+        const shrunk = failure.property === Expectations.property ? plan : shrink(plan, stillFails)
         const again = run(shrunk, true)
         // A machine that is not deterministic may pass this time.
         const traced = { ...again, failure: again.failure ?? failure }

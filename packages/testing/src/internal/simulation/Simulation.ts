@@ -21,6 +21,7 @@ import type * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
+import * as Scheduler from "effect/Scheduler"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { type Nodes, NotReached } from "../cluster/Nodes.ts"
@@ -30,16 +31,19 @@ import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import { StateDisk } from "../disk/StateDisk.ts"
 import { Violation } from "../invariants/Invariant.ts"
 import * as History from "../linearizability/History.ts"
+import * as LinkFaults from "../network/LinkFaults.ts"
 import { type LinkSettings, makeRng, reliable } from "../network/LinkFaults.ts"
 import * as Backups from "./Backups.ts"
 import * as Clients from "./Clients.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DiskChecks from "./DiskChecks.ts"
+import * as Expectations from "./Expectations.ts"
 import { LostData } from "./LostData.ts"
 import * as Nemesis from "./Nemesis.ts"
-import { NodeClock } from "./Nemesis.ts"
+import { NodeClock, NodeProcess, type World } from "./NodeProcess.ts"
 import * as Oracle from "./Oracle.ts"
 import type * as Plan from "./Plan.ts"
+import * as Rush from "./Rush.ts"
 import { ScheduleCheck } from "./ScheduleCheck.ts"
 import * as SessionClients from "./SessionClients.ts"
 import * as VirtualRuntime from "./VirtualRuntime.ts"
@@ -181,7 +185,19 @@ const simulate = (
   alongside: Alongside<unknown, unknown, unknown> | undefined
 ) =>
   Effect.gen(function* () {
-    const clocks = new Map<NodeId, NodeClock>()
+    const worldClock = yield* Clock.Clock
+    const world: World = {
+      clock: worldClock,
+      scheduler: yield* Scheduler.Scheduler,
+      setTimer: yield* LinkFaults.make,
+      network: () => cluster.network
+    }
+    const processes = new Map<NodeId, NodeProcess>()
+    const processOf = (nodeId: NodeId): NodeProcess => {
+      if (!processes.has(nodeId))
+        processes.set(nodeId, new NodeProcess(nodeId, world, ofNode(plan.driftPerMille, nodeId)))
+      return processes.get(nodeId)!
+    }
     const failed = Deferred.makeUnsafe<never>()
     const fail = (property: string, message: string) => {
       Deferred.doneUnsafe(failed, Exit.die(new Failed(property, message)))
@@ -194,10 +210,16 @@ const simulate = (
     const checkCommitment = DiskChecks.commitmentTracer(disks, (what) => fail("Commitment", what))
     const checkVotes = DiskChecks.votesTracer(disks, (what) => fail("Votes", what))
     const hasOtherClients = alongside !== undefined || app !== undefined
+    const hasRush = plan.faults.some(({ fault }) => fault._tag === "Rush")
     const sessions = new Map(
       machines.map(({ internals: { machine }, key }) => [
         key,
-        SessionClients.make(machine.id, notes.counters, (what) => fail("Sessions", what), !hasOtherClients)
+        SessionClients.make(
+          machine.id,
+          notes.counters,
+          (what) => fail("Sessions", what),
+          !hasOtherClients && !hasRush
+        )
       ])
     )
     const schedules = new ScheduleCheck(notes.counters, (what) => fail("Schedule", what))
@@ -210,7 +232,8 @@ const simulate = (
       breakdowns.makeTracer,
       checkDurability,
       checkCommitment,
-      checkVotes
+      checkVotes,
+      (nodeId: NodeId) => processOf(nodeId).makeTracer(notes.counters)
     ]
     const members = new Map<NodeId, Readonly<Record<string, string>>>()
     const started = new Set<NodeId>()
@@ -254,18 +277,15 @@ const simulate = (
       trace: notes.keepsTrace,
       checks: notes.checksHandlers ? { invariants, mustNotThrow: true } : undefined,
       ...(notes.rules === undefined ? undefined : { rules: notes.rules }),
-      clockOf: (nodeId, world) => {
-        const clock = clocks.get(nodeId) ?? new NodeClock(world, ofNode(plan.driftPerMille, nodeId))
-        clocks.set(nodeId, clock)
-        return clock
-      },
+      clockOf: (nodeId) => processOf(nodeId).clock,
+      schedulerOf: (nodeId) => processOf(nodeId).scheduler,
+      ...(hasRush && { attributesOf: Rush.attributesOf }),
       optionsOf: (nodeId) => {
         const named = members.get(nodeId)
         return named === undefined ? {} : { members: named, join: false }
       },
       observe: (nodeId) => RaftTrace.all(watch.map((makeTracer) => makeTracer(nodeId)))
     }
-    const worldClock = yield* Clock.Clock
     const cluster: TestCluster.Cluster<unknown, unknown> = yield* TestCluster.make(
       machines as never,
       clusterOptions,
@@ -290,7 +310,9 @@ const simulate = (
       bootstrapMembers: cluster.nodeIds.slice(0, plan.size),
       lostData,
       backUp: (nodeId) => Effect.map(Backups.take(cluster, nodeId), (taken) => void backups.push(taken)),
-      clockOf: (nodeId) => clocks.get(nodeId)!,
+      processOf,
+      counters: notes.counters,
+      rush: Rush.make({ loads, cluster, plan, counters: notes.counters }),
       hasStopped: breakdowns.hasStopped,
       diskMillisOf: (nodeId) => ofNode(plan.diskMillis, nodeId),
       setStorm: (isOn) => {
@@ -312,7 +334,12 @@ const simulate = (
       const subscriberChecks = yield* Effect.forEach(loads, (load) =>
         startSubscribers(machines, load, plan, cluster)
       )
-      yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults)], {
+      const expectations = Expectations.run(
+        { cluster, history: notes.history },
+        plan.expectations ?? [],
+        (what) => fail(Expectations.property, what)
+      )
+      yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults), expectations], {
         concurrency: "unbounded"
       })
       yield* Nemesis.healAll(target)
@@ -343,7 +370,10 @@ const simulate = (
       const isEvaluated = machine.kind === "Disk"
       const attempts = Oracle.attemptsOf(history, isEvaluated ? Oracle.encodeName : machine.command.encode)
       const { unwrap } = sessions.get(machine.name)!
-      const applied: Oracle.AppliedAt = (index) => unwrap(cluster.appliedAt(index))
+      const applied: Oracle.AppliedAt = (index) => {
+        const entry = unwrap(cluster.appliedAt(index))
+        return hasRush && !isEvaluated && entry !== undefined ? Rush.withoutCaller(entry) : entry
+      }
       yield* failIf(
         Oracle.check(attempts, isEvaluated ? Oracle.withNames(applied) : applied, hasOtherClients),
         "Oracle"

@@ -1,0 +1,82 @@
+/** Bugs in the rules for rushes, pauses, slow disks and slow followers. */
+import * as Aims from "./Aims.ts"
+import type { Bug } from "./Bug.ts"
+
+export const overloadBugs: ReadonlyArray<Bug> = [
+  {
+    name: "a leader with a long queue refuses the commands that it has just appended",
+    claim: "a command that fails with the outcome none is never applied (docs/concepts/overload.md)",
+    file: "raft/node/Calls.ts",
+    find: "admission.onTaken()\n      settle(node, calls, turn, applier.appliedIndex())",
+    replace:
+      "admission.onTaken()\n      settle(node, calls, turn, applier.appliedIndex())\n" +
+      'if (admission.queue.size > 10) refuse(turn.proposed.flat(), new Overloaded({ bound: "maxQueuedRequests", limit: 10 }))',
+    // Without the expectations, so that the oracle must find it.
+    aim: Aims.all(Aims.overloaded("a rush at the followers"), (plan) => ({ ...plan, expectations: [] }))
+  },
+  {
+    name: "a leader appends all commands that arrive",
+    claim: "the log holds only a short time of work (docs/concepts/overload.md)",
+    file: "raft/node/LogAdmission.ts",
+    find: "(queue.size === 0 && hasRoom(state))",
+    replace: "queue.size === 0",
+    aim: Aims.overloaded("a rush at the leader, with a session")
+  },
+  {
+    name: "a queue serves its oldest calls although their callers give up",
+    claim: "a queue that loses calls prefers the newer ones (docs/concepts/overload.md)",
+    file: "raft/calls/AdmissionQueue.ts",
+    find: "if (this.tolerance >= 0) return",
+    replace: "if (Number.isFinite(this.tolerance)) return",
+    aim: Aims.overloaded("a rush of a remote client")
+  },
+  {
+    name: "a leader keeps a forwarded command whose caller has given up",
+    claim:
+      "a waiting command is dropped when its caller leaves, also if it was forwarded (docs/concepts/overload.md)",
+    file: "raft/calls/Forwarding.ts",
+    find: "queued.get(from)!.set(requestId, abandon)",
+    replace: "void abandon",
+    aim: Aims.overloaded("a rush at the followers")
+  },
+  {
+    name: "a pause lengthens the leader's lease",
+    claim: "leases use the real time (docs/decisions/pauses-and-slow-disks.md)",
+    file: "raft/consensus/Pauses.ts",
+    find: "contactMillis: moved(known.contactMillis)",
+    replace: "contactMillis: moved(known.contactMillis), confirmedMillis: moved(known.confirmedMillis)",
+    aim: Aims.overloaded("pauses of the leader")
+  },
+  {
+    name: "a node counts its own pause as silence of the others",
+    claim: "a pause of all nodes causes no election (docs/decisions/pauses-and-slow-disks.md)",
+    file: "raft/consensus/Pauses.ts",
+    find: "role: withoutPause(state.role, pausedMillis, nowMillis)",
+    replace: "role: withoutPause(state.role, 0, nowMillis)",
+    aim: Aims.overloaded("pauses of all nodes")
+  },
+  {
+    name: "a leader with a slow disk steps down although no other disk is faster",
+    claim: "evenly slow disks cause no election (docs/decisions/pauses-and-slow-disks.md)",
+    file: "raft/consensus/StepDown.ts",
+    find: "!isStalled || !isOvertaken(state)",
+    replace: "!isStalled",
+    aim: Aims.overloaded("slow disks")
+  },
+  {
+    name: "a leader sends entries to a follower that is full",
+    claim: "a follower bounds the entries that it has not applied (docs/decisions/replication.md)",
+    file: "raft/consensus/Replication.ts",
+    find: "if (isFull || nextIndex > log.lastIndex)",
+    replace: "if (nextIndex > log.lastIndex)",
+    aim: Aims.overloaded("a slow follower")
+  },
+  {
+    name: "a follower that was full never gets entries again",
+    claim: "applying alone frees room at a follower (docs/decisions/replication.md)",
+    file: "raft/consensus/Replication.ts",
+    find: "isFull: message.isFull,",
+    replace: "isFull: progress.isFull || message.isFull,",
+    aim: Aims.overloaded("a slow follower")
+  }
+]
