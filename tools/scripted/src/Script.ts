@@ -64,6 +64,11 @@ const commands: ReadonlyArray<Command> = [
   ],
   [/^(n\d+) asks again where to read$/, (scripted, id) => scripted.node(id).handle({ _tag: "ReadRetryDue" })],
   [/^(n\d+) sends heartbeats$/, (scripted, id) => scripted.node(id).handle({ _tag: "HeartbeatDue" })],
+  // Time that a script lets pass in one step otherwise counts as silence of the peers.
+  [
+    /^(n\d+) notices a pause of (\d+) ms$/,
+    (scripted, id, millis) => scripted.node(id).handle({ _tag: "Paused", millis: Number(millis) })
+  ],
   [
     /^(n\d+) loses its connection with (n\d+)$/,
     (scripted, id, peer) => scripted.node(id).handle({ _tag: "PeerLost", peer: Build.id(peer) })
