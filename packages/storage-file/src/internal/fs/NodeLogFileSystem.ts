@@ -10,6 +10,7 @@ import type { StorageError } from "@effect-raft/core/RaftStorage"
 import { OnBlockingFsync } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as DirectoryLock from "./DirectoryLock.ts"
 import { codeOf, errnoMessage, ioFailed } from "./FileErrors.ts"
@@ -234,14 +235,12 @@ const fsyncPolicy = new FsyncPolicy()
 const fsync = (path: string, descriptor: number, bytes: number): Effect.Effect<void, StorageError> => {
   const startMillis = performance.now()
   if (fsyncPolicy.mayRunOnEventLoop(bytes)) {
-    return Effect.withFiber((fiber) =>
-      attempt("fsync", path, () => {
-        Fs.fdatasyncSync(descriptor)
-        const millis = performance.now() - startMillis
-        fsyncPolicy.ranOnLoop(millis)
-        if (millis >= slowMillis) fiber.getRef(OnBlockingFsync)(millis)
-      })
-    )
+    return attempt("fsync", path, () => {
+      Fs.fdatasyncSync(descriptor)
+      const millis = performance.now() - startMillis
+      fsyncPolicy.ranOnLoop(millis)
+      if (millis >= slowMillis) Fiber.getCurrent()?.getRef(OnBlockingFsync)(millis)
+    })
   }
   fsyncPolicy.startInPool(bytes)
   return Effect.ensuring(
