@@ -12,7 +12,6 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
-import { identity } from "effect/Function"
 import * as Layer from "effect/Layer"
 import type * as Scheduler from "effect/Scheduler"
 import type * as Scope from "effect/Scope"
@@ -104,7 +103,7 @@ export interface Options {
   /** Built in each run of a node, with its services and those of the caller of `make`. See `Nodes.awaitApps`. */
   readonly app?: Layer.Layer<never, unknown, unknown> | undefined
   /** Wraps each machine of each node, to observe it. */
-  readonly around?: (machine: Machine) => Machine
+  readonly around?: (machine: Machine, nodeId: NodeId) => Machine
   /** Replaces Raft's rules, to test the checks themselves. */
   readonly rules?: Rules
   /** An additional tracer for each node. */
@@ -206,7 +205,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       machinesOf: (nodeId) => {
         const running = toList(versionOf(nodeId))
           .map(({ internals }) => checks?.withChecks(internals.machine, nodeId) ?? internals.machine)
-          .map(options.around ?? identity)
+          .map((machine) => options.around?.(machine, nodeId) ?? machine)
         return states === undefined ? running : StatesOnDisk.machines(running, states)
       },
       appOf: (nodeId) =>

@@ -153,8 +153,7 @@ const slowFollower = (rng: Rng): Script => {
     expectations: [
       noElection(endMillis),
       expect(startMillis, endMillis, { _tag: "Goodput", perSecond: 0.9 * 60 }),
-      // The entries that are in flight come on top of the limit.
-      expect(startMillis, endMillis, { _tag: "BoundedMemory", unappliedBytes: 4 * maxUncommittedBytes })
+      expect(startMillis, endMillis, { _tag: "BoundedMemory", unappliedBytes: 2 * maxUncommittedBytes })
     ],
     config: { maxUncommittedBytes, maxInflightEntries: 16, snapshotEveryEntries: rng.oneOf([50, 1_000_000]) }
   }

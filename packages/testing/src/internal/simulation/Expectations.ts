@@ -90,8 +90,10 @@ const findBadCall = ({ history }: Sources, period: Period, withinMillis: number)
 
 const findLargeBacklog = ({ cluster }: Sources, limitBytes: number): string | undefined => {
   for (const nodeId of cluster.nodeIds) {
-    const { log } = cluster.state(nodeId)
-    const bytes = RaftLog.bytesBetween(log, LogIndex.plus(cluster.appliedIndex(nodeId), 1), log.lastIndex)
+    const { config, log } = cluster.state(nodeId)
+    // The entries that were in flight when the node became full come on top, however large they are.
+    const lastIndex = LogIndex.plus(log.lastIndex, -2 * config.maxInflightEntries)
+    const bytes = RaftLog.bytesBetween(log, LogIndex.plus(cluster.appliedIndex(nodeId), 1), lastIndex)
     if (bytes > limitBytes)
       return `${nodeId} came to hold ${bytes} bytes of unapplied entries, expected at most ${limitBytes}`
   }

@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import { EntryResult, type RaftTrace } from "@effect-raft/core/unstable"
+import { EntryResult, type Machine, type RaftTrace } from "@effect-raft/core/unstable"
 import type * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -33,6 +33,8 @@ export class NodeProcess {
   private readonly world: World
   private isPaused = false
   private isBusy = false
+  /** Commands that were charged when this node evaluated them, and so are free when it applies them. */
+  private evaluated = 0
   /** The tasks of fibers that became ready while the process was held up. */
   private readonly held: Array<() => void> = []
 
@@ -70,9 +72,24 @@ export class NodeProcess {
       onApplied: (entry, reply) => {
         if (this.handlerMillis === 0 || !hasRunHandler(entry, reply)) return
         counters.slowHandlers += 1
-        this.onHandlerRun()
+        if (this.evaluated > 0) this.evaluated -= 1
+        else this.onHandlerRun()
       }
     }
+  }
+
+  /** The leader of a SQL machine runs a handler before the command is in the log, so it is charged there. */
+  withSlowEvaluation(machine: Machine): Machine {
+    const { evaluation } = machine
+    if (evaluation === undefined) return machine
+    const capture: typeof evaluation.capture = (...args) => {
+      if (this.handlerMillis > 0) {
+        this.evaluated += 1
+        this.onHandlerRun()
+      }
+      return evaluation.capture(...args)
+    }
+    return { ...machine, evaluation: { ...evaluation, capture } }
   }
 
   /**

@@ -88,7 +88,7 @@ const Expectation = Schema.TaggedUnion({
   Goodput: { perSecond: Schema.Finite },
   /** Every call succeeds in this time. */
   NormalService: { withinMillis: Schema.Int },
-  /** At the end, no node holds more entries that it has not applied. */
+  /** At the end, no node holds more entries that it has not applied, besides those that the leader may have had in flight. */
   BoundedMemory: { unappliedBytes: Schema.Int }
 })
 export type Expectation = typeof Expectation.Type

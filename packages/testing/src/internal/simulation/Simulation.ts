@@ -257,7 +257,7 @@ const simulate = (
 
     const clusterOptions: TestCluster.Options = {
       app,
-      around: schedules.around,
+      around: (machine, nodeId) => processOf(nodeId).withSlowEvaluation(schedules.around(machine)),
       size: plan.size,
       spares: plan.spares ?? 0,
       seed: plan.seed,
