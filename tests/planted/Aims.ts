@@ -71,7 +71,7 @@ export const unnoticed: Aim = (plan) => {
   }
 }
 
-/** Leaders are paused for longer than an election takes, and then process the messages that have arrived. */
+/** Leaders take reads but hear nothing for longer than an election takes, and then process the messages that have arrived. */
 export const frozen: Aim = (plan) => {
   const rng = diceOf(plan, "frozen")
   const node: Victim = "leader"
@@ -80,7 +80,7 @@ export const frozen: Aim = (plan) => {
     size: 3,
     config: { ...plan.config, leaseReads: false },
     network: { ...plan.network, delayMillis: [0, 10], loss: 0 },
-    faults: faultsOf(plan, rng, { everyMillis: 500, longestMillis: 2_000 }, () => ({ _tag: "Pause", node }))
+    faults: faultsOf(plan, rng, { everyMillis: 500, longestMillis: 2_000 }, () => ({ _tag: "Stall", node }))
   }
 }
 

@@ -12,7 +12,9 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   commands: {
     Add: {
       payload: { text: Schema.String },
-      apply: (sql, { text }) => void sql.run`INSERT INTO notes VALUES (${text})`
+      apply: (sql, { text }) => {
+        sql.run`INSERT INTO notes VALUES (${text})`
+      }
     }
   }
 }) {}

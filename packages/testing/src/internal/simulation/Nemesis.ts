@@ -180,6 +180,11 @@ const inject = (
     case "Pause":
       counters.pauses += 1
       return pause(processOf(node), forMillis)
+    case "Stall":
+      return between(
+        () => processOf(node).stall(),
+        () => processOf(node).resume()
+      )
     case "CommonPause":
       counters.commonPauses += 1
       return Effect.forEach(

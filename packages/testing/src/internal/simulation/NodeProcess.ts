@@ -58,7 +58,7 @@ export class NodeProcess {
 
   pause(): void {
     this.isPaused = true
-    this.holdUp()
+    this.stall()
   }
 
   resume(): void {
@@ -100,7 +100,7 @@ export class NodeProcess {
     this.clock.runAhead(this.handlerMillis)
     if (this.isBusy) return
     this.isBusy = true
-    this.holdUp()
+    this.stall()
     this.awaitWorld()
   }
 
@@ -115,7 +115,8 @@ export class NodeProcess {
     this.goOn()
   }
 
-  private holdUp(): void {
+  /** Holds up timers and messages, but not the fibers. */
+  stall(): void {
     this.clock.pause()
     this.world.network().pause(this.nodeId)
   }

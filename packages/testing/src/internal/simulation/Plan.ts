@@ -41,6 +41,8 @@ export const Fault = Schema.TaggedUnion({
   Wipe: { nodes: Nodes },
   /** The process is suspended: its fibers, timers and messages wait, while its clock keeps running. */
   Pause: { node: Victim },
+  /** The messages and timers of a node wait, while it still takes calls. */
+  Stall: { node: Victim },
   /** All processes are suspended together. Each resumes that much later than the fault ends, beginning with n1. */
   CommonPause: { laterMillis: Schema.Array(Schema.Int) },
   /** The handler of every command takes this long, and holds up its process meanwhile. */
