@@ -9,7 +9,7 @@
  * the newer calls get their turn in time. This is the idea of CoDel (Nichols and Jacobson, 2012), with a delay that is learned
  * from the callers.
  *
- * Only lost calls begin the shedding, and its own refusals never prolong it. Otherwise a fixed number of patient callers, which
+ * Only lost calls begin the shedding, and its own refusals prolong it at most up to a limit. Otherwise a fixed number of patient callers, which
  * come back after each refusal, would keep it going for ever.
  */
 import { PendingCalls } from "./PendingCalls.ts"
@@ -30,8 +30,15 @@ export interface Place<A> {
 /** A call that has waited for less than this is never shed, however impatient other callers are. */
 const minWaitMillis = 100
 
-/** While the queue sheds, a call may wait for this share of the time after which callers have given up. */
-const shareOfPatience = 1 / 4
+/** How a queue sheds. */
+export interface Shedding {
+  /** A call may wait for this share of the time after which callers have given up. */
+  readonly shareOfPatience: number
+  /** It ends when nothing was lost or refused for as long as that patience, and at the latest after so many times as long. */
+  readonly maxPeriods: number
+}
+
+const defaultShedding: Shedding = { shareOfPatience: 1 / 4, maxPeriods: 1 }
 
 /** An answer makes up for this many lost calls. So the queue sheds when it loses more than a third of its calls. */
 const lossesPerAnswer = 1 / 2
@@ -49,13 +56,20 @@ const toleratedShare = 1 / 16
 export class AdmissionQueue<A> {
   private readonly places = new PendingCalls<Place<A>>()
   private readonly maxWaitMillis: number
+  private readonly options: Shedding
   private nextId = 0
   /** How many more calls may be lost before the queue sheds. */
   private tolerance = 0
-  private shedding = { waitMillis: 0, untilMillis: Number.NEGATIVE_INFINITY }
+  private shedding = {
+    waitMillis: 0,
+    periodMillis: 0,
+    untilMillis: Number.NEGATIVE_INFINITY,
+    latestMillis: 0
+  }
 
   /** No call waits for longer than `maxWaitMillis`. */
-  constructor(maxWaitMillis: number) {
+  constructor(maxWaitMillis: number, options = defaultShedding) {
+    this.options = options
     this.maxWaitMillis = maxWaitMillis
   }
 
@@ -113,6 +127,9 @@ export class AdmissionQueue<A> {
       overdue.push(place.call)
       if (waitedMillis >= this.maxWaitMillis) this.onLost(this.maxWaitMillis, nowMillis)
     }
+    const { latestMillis, periodMillis, untilMillis } = this.shedding
+    if (overdue.length > 0 && nowMillis < untilMillis)
+      this.shedding.untilMillis = Math.min(latestMillis, nowMillis + periodMillis)
     return overdue
   }
 
@@ -123,7 +140,13 @@ export class AdmissionQueue<A> {
     this.tolerance = Math.min(this.tolerance, 1 + this.size * toleratedShare) - 1
     if (this.tolerance >= 0) return
     this.tolerance = 0
+    const { maxPeriods, shareOfPatience } = this.options
     const waitMillis = Math.min(this.maxWaitMillis, Math.max(minWaitMillis, patienceMillis * shareOfPatience))
-    this.shedding = { waitMillis, untilMillis: nowMillis + patienceMillis }
+    this.shedding = {
+      waitMillis,
+      periodMillis: patienceMillis,
+      untilMillis: nowMillis + patienceMillis,
+      latestMillis: nowMillis + maxPeriods * patienceMillis
+    }
   }
 }
