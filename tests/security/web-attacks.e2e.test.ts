@@ -195,17 +195,6 @@ describe.each(["node", "layerClient"])("through %s", (via) => {
   )
 })
 
-it.live("a cancelled command counts until it ends", () =>
-  Effect.gen(function* () {
-    const { connect, http } = yield* start("node", { callsPerCaller: 1 }, { Put: () => Effect.never })
-    const eve = yield* connect("eve")
-    eve.request("Put", { key: "key", input: { text: "" } })
-    eve.send({ _tag: "Interrupt", requestId: 0 })
-    yield* eve.next
-    expect(yield* http("eve", "Mine")).toMatch(/^429/)
-  })
-)
-
 it.live("large inputs count by their size", () =>
   Effect.gen(function* () {
     const { connect, http } = yield* start(
@@ -217,7 +206,7 @@ it.live("large inputs count by their size", () =>
     eve.request("Put", { key: "key", input: { text: "x".repeat(300_000) } })
     expect(yield* eve.ask("Mine", { padding: "x".repeat(5000) })).toContain('["own"]')
     expect(yield* eve.ask("Mine")).toContain(":429")
-    expect(yield* http("eve", "Mine")).toMatch(/^429/)
+    expect(yield* http("eve", "Put", { text: "" })).toMatch(/^429/)
   })
 )
 

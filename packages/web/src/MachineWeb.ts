@@ -49,9 +49,9 @@ export interface Limits {
   readonly sockets?: number
   /** The WebSockets of one caller. Default: 32. */
   readonly socketsPerCaller?: number
-  /** Commands and queries. Each counts once for every 64 KiB of its input. Default: 2,048. */
+  /** Commands, and as many queries. Each counts once for every 64 KiB of its input. Default: 2,048. */
   readonly calls?: number
-  /** The commands and queries of one caller. Default: 256. */
+  /** The commands of one caller, and as many queries. Default: 256. */
   readonly callsPerCaller?: number
   /** Live queries. Each counts once for every KiB of its input. Default: 50,000. */
   readonly subscriptions?: number
@@ -107,12 +107,12 @@ type Implementation<C> = StateMachine.Any & {
 type EndpointsIn<Groups, Id extends string> = HttpApiGroup.Endpoints<HttpApiGroup.WithIdentifier<Groups, Id>>
 
 /** An answer depends on its caller. Without the second header, nginx holds back server-sent events. */
-const forbidCaching = HttpEffect.appendPreResponseHandler((_, response) => {
+const addHeaders = HttpEffect.appendPreResponseHandler((_, response) => {
   const uncached = HttpServerResponse.setHeader(response, "cache-control", "no-store")
   return Effect.succeed(
     response.body._tag === "Stream"
       ? HttpServerResponse.setHeader(uncached, "x-accel-buffering", "no")
-      : uncached
+      : Failures.withRetryAfter(uncached)
   )
 })
 
@@ -171,7 +171,7 @@ export const layerGroup = <
     }
     for (const [name, handler] of Object.entries(handlers))
       group.handleRaw(name, ({ request }: { readonly request: HttpServerRequest }) =>
-        forbidCaching.pipe(Effect.andThen(admission.authenticate(request)), Effect.flatMap(handler))
+        addHeaders.pipe(Effect.andThen(admission.authenticate(request)), Effect.flatMap(handler))
       )
     return group
   })

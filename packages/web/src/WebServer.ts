@@ -8,7 +8,7 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
 import { Drains } from "@effect-raft/core/unstable"
-import { defaultMaxConnections } from "@effect-raft/transport-tcp/unstable"
+import { defaultMaxConnections, makePortQueues, queueHttpRequests } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
@@ -23,9 +23,10 @@ import * as HttpServer from "effect/http/HttpServer"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ServeError } from "effect/http/HttpServerError"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
-import { createServer } from "node:http"
+import { createServer, type IncomingMessage } from "node:http"
 import { defaultLimits, maxBodyBytes, Server } from "./internal/Admission.ts"
 import * as Connections from "./internal/Connections.ts"
+import * as Errors from "./internal/Errors.ts"
 import * as Failures from "./internal/Failures.ts"
 import * as Refusals from "./internal/Refusals.ts"
 import { validateLimits, validateMillis } from "./internal/Settings.ts"
@@ -90,6 +91,14 @@ const toInvalidAddress = ({ cause }: ServeError) => {
   })
 }
 
+const classify = (request: IncomingMessage) => {
+  // An overloaded server is still ready. Otherwise the proxy would send the whole rush to the next one.
+  if (request.url === "/readyz") return undefined
+  // Event streams open in time slices of their own.
+  if (SlicedEvents.asksForEvents(request)) return undefined
+  return request.method === "GET" || request.method === "HEAD" ? "reads" : "writes"
+}
+
 const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   const delayMillis = yield* validateMillis("drainDelay", options.drainDelay ?? "5 seconds", 0, dayMillis)
   const timeoutMillis = yield* validateMillis(
@@ -121,11 +130,17 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     requireHostHeader: false
   }).setTimeout(idleMillis)
   const report = Refusals.make()
-  const { awaitTurn, onProgress, onRequest, onUpgrade, setBusy } = yield* Connections.make(
-    server,
-    limits,
-    report
-  )
+  const { onProgress, onRequest, onUpgrade, setBusy } = yield* Connections.make(server, limits, report)
+  const queues = yield* makePortQueues("web")
+  const runFork = Effect.runForkWith(yield* Effect.context())
+  queueHttpRequests(server, {
+    queues,
+    classify,
+    refusal: { status: Errors.overloaded.status, json: Errors.overloaded },
+    onArrival: onRequest,
+    onTooManyPipelined: () =>
+      runFork(report("pipelining", "has closed a connection with too many pipelined requests"))
+  })
   const listening = yield* NodeHttpServer.make(() => server, {
     host: options.host ?? "127.0.0.1",
     port: options.port,
@@ -183,7 +198,6 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
       )
       const handle = Effect.gen(function* () {
         const request = yield* HttpServerRequest
-        yield* awaitTurn(request.source)
         yield* countRequest
         if (isDraining) yield* closeAfterResponse
         if (request.url === "/readyz") return yield* readyz
@@ -191,10 +205,11 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
         const bodyLimit = ByteSize.bytes(yield* maxBodyBytes)
         return yield* Effect.provideService(routes, HttpIncomingMessage.MaxBodySize, bodyLimit)
       })
-      server.on("request", onRequest).on("checkContinue", onRequest).on("upgrade", onUpgrade)
+      server.on("upgrade", onUpgrade)
       yield* Effect.provideService(listening.serve(handle, middleware!), Server, {
         closing: closing.await,
         maxConnections: limits.connections,
+        queues,
         setBusy,
         onProgress
       }) as Effect.Effect<void>
@@ -214,6 +229,9 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * Fails with `InvalidOptions` if it cannot listen.
  *
  * A route that fails with a `RaftError` is answered with an `ApiError`, such as 503 while there is no leader.
+ *
+ * When requests arrive faster than the process can start them, they wait. Once callers begin to give up, those that have waited
+ * longest are answered with 503, before any route or middleware runs. `/readyz` never waits.
  *
  * A route reads a body of at most `HttpIncomingMessage.MaxBodySize`, by default 1 MiB. A socket is closed at a frame of more than
  * twice that, or with 16 MiB unsent.

@@ -1,9 +1,12 @@
 /** Who may use a served contract, how much of it, and for how long. HTTP and the socket share these limits. */
 import type * as Caller from "@effect-raft/core/Caller"
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import type { PortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as ByteSize from "effect/ByteSize"
+import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import * as Fiber from "effect/Fiber"
+import * as Exit from "effect/Exit"
 import { constVoid, memoize } from "effect/Function"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
@@ -13,12 +16,15 @@ import * as Authentication from "./Authentication.ts"
 import * as Errors from "./Errors.ts"
 import * as Failures from "./Failures.ts"
 import * as Refusals from "./Refusals.ts"
+import * as Shares from "./Shares.ts"
 
 /** What a `WebServer` tells the handlers of its requests. */
 export const Server = Context.Reference<{
   /** Completes when the server closes. A live query or a socket does not end by itself, so a drain must end it. */
   readonly closing: Effect.Effect<void>
   readonly maxConnections: number
+  /** Where requests wait while the process is saturated. */
+  readonly queues?: PortQueues
   /** A new connection may displace that of `request` whenever it is not busy. */
   readonly setBusy: (request: object, isBusy: () => boolean) => void
   /** Runs `notify` a few times a second while parts of a large message arrive on the WebSocket of `request`. */
@@ -49,6 +55,12 @@ export const defaultLimits = {
   callsPerSocket: 256
 }
 
+/**
+ * For so long a cancelled call still counts. The node may be busy with it, and otherwise a caller could escape its limit by
+ * cancelling each call at once.
+ */
+const cancelledMillis = 1000
+
 interface Settings extends Authentication.Settings {
   readonly limits: typeof defaultLimits
   readonly maxAgeMillis: number
@@ -67,10 +79,12 @@ interface Settings extends Authentication.Settings {
 const makeCounter = <Limit extends string>(
   {
     limits,
-    report
+    report,
+    scope
   }: {
     readonly limits: Record<NoInfer<Limit | `${Limit}PerCaller`>, number>
     readonly report: Refusals.Report
+    readonly scope: Scope.Scope
   },
   limit: Limit,
   what: string,
@@ -128,9 +142,16 @@ const makeCounter = <Limit extends string>(
           count
         )
       }),
-    /** Counts while `use` runs. */
+    /** Counts while `use` runs. After an interruption, it counts for `cancelledMillis` more. */
     during: <A, E, R>(caller: Caller.Caller, inputBytes: number, use: Effect.Effect<A, E, R>) =>
-      Effect.acquireUseRelease(acquire(caller, inputBytes), () => use, release(caller))
+      Effect.acquireUseRelease(
+        acquire(caller, inputBytes),
+        () => use,
+        (weight, exit) =>
+          Exit.hasInterrupts(exit)
+            ? Effect.asVoid(Effect.forkIn(Effect.delay(release(caller)(weight), cancelledMillis), scope))
+            : release(caller)(weight)
+      )
   }
 }
 
@@ -140,20 +161,38 @@ export const make = (settings: Settings) => {
   const { awaitBodyTurn, awaitTurn, limits, maxAgeMillis, scope } = settings
   const report = Refusals.make()
   const failures = Failures.make(report)
-  const shared = { limits, report }
+  const shared = { limits, report, scope }
 
   /** Nothing displaces a subscriber's connection, so subscribers must leave room for requests, and for one another. */
   const streamsOf = memoize(({ maxConnections }: typeof Server.Service) => {
     const streams = Math.ceil((7 / 8) * maxConnections)
     const streamsPerCaller = Math.max(limits.socketsPerCaller, Math.floor(streams / 8))
     return makeCounter(
-      { limits: { streams, streamsPerCaller }, report },
+      { limits: { streams, streamsPerCaller }, report, scope },
       "streams",
       "sockets and event streams"
     )
   })
 
-  const countCall = makeCounter(shared, "calls", "calls", 64 * 1024).during
+  const exceedsShare = Shares.make()
+  const refuseExcess = Effect.andThen(
+    report("share", "is saturated, and has refused a caller who makes far more calls than the others"),
+    Effect.fail(
+      Errors.make(429, "The server is busy, and this caller makes far more calls than others; slow down")
+    )
+  )
+
+  /** Commands and queries are counted apart, so that writes that wait for a leader or a migration leave room for reads. */
+  const makeRunner = (what: string, kind: keyof PortQueues) => {
+    const { during } = makeCounter(shared, "calls", what, 64 * 1024)
+    return <A, E, R>(sender: Caller.Caller, inputBytes: number, call: Effect.Effect<A, E, R>) =>
+      Effect.withFiber<A, E | ApiError, R>((fiber) => {
+        const isExcess = exceedsShare(sender.id, Monotonic.millisOf(fiber.getRef(Clock.Clock)))
+        return isExcess && fiber.getRef(Server).queues?.[kind].isSaturated === true
+          ? refuseExcess
+          : during(sender, inputBytes, call)
+      })
+  }
 
   return {
     authenticate: Authentication.make(settings, report, failures),
@@ -174,14 +213,9 @@ export const make = (settings: Settings) => {
     countSocket: makeCounter(shared, "sockets", "sockets").scoped,
     countStream: (sender: Caller.Caller) =>
       Effect.flatMap(Server, (server) => streamsOf(server).scoped(sender)),
-    countCall,
     countUpload: makeCounter(shared, "uploadBytes", "bytes of unfinished uploads", 1).growing,
-    /** A proposal cannot be taken back, so a command counts until it ends, even if its caller has left. */
-    runCommand: <A, E>(sender: Caller.Caller, inputBytes: number, command: Effect.Effect<A, E>) =>
-      countCall(sender, inputBytes, command).pipe(
-        Effect.forkIn(scope, { startImmediately: true }),
-        Effect.flatMap(Fiber.join)
-      ),
+    runCommand: makeRunner("commands", "writes"),
+    runQuery: makeRunner("queries", "reads"),
     countSubscription: makeCounter(shared, "subscriptions", "live queries", 1024).scoped
   }
 }

@@ -1,7 +1,6 @@
 /** Bounds the number of TCP connections of a `WebServer`, and what they hold before a call is admitted, and after it has ended. */
 import { makeSlots } from "@effect-raft/transport-tcp/unstable"
 import * as NodeWS from "@effect/platform-node/NodeWS"
-import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { constFalse, constTrue } from "effect/Function"
 import type { IncomingMessage, Server, ServerResponse } from "node:http"
@@ -10,7 +9,6 @@ import * as Fragments from "./Fragments.ts"
 import type * as Refusals from "./Refusals.ts"
 
 const maxUnsentBytes = 16 * 1024 * 1024
-const maxPipelinedRequests = 16
 const checkMillis = 250
 
 /**
@@ -23,8 +21,6 @@ const bodyTime = { maxMillis: 20_000, millisPerByte: 2 }
 const stalledMillis = 1000
 
 interface Connection {
-  /** The turns of its pipelined requests. */
-  readonly waiting: Set<Deferred.Deferred<void>>
   readonly touch: () => void
   /** Whether its last request is still being answered, or its WebSocket has a call or a live query. */
   isBusy: () => boolean
@@ -103,7 +99,6 @@ export const make = Effect.fnUntraced(function* (
   const connections = new Map<Socket, Connection>()
   /** The last request of each connection, until its body is complete. */
   const uploads = new Map<Socket, Upload>()
-  const turns = new WeakMap<object, Effect.Effect<void>>()
 
   const isStalled = (upload: Upload | undefined) =>
     upload?.request.complete === false && upload.spareMillis < bodyTime.maxMillis - stalledMillis
@@ -118,15 +113,13 @@ export const make = Effect.fnUntraced(function* (
   server.on("connection", (socket) => {
     const slot = slots.take(undefined, () => socket.destroy())
     if (slot === undefined) return void socket.destroy()
-    const waiting = new Set<Deferred.Deferred<void>>()
-    const connection: Connection = { waiting, touch: slot.touch, isBusy: constFalse, unsentMillis: 0 }
+    const connection: Connection = { touch: slot.touch, isBusy: constFalse, unsentMillis: 0 }
     slot.isIdle = () =>
       !connection.isBusy() || connection.unsentMillis > stalledMillis || isStalled(uploads.get(socket))
     connections.set(socket, connection)
     socket.once("close", () => {
       slots.release(slot)
       connections.delete(socket)
-      for (const turn of waiting) Deferred.doneUnsafe(turn, Effect.interrupt)
     })
   })
 
@@ -148,31 +141,10 @@ export const make = Effect.fnUntraced(function* (
   const onRequest = (request: IncomingMessage, response: ServerResponse) => {
     watchUpload(request)
     setBusy(request, untilClosed(response))
-    // A response gets the socket once those before it are sent.
-    if (response.socket !== null) return
-    const waiting = connections.get(request.socket)?.waiting
-    if (waiting === undefined || waiting.size >= maxPipelinedRequests) {
-      turns.set(request, Effect.interrupt)
-      if (!request.socket.destroyed)
-        runFork(report("pipelining", "has closed a connection with too many pipelined requests"))
-      request.socket.destroy()
-      return
-    }
-    const turn = Deferred.makeUnsafe<void>()
-    waiting.add(turn)
-    // Node is still assigning the socket during the event.
-    turns.set(request, Effect.andThen(Deferred.await(turn), Effect.yieldNow))
-    response.once("socket", () => {
-      waiting.delete(turn)
-      Deferred.doneUnsafe(turn, Effect.void)
-    })
   }
 
   // Without a listener, Node sends the same answer, but to any number of pipelined requests.
-  server.on("checkExpectation", (request, response) => {
-    onRequest(request, response)
-    if (!request.socket.destroyed) response.writeHead(417).end()
-  })
+  server.on("checkExpectation", (_, response) => response.writeHead(417).end())
 
   /** Counts checks instead of reading a clock, so that a blocked event loop does not count against the clients. */
   const closeStalled = Effect.gen(function* () {
@@ -228,15 +200,13 @@ export const make = Effect.fnUntraced(function* (
   yield* Effect.forkScoped(Effect.forever(Effect.delay(check, checkMillis)))
 
   return {
-    /** Must listen before the handler does. */
     onRequest,
+    /** Must listen before the handler does. */
     onUpgrade,
     setBusy: (request: object, isBusy: () => boolean) => setBusy(request as IncomingMessage, isBusy),
     onProgress: (request: object, notify: Effect.Effect<void>) => {
       const connection = connections.get((request as IncomingMessage).socket)
       if (connection !== undefined) connection.progress = { notify, deliveredBytes: 0, bytesRead: 0 }
-    },
-    /** Node would run all pipelined requests at once, keep their answers, and not end them when their connection closes. */
-    awaitTurn: (request: object): Effect.Effect<void> => turns.get(request) ?? Effect.void
+    }
   }
 })

@@ -39,3 +39,8 @@ export const make = (
   message,
   ...(field !== undefined && { field })
 })
+
+export const overloaded: ApiError = {
+  ...make(503, "The server is overloaded. The call had no effect; retry it later."),
+  isOverloaded: true
+}

@@ -35,6 +35,7 @@ const toApiError = (error: RaftError): ApiError => {
       "The command needs more time, rows or bytes than one command may have. It had no effect."
     )
   const status = JsonCall.toStatus(error)
+  if (reason._tag === "Overloaded" && status === 503) return Errors.overloaded
   if (reason._tag === "VersionNotActive")
     return Errors.make(
       status,
@@ -43,9 +44,15 @@ const toApiError = (error: RaftError): ApiError => {
   return Errors.make(status, status < 500 ? message : undefined)
 }
 
+/** Tells clients and proxies not to repeat a refused request at once. */
+export const withRetryAfter = (response: HttpServerResponse.HttpServerResponse) =>
+  response.status === 503 ? HttpServerResponse.setHeader(response, "retry-after", "1") : response
+
 /** For a route of the application's own. Those of a contract have Schemas for their errors. */
 export const toResponse = (error: ApiError) =>
-  HttpServerResponse.jsonUnsafe(error, { status: error.status, headers: { "cache-control": "no-store" } })
+  withRetryAfter(
+    HttpServerResponse.jsonUnsafe(error, { status: error.status, headers: { "cache-control": "no-store" } })
+  )
 
 export type Failures = ReturnType<typeof make>
 

@@ -81,7 +81,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
     const parameters = readParameters(method)
     const toEventStream = makeEventStream(method, admission)
     handlers[name] = (caller) =>
-      admission.countCall(
+      admission.runQuery(
         caller,
         0,
         Effect.flatMap(parameters, (json) => call(caller, json))

@@ -33,9 +33,12 @@ const deferEvents = (
 
 const isEnding = (event: EventName) => event === "end" || event === "error" || event === "close"
 
-/** A pipelined request has no socket yet. It is not deferred, because `Connections` must count it at once. */
-const isEventStream = ({ url }: IncomingMessage, { socket }: ServerResponse) =>
-  socket !== null && /\/changes(\?|$)/.test(url!)
+export const asksForEvents = ({ method, url }: IncomingMessage) =>
+  method === "GET" && /^[^?]*\/changes(\?|$)/.test(url!)
+
+/** A pipelined request has no socket yet. It is not deferred, because it must be counted at once. */
+const isEventStream = (request: IncomingMessage, { socket }: ServerResponse) =>
+  socket !== null && asksForEvents(request)
 
 /** `ws` handles all frames of the bytes that it gets at once, and a frame can have six bytes. So it gets small pieces. */
 const pieceBytes = 512

@@ -81,6 +81,17 @@ export const make = Effect.fnUntraced(function* (
 ) {
   const { commands = {}, queries = {} } = contract
 
+  const refuseExcess = Effect.as(
+    admission.report(
+      "callsPerSocket",
+      `has refused a request, because its socket has ${admission.callsPerSocket} calls and live queries (limits.callsPerSocket)`
+    ),
+    Errors.make(
+      429,
+      `A socket may have at most ${admission.callsPerSocket} calls and live queries; end one first`
+    )
+  )
+
   const admit = Effect.gen(function* () {
     const connection = yield* Connection
     // A server that was frozen still has requests in its sockets, whose keys the cluster may have forgotten.
@@ -92,18 +103,7 @@ export const make = Effect.fnUntraced(function* (
       Effect.sync(() => ++connection.calls),
       () => Effect.sync(() => connection.calls--)
     )
-    if (calls > admission.callsPerSocket) {
-      yield* admission.report(
-        "callsPerSocket",
-        `has refused a request, because its socket has ${admission.callsPerSocket} calls and live queries (limits.callsPerSocket)`
-      )
-      return yield* Effect.fail(
-        Errors.make(
-          429,
-          `A socket may have at most ${admission.callsPerSocket} calls and live queries; end one first`
-        )
-      )
-    }
+    if (calls > admission.callsPerSocket) return yield* Effect.flatMap(refuseExcess, Effect.fail)
     return connection
   })
 
@@ -133,7 +133,12 @@ export const make = Effect.fnUntraced(function* (
     [refuse]: (refusal: unknown) => Stream.fail(refusal)
   } as never) as Effect.Effect<Context.Context<unknown>>
 
-  const { protocol, serve } = yield* SocketProtocol.make(makeRouter(contract, service, yield* maxBodyBytes))
+  const { protocol, serve } = yield* SocketProtocol.make({
+    route: makeRouter(contract, service, yield* maxBodyBytes),
+    isCommand: (name) => Object.hasOwn(commands, name),
+    maxCommands: admission.callsPerSocket,
+    refuseExcess
+  })
   // By default, one defect would end all calls of its socket.
   yield* RpcServer.make(group, { disableFatalDefects: true, disableTracing: true }).pipe(
     Effect.provideService(RpcServer.Protocol, protocol),

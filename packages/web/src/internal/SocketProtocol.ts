@@ -14,8 +14,11 @@ import type { FromClientEncoded, FromServerEncoded, RequestEncoded } from "effec
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as RpcServer from "effect/rpc/RpcServer"
 import type * as Socket from "effect/socket/Socket"
+import type { ApiError } from "../ApiError.ts"
 import { Server } from "./Admission.ts"
+import * as Errors from "./Errors.ts"
 import * as Fragments from "./Fragments.ts"
+import * as SocketQueue from "./SocketQueue.ts"
 
 export class BadFrame extends Data.TaggedError("BadFrame") {}
 
@@ -65,17 +68,35 @@ const makeSender = (writer: Socket.Writer) => {
   return { send, hasCapacity }
 }
 
-/** `route` gets each request with the size of its frame, and returns the request that the `RpcServer` is to run. */
-export const make = Effect.fnUntraced(function* (route: (request: Request, bytes: number) => RequestEncoded) {
-  const senders = new Map<number, ReturnType<typeof makeSender>>()
+export interface Options {
+  /** Gets each request with the size of its frame, and returns the request that the `RpcServer` is to run. */
+  readonly route: (request: Request, bytes: number) => RequestEncoded
+  /** Only commands wait in the port's queue. Live queries open in time slices of their own. */
+  readonly isCommand: (name: string) => boolean
+  /** How many commands of one socket may wait, and the error for a further one. */
+  readonly maxCommands: number
+  readonly refuseExcess: Effect.Effect<ApiError>
+}
+
+interface Client extends ReturnType<typeof makeSender> {
+  readonly id: number
+  readonly queue: SocketQueue.SocketQueue
+  /** Forks with the services of the socket. */
+  readonly runFork: (effect: Effect.Effect<void>) => void
+}
+
+export const make = Effect.fnUntraced(function* ({ isCommand, maxCommands, refuseExcess, route }: Options) {
+  const clients = new Map<number, Client>()
   const disconnects = yield* Queue.make<number>()
   let nextClientId = 0
   let deliver!: (clientId: number, message: FromClientEncoded) => Effect.Effect<void>
 
   const send = (clientId: number, message: FromServerEncoded) =>
-    Effect.suspend(() => senders.get(clientId)?.send(message) ?? Effect.void).pipe(
-      Effect.catch(logWriteError)
-    )
+    Effect.suspend(() => {
+      const client = clients.get(clientId)
+      if (message._tag === "Exit") client?.queue.end(message.requestId, "answered")
+      return client?.send(message) ?? Effect.void
+    }).pipe(Effect.catch(logWriteError))
 
   const protocol = yield* RpcServer.Protocol.make((write) => {
     deliver = write
@@ -83,7 +104,7 @@ export const make = Effect.fnUntraced(function* (route: (request: Request, bytes
       send,
       disconnects,
       end: () => Effect.void,
-      clientIds: Effect.sync(() => new Set(senders.keys())),
+      clientIds: Effect.sync(() => new Set(clients.keys())),
       initialMessage: Effect.succeedNone,
       supportsAck: true,
       supportsTransferables: false,
@@ -93,11 +114,32 @@ export const make = Effect.fnUntraced(function* (route: (request: Request, bytes
     })
   })
 
-  const receive = (clientId: number, frame: string | Uint8Array): Effect.Effect<void, BadFrame> => {
+  /** Answers without the `RpcServer`, whose fiber and Schemas would cost nearly as much as the command. */
+  const refuse = (client: Client, { id }: Request, error: ApiError) =>
+    send(client.id, {
+      _tag: "Exit",
+      requestId: id,
+      exit: { _tag: "Failure", cause: [{ _tag: "Fail", error }] }
+    })
+
+  const receiveRequest = (client: Client, request: Request, bytes: number): Effect.Effect<void, BadFrame> => {
+    const { queue, runFork } = client
+    if (queue.has(request.id)) return Effect.fail(new BadFrame())
+    const start = () => deliver(client.id, route(request, bytes))
+    if (!isCommand(request.tag) || !queue.mustWait(bytes)) return start()
+    if (queue.isFull()) return Effect.flatMap(refuseExcess, (error) => refuse(client, request, error))
+    const shed = () => refuse(client, request, Errors.overloaded)
+    const isAdded = queue.add(request.id, { start: () => runFork(start()), refuse: () => runFork(shed()) })
+    return isAdded ? Effect.void : shed()
+  }
+
+  const receive = (client: Client, frame: string | Uint8Array): Effect.Effect<void, BadFrame> => {
     const text = Predicate.isString(frame) ? frame : new TextDecoder().decode(frame)
     const message = Option.getOrUndefined(decodeMessage(text))
     if (message === undefined) return Effect.fail(new BadFrame())
-    return deliver(clientId, message._tag === "Request" ? route(message, Buffer.byteLength(frame)) : message)
+    if (message._tag === "Request") return receiveRequest(client, message, Buffer.byteLength(frame))
+    if (message._tag === "Interrupt") client.queue.end(message.requestId, "abandoned")
+    return deliver(client.id, message)
   }
 
   /** Upgrades the current request, and serves its socket until it fails, which includes a close. */
@@ -105,22 +147,27 @@ export const make = Effect.fnUntraced(function* (route: (request: Request, bytes
     const request = yield* HttpServerRequest
     const socket = yield* Effect.orDie(request.upgrade)
     const writer = yield* socket.writer
-    const sender = makeSender(writer)
-    const clientId = nextClientId++
+    const { onProgress, queues } = yield* Server
+    const client: Client = {
+      ...makeSender(writer),
+      id: nextClientId++,
+      queue: SocketQueue.make(queues?.writes, maxCommands),
+      runFork: Effect.runForkWith(yield* Effect.context())
+    }
     yield* Effect.acquireRelease(
-      Effect.sync(() => senders.set(clientId, sender)),
+      Effect.sync(() => clients.set(client.id, client)),
       () => {
-        senders.delete(clientId)
-        return Queue.offer(disconnects, clientId)
+        clients.delete(client.id)
+        client.queue.close()
+        return Queue.offer(disconnects, client.id)
       }
     )
     const { pull } = yield* socket.reader
-    const { onProgress } = yield* Server
     onProgress(request.source, Effect.catch(writer.write(Fragments.empty), logWriteError))
     const receiveAll = Effect.flatMap(pull, (frames) =>
       Effect.forEach(
         frames,
-        (frame) => sender.hasCapacity.whenOpen(Effect.suspend(() => receive(clientId, frame))),
+        (frame) => client.hasCapacity.whenOpen(Effect.suspend(() => receive(client, frame))),
         { discard: true }
       )
     )

@@ -34,6 +34,21 @@ it.each([
   }
 )
 
+it("a command that an overloaded server refuses is repeated rarely, and the page stays there", async () => {
+  const result = (await openPage()).add("a")
+  const error = { ...toApiError(503), isOverloaded: true }
+  for (let [refused, halves] = [0, 0]; halves < 120; halves++) {
+    if (sent().length > refused) await socket().failWith("Add", { _tag: "Fail", error })
+    refused = sent().length
+    await advance(500)
+  }
+  assert.isAtMost(sent().length, 11)
+  assert.lengthOf(ScriptedSocket.all, 1)
+  await advance(15_000)
+  await socket().succeed("Add", { count: 1 })
+  assert.equal(await result, 1)
+})
+
 /** One frame a second. Pongs wait behind the large message. */
 const trickle = async (frames: ReadonlyArray<string>) => {
   const slow = socket()

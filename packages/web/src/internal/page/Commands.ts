@@ -78,8 +78,8 @@ export const makeSender = (connection: Connection.Connection, closed: Latch.Latc
         if (Connection.isApiError(error) && error.outcome === "none") uncertainAttempts--
         if (Connection.isDenial(error)) yield* connection.checkLogin
         if (!Connection.isRetryable(error)) return yield* Effect.fail(error)
-        if (error === Connection.noReply || Connection.shouldMove(attempt)) yield* socket.ended.open
-        else yield* Connection.backOff(attempt)
+        if (error === Connection.noReply || Connection.shouldMove(attempt, error)) yield* socket.ended.open
+        else yield* Connection.backOffAfter(attempt, error)
       }
     })
 

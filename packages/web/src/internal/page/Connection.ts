@@ -8,11 +8,15 @@ import * as Predicate from "effect/Predicate"
 import type { ApiError } from "../../ApiError.ts"
 import * as OpenSocket from "./OpenSocket.ts"
 
+const isOverloaded = (error: unknown) => isApiError(error) && error.isOverloaded === true
+
 /**
  * Whether a call moves the page to the next server after so many 503 or 504 in a row. If that has not helped three times, it
- * does so rarely, because each move interrupts the calls that work.
+ * does so rarely, because each move interrupts the calls that work. It also rarely leaves an overloaded server: a move costs a
+ * login and all live queries again, and the next server is likely to be as busy.
  */
-export const shouldMove = (failures: number) => failures % (failures <= 9 ? 3 : 20) === 0
+export const shouldMove = (failures: number, error: unknown) =>
+  failures % (failures <= 9 && !isOverloaded(error) ? 3 : 20) === 0
 
 /** A socket that has lasted so long resets the backoff. */
 const stableMillis = 5_000
@@ -53,6 +57,10 @@ export const backOff = (
   failures: number,
   { baseMillis, maxMillis } = { baseMillis: 100, maxMillis: 2_000 }
 ) => Effect.sleep(Math.min(maxMillis, baseMillis * 2 ** failures) * (1 - Math.random() / 2))
+
+/** The pause before a call is repeated. Quick retries would multiply the load of an overloaded server. */
+export const backOffAfter = (failures: number, error: unknown) =>
+  backOff(failures, isOverloaded(error) ? { baseMillis: 1_000, maxMillis: 15_000 } : undefined)
 
 /** Each check takes a handshake and a lookup of the session, and a page may stay denied for hours. */
 const loginChecks = { baseMillis: 1_000, maxMillis: 30_000 }

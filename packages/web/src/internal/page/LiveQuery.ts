@@ -80,8 +80,8 @@ export const make = (
       if (Connection.isRetryable(error)) {
         isStale = true
         publish()
-        if (Connection.shouldMove(++failures)) yield* socket.ended.open
-        yield* Effect.raceFirst(Connection.backOff(failures), socket.ended.await)
+        if (Connection.shouldMove(++failures, error)) yield* socket.ended.open
+        yield* Effect.raceFirst(Connection.backOffAfter(failures, error), socket.ended.await)
       } else {
         receive(AsyncResult.fail(error))
         if (Connection.isDenial(error)) yield* connection.checkLogin
