@@ -266,14 +266,11 @@ scenario(
 
 const resultsOf = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*/g)?.join("\n")
 
-// The check measures only one endpoint. It ends by deleting 10,000 long keys in one request, which blocks all nodes at once:
-// three that share a busy core would exceed the election timeout.
-scenario("etcdctl checks the memory of a node, and removes its keys", () =>
+// The check measures only one endpoint. It ends by deleting 10,000 long keys in one request, which blocks all nodes at once, on a
+// busy core for longer than the election timeout. No node may take that for the failure of another.
+scenario("etcdctl checks the memory of a cluster, and removes its keys", () =>
   Effect.gen(function* () {
-    const place = (yield* Serving.places(1))[0]!
-    yield* Store.serve(place)
-    yield* Programs.connect(Programs.urlOf(place))
-    const { holds, run } = etcdctlAt(Programs.urlOf(place))
+    const { holds, run } = etcdctlAt((yield* Store.start).nodes[0]!.url)
     const memory = resultsOf(yield* run("check datascale --auto-compact --auto-defrag"))
     expect(memory).toContain("PASS")
     yield* Console.log(memory)

@@ -140,7 +140,7 @@ describe("an HTTP client", () => {
   it.live("that does not read gets only as many copies of a large value as there is memory for", () =>
     Effect.gen(function* () {
       const { asked, port } = yield* start({ maxHeldBytes: 40 * mib })
-      for (let connection = 0; connection < 3; connection++) yield* send(port, get("/value").repeat(10))
+      for (let connection = 0; connection < 30; connection++) yield* send(port, get("/value"))
       const refused = yield* askUntil(port, "/value", 503)
       assert.deepInclude(JSON.parse(refused.text), { reason: "Overloaded", outcome: "none" })
       yield* Effect.repeat(Effect.delay(Effect.void, 10), { until: () => asked.count >= 31 })
@@ -189,7 +189,7 @@ describe("an HTTP client", () => {
       yield* Effect.callback<void>((resume) => {
         socket.once("close", () => resume(Effect.void)).resume()
       })
-      assert.strictEqual(asked.count, 16)
+      assert.isAtMost(asked.count, 1)
     })
   )
 })

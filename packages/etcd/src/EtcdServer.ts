@@ -12,7 +12,7 @@ import type { TransportError } from "@effect-raft/core/RaftTransport"
 import { Auth } from "@effect-raft/kv/Auth"
 import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
-import { defaultMaxConnections, makeListener } from "@effect-raft/transport-tcp/unstable"
+import { defaultMaxConnections, makeListener, makePortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
@@ -138,9 +138,11 @@ const make = Effect.fnUntraced(function* (options: Options) {
     },
     { nodeId, cutOff: backend.cutOff, stopping }
   )
-  const grpc = yield* Grpc.make(routes, stopping)
+  const queues = yield* makePortQueues("etcd")
+  const grpc = yield* Grpc.make(routes, queues, stopping)
   const gateway = yield* Gateway.make({
     routes,
+    queues,
     version: MaintenanceService.version,
     probes: Probes.make(backend),
     metrics: Metrics.format(backend)

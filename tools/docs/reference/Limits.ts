@@ -73,7 +73,21 @@ export const limits = (): string =>
       ["entries per page", limit("kv/machine/RangeRequest", "maxPageEntries"), "another page"],
       ["result without pages", limit("kv/machine/RangeRequest", "maxResultBytes"), "`ResultTooLarge`"],
       ["concurrent large listings", limit("kv/watch/Listing", "maxForks"), "`Overloaded`"],
-      ["pipelined HTTP requests", limit("node/http/HttpMemory", "maxUnanswered"), "connection closed"],
+      [
+        "pipelined HTTP requests",
+        limit("transport-tcp/requests/HttpRequests", "maxPipelinedRequests"),
+        "connection closed"
+      ],
+      [
+        "requests that wait for CPU time, at each port",
+        limit("transport-tcp/requests/RequestQueue", "maxWaitingRequests"),
+        "refused as overloaded"
+      ],
+      [
+        "milliseconds for which such a request may wait",
+        limit("transport-tcp/requests/RequestQueue", "maxWaitMillis"),
+        "refused as overloaded"
+      ],
       [
         "milliseconds to send an HTTP request to the admin port",
         limit("node/http/HttpServer", "requestMillis"),

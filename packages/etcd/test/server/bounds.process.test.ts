@@ -119,7 +119,7 @@ it.live("a client that does not finish its requests, or does not read, is closed
     yield* reader.closed
 
     const json = yield* connect(url)
-    // The responses wait behind the first one, which never ends.
+    // The requests wait behind the first one, which never ends.
     json.write(rawPost("watch", "{}") + rawPost("kv/range", '{"key":"YQ=="}').repeat(30))
     yield* Effect.promise(() => new Promise((resolve) => json.resume().once("close", resolve)))
 
@@ -177,9 +177,9 @@ it.live(
       yield* untilKeys(2)
 
       yield* kv.put("a", new Uint8Array(1_000_000))
-      // More than the buffers of the connection take. The put shows that they were handled.
-      stalled.write(rawPost("kv/range", '{"key":"YQ=="}').repeat(12) + rawPost("kv/put", '{"key":"YS94"}'))
-      yield* untilKeys(3)
+      // More than the buffers of the connection take. They are full by the time that another client has read as much.
+      stalled.write(rawPost("kv/range", '{"key":"YQ=="}').repeat(12))
+      yield* Effect.replicateEffect(etcd.call("Range", { key }), 12)
       yield* stop
       assert.include(String(yield* Effect.promise(() => once(waiting, "data"))), "etcdserver: server stopped")
     })

@@ -1,5 +1,5 @@
 /** gRPC on the wire, with handlers that the tests supply. Timeouts run in virtual time. */
-import { MemoryBudget } from "@effect-raft/transport-tcp/unstable"
+import { makePortQueues, MemoryBudget } from "@effect-raft/transport-tcp/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -37,7 +37,7 @@ const serve = Effect.fnUntraced(function* (
       : { stream: (requests, _, send) => send(Stream.map(requests, () => ({}))) }
   const routes = Record.fromEntries(Methods.names.map((name) => [name, options.routes?.[name] ?? echo(name)]))
   const stopping = yield* Latch.make(false)
-  const accept = yield* Grpc.make(routes as Routes, stopping)
+  const accept = yield* Grpc.make(routes as Routes, yield* makePortQueues("etcd"), stopping)
   const budget = new MemoryBudget(options.maxBytes ?? 2 ** 28)
   const accounts = Memory.make(budget)
   const server = Net.createServer({ noDelay: true }, (socket) => {

@@ -9,6 +9,6 @@ export const make = (options: Options) =>
   HttpServer.make({
     listen: Host.hostPortFromStringUnsafe("127.0.0.1:0"),
     keepAliveTimeoutMillis: 75_000,
-    roleFor: ({ method }) => Rules.defaultsOf(method).role,
+    rulesFor: ({ method }) => Rules.defaultsOf(method),
     ...options
   })

@@ -111,5 +111,15 @@ export const names = Object.keys(methods) as ReadonlyArray<Name>
 /** A method without the types of its messages. */
 export const any = (name: Name): Method.Any => methods[name]
 
+/**
+ * The port's queue for a call; `undefined` if it starts at once even in a rush. Streams renew leases and carry watches, and the
+ * other such calls let operators see and repair the cluster.
+ */
+export const queueOf = (name: Name): "reads" | "writes" | undefined => {
+  const { kind, role, service } = methods[name]
+  if (kind !== "Unary" || role === "anyone" || /\.(Cluster|Maintenance)$/.test(service)) return undefined
+  return role === "reader" && name !== "Txn" ? "reads" : "writes"
+}
+
 /** The path of a method in gRPC. */
 export const pathOf = (name: Name): string => `/${methods[name].service}/${name.split("/")[0]}`

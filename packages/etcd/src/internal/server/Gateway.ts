@@ -1,4 +1,6 @@
 /** etcd's JSON gateway below `/v3/`, and its pages `/version`, `/health`, `/livez`, `/readyz` and `/metrics`. */
+import { BoundedLog } from "@effect-raft/core/unstable"
+import { queueHttpRequests, type PortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as ByteSize from "effect/ByteSize"
@@ -29,6 +31,7 @@ import type { Probe } from "./Probes.ts"
 
 export interface Options {
   readonly routes: Routes
+  readonly queues: PortQueues
   readonly version: string
   readonly probes: ReadonlyMap<string, Probe>
   /** The text of `/metrics`. */
@@ -60,6 +63,8 @@ const failure = (error: EtcdError.EtcdError, status = toHttpStatus[error.code] ?
 const byPath = new Map(
   Methods.names.flatMap((name) => Methods.methods[name].paths.map((path) => [path, name] as const))
 )
+
+const findMethod = (path: string) => byPath.get(path.replace(/^\/v3(alpha|beta)?\//, ""))
 
 /** Browsers send `Origin` with every POST, and etcd's clients send none. */
 const fromBrowser = EtcdError.own(
@@ -117,7 +122,7 @@ const counted = (lines: Stream.Stream<Uint8Array>, account: Account) =>
   })
 
 /** The server does not listen: the listener passes it connections. */
-export const make = Effect.fnUntraced(function* ({ metrics, probes, routes, version }: Options) {
+export const make = Effect.fnUntraced(function* ({ metrics, probes, queues, routes, version }: Options) {
   const pages = new Map<string, (peer: Peer) => Effect.Effect<HttpServerResponse.HttpServerResponse>>([
     [
       "/version",
@@ -193,7 +198,7 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, routes, vers
     if (probe !== undefined) return probe(new URLSearchParams(request.url.slice(path.length)))
     const page = pages.get(path)
     if (page !== undefined) return page(peer)
-    const name = byPath.get(path.replace(/^\/v3(alpha|beta)?\//, ""))
+    const name = findMethod(path)
     if (name === undefined)
       return Effect.succeed(
         failure(
@@ -226,6 +231,24 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, routes, vers
     { keepAliveTimeout: 75_000, headersTimeout: requestTimeoutMillis, requestTimeout: requestTimeoutMillis },
     handler
   )
+  const runFork = Effect.runForkWith(yield* Effect.context())
+  const warn = BoundedLog.make("Warn", 1)
+  queueHttpRequests(server, {
+    queues,
+    // Probes and `/metrics` are no methods.
+    classify: ({ url = "" }) => {
+      const name = findMethod(url.split("?")[0]!)
+      return name && Methods.queueOf(name)
+    },
+    refusal: {
+      status: toHttpStatus[EtcdError.tooManyRequests.code]!,
+      json: bodyOf(EtcdError.tooManyRequests)
+    },
+    onTooManyPipelined: ({ remoteAddress }) =>
+      runFork(
+        warn("pipelining", `Closed an etcd connection from ${remoteAddress}: too many pipelined requests`)
+      )
+  })
   // Node enforces these timeouts only after this event.
   server.emit("listening")
   yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))

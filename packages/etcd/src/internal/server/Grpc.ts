@@ -1,4 +1,5 @@
 /** Serves the routes by gRPC, on connections that a listener has accepted. HTTP/2 is Node's; this file sets its limits. */
+import type { PortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import type * as Latch from "effect/Latch"
@@ -39,9 +40,9 @@ const pingTimeoutMillis = 20_000
  * Returns a function that serves a connection until it ends or the scope closes. When `stopping` opens, clients get a GOAWAY,
  * and each connection ends after its open calls.
  */
-export const make = Effect.fnUntraced(function* (routes: Routes, stopping: Latch.Latch) {
+export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQueues, stopping: Latch.Latch) {
   const run = yield* FiberSet.makeRuntime()
-  const serveCall = yield* GrpcCall.make(routes)
+  const serveCall = yield* GrpcCall.make(routes, queues)
 
   return (socket: Socket, peer: Peer): void => {
     const limits = peer.refusal === undefined ? clientLimits : strangerLimits

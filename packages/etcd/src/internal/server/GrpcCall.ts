@@ -1,4 +1,5 @@
 /** One gRPC call on one HTTP/2 stream: its headers, its deadline, its messages and its status. Each call is a fiber. */
+import type { EndRequest, PortQueues, RequestQueue } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Stream from "effect/Stream"
@@ -43,16 +44,27 @@ const invalidTimeout = EtcdError.own(
   'invalid grpc-timeout: expected digits and a unit, such as "5S"'
 )
 
+/** A call that has arrived. */
+interface Incoming {
+  readonly stream: ServerHttp2Stream
+  readonly name: Methods.Name
+  readonly call: Call
+  /** Its one message; `undefined` if it has a stream of them. */
+  readonly message: Effect.Effect<Buffer, EtcdError.EtcdError> | undefined
+}
+
 /** Returns a function that serves a new stream. The call is interrupted when its stream closes. */
-export const make = Effect.fnUntraced(function* (routes: Routes) {
+export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQueues) {
   // A `FiberSet` would promote each call to V8's old generation, see `PendingCalls` in the core.
   const run = Effect.runForkWith(yield* Effect.context())
+  const queueNames = new Map(Methods.names.map((name) => [name, Methods.queueOf(name)]))
   const byPath = new Map(Methods.names.map((name) => [Methods.pathOf(name), name]))
 
-  const start = (stream: ServerHttp2Stream, name: Methods.Name, call: Call, timeoutMillis: number): void => {
+  const start = (incoming: Incoming, timeoutMillis: number, onEnd?: EndRequest): void => {
+    const { name, stream } = incoming
     const method = Methods.any(name)
     const timer = run(awaitDeadline(stream, method, timeoutMillis))
-    const fiber = run(handle(stream, method, routes[name], call))
+    const fiber = run(handle(incoming, method, routes[name]))
     const interrupt = () => fiber.interruptUnsafe()
     // After a reset, "close" comes only when the requests have been read.
     stream.on("aborted", interrupt).on("close", interrupt)
@@ -60,6 +72,7 @@ export const make = Effect.fnUntraced(function* (routes: Routes) {
       // Node's own map of streams promotes this one, and with it whatever its listeners refer to.
       stream.off("aborted", interrupt).off("close", interrupt)
       timer.interruptUnsafe()
+      onEnd?.(Exit.hasInterrupts(exit) ? "abandoned" : "answered")
       end(stream, Exit.isSuccess(exit) ? undefined : statusOf(exit.cause))
     })
     timer.addObserver((exit) => {
@@ -70,6 +83,23 @@ export const make = Effect.fnUntraced(function* (routes: Routes) {
     })
   }
 
+  const startLater = (queue: RequestQueue, incoming: Incoming, timeoutMillis: number): void => {
+    const { stream } = incoming
+    const abandon = () => onEnd?.("abandoned")
+    const onEnd = queue.add({
+      start: (waitedMillis) => {
+        stream.off("close", abandon)
+        if (waitedMillis < timeoutMillis && isWritable(stream))
+          return start(incoming, timeoutMillis - waitedMillis, onEnd)
+        abandon()
+        end(stream, deadlineExceeded)
+      },
+      refuse: () => end(stream.off("close", abandon), EtcdError.tooManyRequests)
+    })
+    if (onEnd === undefined) end(stream, EtcdError.tooManyRequests)
+    else stream.on("close", abandon)
+  }
+
   return (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, headerBytes: number, peer: Peer): void => {
     if (!isWritable(stream)) return
     const header = (name: string) => headers[name]?.toString()
@@ -78,8 +108,9 @@ export const make = Effect.fnUntraced(function* (routes: Routes) {
     const name = byPath.get(header(":path") ?? "")
     if (name === undefined)
       return end(stream, EtcdError.make("Unimplemented", `unknown method ${header(":path")}`))
+    const method = Methods.any(name)
     // Before its message is read, so that a stranger cannot make the node hold one.
-    if (peer.refusal !== undefined && Methods.any(name).role !== "anyone") return end(stream, peer.refusal)
+    if (peer.refusal !== undefined && method.role !== "anyone") return end(stream, peer.refusal)
     const timeoutMillis = parseTimeout(header("grpc-timeout"))
     if (timeoutMillis === undefined) return end(stream, invalidTimeout)
 
@@ -93,7 +124,15 @@ export const make = Effect.fnUntraced(function* (routes: Routes) {
       requiresLeader: header("hasleader") === "true",
       isForwarded: header(forwardedHeader) !== undefined
     }
-    start(stream, name, call, timeoutMillis)
+    const message =
+      method.kind === "Duplex" ? undefined : GrpcMessages.readOne(stream, account, maxBytesOf(method))
+    const incoming = { stream, name, call, message }
+    const queueName = queueNames.get(name)
+    if (queueName === undefined) return start(incoming, timeoutMillis)
+    const queue = queues[queueName]
+    const onEnd = queue.tryStart()
+    if (onEnd !== undefined) start(incoming, timeoutMillis, onEnd)
+    else startLater(queue, incoming, timeoutMillis)
   }
 })
 
@@ -120,15 +159,15 @@ const awaitDeadline = (
           : Effect.succeed(requestTimedOut)
       )
 
+const maxBytesOf = ({ kind, role }: Method.Any): number =>
+  role === "anyone" ? maxCheckBytes : kind === "Unary" ? maxRequestBytes : maxStreamedBytes
+
 const handle = (
-  stream: ServerHttp2Stream,
+  { call, message: only, stream }: Incoming,
   method: Method.Any,
-  route: Route,
-  call: Call
+  route: Route
 ): Effect.Effect<unknown, EtcdError.EtcdError> => {
   const { account } = call
-  const maxBytes =
-    method.role === "anyone" ? maxCheckBytes : method.kind === "Unary" ? maxRequestBytes : maxStreamedBytes
   const decode = (bytes: Buffer): Effect.Effect<object, EtcdError.EtcdError> =>
     isExcessiveProtobuf(method.request().descriptor, bytes)
       ? Effect.fail(EtcdError.tooManyOperations)
@@ -141,9 +180,9 @@ const handle = (
     account.add(bytes.length)
     return bytes
   }
-  const request = Effect.flatMap(GrpcMessages.readOne(stream, account, maxBytes), decode)
+  const request = only && Effect.flatMap(only, decode)
   if ("unary" in route)
-    return Effect.flatMap(request, (message) =>
+    return Effect.flatMap(request!, (message) =>
       Effect.flatMap(route.unary(message, call), (response) => {
         const range = LargeRanges.split(response)
         if (range !== undefined) {
@@ -173,9 +212,9 @@ const handle = (
         Stream.fromEffectDrain(Stream.runForEachArray(responses, sendAll))
       )
     )
-  if (method.kind === "Stream") return Effect.flatMap(request, (message) => respond(Stream.succeed(message)))
+  if (request !== undefined) return Effect.flatMap(request, (message) => respond(Stream.succeed(message)))
   return Effect.scoped(
-    Effect.flatMap(GrpcMessages.readAll(stream, account, maxBytes), (messages) =>
+    Effect.flatMap(GrpcMessages.readAll(stream, account, maxBytesOf(method)), (messages) =>
       respond(Stream.mapEffect(messages, decode))
     )
   )

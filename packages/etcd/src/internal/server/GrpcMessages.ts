@@ -1,5 +1,6 @@
 /** gRPC's messages in the bytes of an HTTP/2 stream: each follows a flag for compression and its length. */
 import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
@@ -96,32 +97,35 @@ const tooLarge = (bytes: number): EtcdError.EtcdError =>
       )
     : EtcdError.requestTooLarge
 
-/** Waits for the end of a request that has one message. The message stays in the account. */
+/**
+ * Reads a request that has one message, which stays in the account. The result waits for its end. The reading begins at once,
+ * because Node would otherwise buffer the bytes of a call that has not started, where no account counts them.
+ */
 export const readOne = (
   source: Readable,
   account: Account,
   maxBytes: number
-): Effect.Effect<Buffer, EtcdError.EtcdError> =>
-  Effect.callback((resume) => {
-    const parser = new Parser(account, maxBytes)
-    const messages: Array<Buffer> = []
-    const finish = (result: Effect.Effect<Buffer, EtcdError.EtcdError>) => {
-      source.off("data", onData).off("end", onEnd)
-      resume(result)
-    }
-    const onData = (chunk: Buffer) => {
-      const error = parser.push(chunk, (message) => messages.push(message))
-      if (error !== undefined || messages.length > 1) finish(Effect.fail(error ?? notOneMessage))
-    }
-    const onEnd = () =>
-      finish(
-        messages[0] === undefined || parser.isWithinMessage
-          ? Effect.fail(notOneMessage)
-          : Effect.succeed(messages[0])
-      )
-    source.on("data", onData).on("end", onEnd)
-    return Effect.sync(() => source.off("data", onData).off("end", onEnd))
-  })
+): Effect.Effect<Buffer, EtcdError.EtcdError> => {
+  const parser = new Parser(account, maxBytes)
+  const messages: Array<Buffer> = []
+  const result = Deferred.makeUnsafe<Buffer, EtcdError.EtcdError>()
+  const finish = (outcome: Effect.Effect<Buffer, EtcdError.EtcdError>) => {
+    source.off("data", onData).off("end", onEnd)
+    Deferred.doneUnsafe(result, outcome)
+  }
+  const onData = (chunk: Buffer) => {
+    const error = parser.push(chunk, (message) => messages.push(message))
+    if (error !== undefined || messages.length > 1) finish(Effect.fail(error ?? notOneMessage))
+  }
+  const onEnd = () =>
+    finish(
+      messages[0] === undefined || parser.isWithinMessage
+        ? Effect.fail(notOneMessage)
+        : Effect.succeed(messages[0])
+    )
+  source.on("data", onData).on("end", onEnd)
+  return Deferred.await(result)
+}
 
 /** Reads until the scope closes. The client gets backpressure while the messages are not taken. */
 export const readAll = Effect.fnUntraced(function* (source: Readable, account: Account, maxBytes: number) {

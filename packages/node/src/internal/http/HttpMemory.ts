@@ -1,8 +1,7 @@
 /**
  * Limits the memory that HTTP clients can use: for request bodies in transfer, and for responses that clients do not read.
  *
- * Node keeps a response in memory until the client has read it, and handles requests that a client sends without waiting for
- * responses. So the requests of a connection are limited, and the bytes of all connections together.
+ * Node keeps a response in memory until the client has read it. So the bytes of all connections together are limited.
  *
  * A refusal says "no effect", so a write is refused only before its handler runs. Afterwards its answer always gets its memory,
  * if necessary from other connections, which are closed: a client that loses its connection knows that the outcome is unknown.
@@ -18,8 +17,6 @@ import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { ReserveBytes } from "./Service.ts"
 
-/** Unanswered requests of a connection. With one more, it is closed. */
-const maxUnanswered = 16
 /** The application reads no larger body. */
 const maxBodyBytes = 2 * 1024 * 1024
 /** Smaller bodies are always accepted, so that probes and small writes work at the limit. */
@@ -79,10 +76,6 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
   ): Effect.Effect<HttpServerResponse.HttpServerResponse, E, R> => {
     const incoming = NodeHttpServerRequest.toIncomingMessage(request) as IncomingMessage
     const { share, socket } = connection
-    if (connection.unanswered >= maxUnanswered) {
-      close(connection, `more than ${maxUnanswered} requests unanswered`)
-      return Effect.succeed(refusal)
-    }
     const bodyBytes = bodyBytesOf(incoming)
     if (!reclaim(bodyBytes, stallTimeoutMillis)) return Effect.succeed(refusal)
     /** What this request uses now. */

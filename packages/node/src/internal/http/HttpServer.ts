@@ -5,7 +5,13 @@ import * as Http from "node:http"
 import type { Socket } from "node:net"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import { type Accepted, defaultMaxConnections, makeListener } from "@effect-raft/transport-tcp/unstable"
+import {
+  type Accepted,
+  defaultMaxConnections,
+  makeListener,
+  makePortQueues,
+  queueHttpRequests
+} from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Clock from "effect/Clock"
@@ -16,6 +22,7 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Host from "effect/net/Host"
 import * as ClientMemory from "../ClientMemory.ts"
 import * as HttpMemory from "./HttpMemory.ts"
+import { pathOf } from "./RouteTable.ts"
 import type { Rules } from "./Rules.ts"
 import type { Settings } from "./Settings.ts"
 
@@ -43,12 +50,15 @@ const excessMillis = 5_000
  */
 const minIdleMillis = 5_000
 
+/** With these and the probes, operators see an overloaded node and repair its cluster. So they never wait behind other requests. */
+const urgentPaths = new Set(["/health", "/status", "/metrics", "/membership", "/leadership"])
+
 export interface Options
   extends
     Pick<Settings, "keepAliveTimeoutMillis" | "listen">,
     Partial<Pick<Settings, "maxConnections" | "maxHeldBytes" | "tls">> {
-  /** The role that the route of a request needs. */
-  readonly roleFor: (request: HttpServerRequest.HttpServerRequest) => Rules["role"]
+  /** The rules of a request's route. */
+  readonly rulesFor: (request: { readonly method: string; readonly url: string }) => Rules
   /**
    * A connection is closed if its client reads nothing of a response for this time, or for a tenth of it if others need the
    * memory. Default: 60,000.
@@ -136,7 +146,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   ) {
     const guarded = Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
       const connection = connections.get(NodeHttpServerRequest.toIncomingMessage(request).socket)!
-      const role = options.roleFor(request)
+      const { role } = options.rulesFor(request)
       // A node that refused its probes would be restarted.
       const rejection = role === "anyone" ? undefined : reject(connection)
       if (rejection !== undefined) return rejection
@@ -149,6 +159,19 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     const scope = yield* Scope.fork(yield* Effect.scope, "parallel")
     const server = makeServer(options, yield* NodeHttpServer.makeHandler(guarded, { scope }))
     server.timeout = stallTimeoutMillis
+    queueHttpRequests(server, {
+      queues: yield* makePortQueues("http"),
+      classify: ({ method = "", url = "" }) => {
+        const { role } = options.rulesFor({ method, url })
+        if (role === "anyone" || urgentPaths.has(pathOf(url))) return undefined
+        return role === "reader" ? "reads" : "writes"
+      },
+      refusal: { status: 503, json: overloaded },
+      // A connection whose request waits is not idle.
+      onArrival: ({ socket }) => void (connections.get(socket)!.usedMillis = Monotonic.millisOf(clock)),
+      onTooManyPipelined: ({ remoteAddress }) =>
+        runFork(warn(`Closed an HTTP connection from ${remoteAddress}: too many pipelined requests`))
+    })
     yield* listener.serve(accept(server))
     yield* Effect.addFinalizer(() =>
       // Closing the server closes its idle connections.
@@ -174,6 +197,13 @@ const makeServer = ({ keepAliveTimeoutMillis }: Options, handler: Http.RequestLi
   // Node enforces these timeouts only after this event.
   server.emit("listening")
   return server
+}
+
+const overloaded = {
+  error: "Unavailable",
+  message: "This node gets more requests than it has CPU time for. Retry later",
+  outcome: "none",
+  reason: "Overloaded"
 }
 
 const tooManyConnections = (max: number) => {

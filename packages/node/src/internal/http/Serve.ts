@@ -78,12 +78,12 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
 
 const listen = Effect.fnUntraced(function* (
   settings: Settings,
-  { handle, roleFor }: Effect.Success<ReturnType<typeof makeSite>>,
+  { handle, rulesFor }: Effect.Success<ReturnType<typeof makeSite>>,
   nodeId?: string
 ) {
   const platform = yield* Layer.build(NodeHttpServer.layerHttpServices)
   const stopping = yield* Latch.make()
-  const listener = yield* HttpServer.make({ ...settings, nodeId, roleFor })
+  const listener = yield* HttpServer.make({ ...settings, nodeId, rulesFor })
   yield* Effect.provideContext(listener.serve(handle), platform)
   // Added last, so it runs before the listener waits for open responses.
   yield* Effect.addFinalizer(() => stopping.open)
@@ -116,9 +116,9 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
   const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
   const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
   const handle = node === undefined ? guarded : checkClusterHeader(node, guarded)
-  const roleFor = ({ method, url }: { readonly method: string; readonly url: string }) => {
+  const rulesFor = ({ method, url }: { readonly method: string; readonly url: string }) => {
     const path = table.canonical(RouteTable.pathOf(url))
-    return ((path === undefined ? undefined : table.find(method, path)) ?? Rules.defaultsOf(method)).role
+    return (path === undefined ? undefined : table.find(method, path)) ?? Rules.defaultsOf(method)
   }
   const serverAt = (listening: Listening) =>
     Server.of({
@@ -145,7 +145,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
       )
     })
 
-  return { table, scrape, handle, roleFor, serverAt }
+  return { table, scrape, handle, rulesFor, serverAt }
 })
 
 /**
