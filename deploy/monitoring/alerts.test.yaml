@@ -83,6 +83,16 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{alertname="CallsRefused",node="n1"}', value: 1 }]
 
+  - name: a port that keeps shedding requests is reported
+    interval: 1m
+    input_series:
+      - { series: 'shed_requests_total{job="effect-raft",port="web"}', values: 0+100x20 }
+      - { series: 'shed_requests_total{job="effect-raft",port="etcd"}', values: 0x12 5000x7 }
+    promql_expr_test:
+      - expr: count by (alertname, port) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{alertname="RequestsShed",port="web"}', value: 1 }]
+
   - name: a node that keeps pausing is reported, and a single pause is not
     interval: 1m
     input_series:

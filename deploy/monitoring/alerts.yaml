@@ -94,6 +94,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is overloaded, and refuses calls at the limit {{ $labels.bound }}"
 
+      - alert: RequestsShed
+        expr: rate(shed_requests_total[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is overloaded, and refuses {{ $labels.kind }} at its {{ $labels.port }} port"
+
       - alert: NodePauses
         expr: rate(raft_paused_seconds_total[5m]) > 0.1
         for: 10m
