@@ -38,7 +38,10 @@ const start = Effect.fnUntraced(function* (
   }
   const still = yield* Clock.Clock
   const nanos = () => still.monotonicTimeNanosUnsafe() + BigInt(seen.busyMillis) * 1_000_000n
-  const clock = { ...still, monotonicTimeNanosUnsafe: nanos, monotonicTimeNanos: Effect.sync(nanos) }
+  const clock = Object.assign(Object.create(still) as Clock.Clock, {
+    monotonicTimeNanosUnsafe: nanos,
+    monotonicTimeNanos: Effect.sync(nanos)
+  })
   const Add = () =>
     Effect.suspend(() => {
       seen.calls++

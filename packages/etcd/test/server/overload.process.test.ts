@@ -36,7 +36,7 @@ const start = Effect.gen(function* () {
   let held: Array<() => void> | undefined
   const queue = new RequestQueue({
     nowMillis: () => seen.nowMillis,
-    afterInput: (task) => void (held?.push(task) ?? setImmediate(task)),
+    afterInput: (task) => held?.push(task) ?? setImmediate(task),
     afterMillis: ignore,
     isBusy: () => false,
     onRefused: ignore

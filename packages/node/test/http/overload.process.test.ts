@@ -21,7 +21,10 @@ const start = Effect.gen(function* () {
   const seen = { slow: 0, waiting: 0 }
   const still = yield* Clock.Clock
   const nanos = () => still.monotonicTimeNanosUnsafe() + BigInt(seen.slow) * 500_000_000n
-  const clock = { ...still, monotonicTimeNanosUnsafe: nanos, monotonicTimeNanos: Effect.sync(nanos) }
+  const clock = Object.assign(Object.create(still) as Clock.Clock, {
+    monotonicTimeNanosUnsafe: nanos,
+    monotonicTimeNanos: Effect.sync(nanos)
+  })
   const context = yield* NodeHttp.layer({ listen: "127.0.0.1:0", maxConnections: 200 }).pipe(
     Layer.provide(
       Layer.succeedContext(Context.add(yield* Layer.build(Serving.layerNode), Clock.Clock, clock))

@@ -189,8 +189,8 @@ describe("while each turn accepts a connection", () => {
     firsts.slice(0, 90).forEach(leave)
     drain()
     expect(firsts.map(({ state }) => state)).toEqual([
-      ...Array(90).fill("left"),
-      ...Array(10).fill("started")
+      ...Array<string>(90).fill("left"),
+      ...Array<string>(10).fill("started")
     ])
   })
 

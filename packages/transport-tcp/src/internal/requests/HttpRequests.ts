@@ -50,7 +50,9 @@ export const queueHttpRequests = (server: Server, options: Options): void => {
 
   const admit = (event: string | symbol, request: IncomingMessage, response: ServerResponse): void => {
     // Without this check, a handler would begin after the event that should interrupt it.
-    const start = () => void (request.socket.writable && emit(event, request, response))
+    const start = () => {
+      if (request.socket.writable) emit(event, request, response)
+    }
     const isFirst = unused.delete(request.socket)
     const kind = classify(request)
     if (kind === undefined) return start()
