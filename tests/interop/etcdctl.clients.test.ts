@@ -270,7 +270,13 @@ const resultsOf = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*
 // busy core for longer than the election timeout. No node may take that for the failure of another.
 scenario("etcdctl checks the memory of a cluster, and removes its keys", () =>
   Effect.gen(function* () {
-    const { holds, run } = etcdctlAt((yield* Store.start).nodes[0]!.url)
+    // With the default timeouts.
+    const places = yield* Serving.places(3, [])
+    yield* Effect.forEach(places, Store.serve, { concurrency: "unbounded" })
+    const url = Programs.urlOf(places[0]!)
+    const client = yield* Programs.connect(url)
+    yield* eventually(client.call("Range", { key: Uint8Array.of(0) }))
+    const { holds, run } = etcdctlAt(url)
     const memory = resultsOf(yield* run("check datascale --auto-compact --auto-defrag"))
     expect(memory).toContain("PASS")
     yield* Console.log(memory)
