@@ -72,7 +72,7 @@ describe("while the event loop is busy", () => {
     return { ...made, sent, settle }
   }
 
-  it("64 requests run, or as many as were answered in half a second", () => {
+  it("64 requests run, or as many as were answered in the last period", () => {
     const { count, sent, settle } = startBusy()
     expect(count("started")).toBe(64)
     for (const [from, to] of [

@@ -1,6 +1,6 @@
 /**
- * Decides how many requests may run at a time in a busy process. By Little's law, a request takes about half a second if as many
- * run as were answered in the last half second. More would only wait further inside, where they have cost much more.
+ * Decides how many requests may run at a time in a busy process. By Little's law, a request takes about one period if as many
+ * run as were answered in the last period. More would only wait further inside, where they have cost much more.
  */
 
 /**
@@ -11,10 +11,11 @@
  */
 export type EndRequest = (outcome: "answered" | "abandoned") => void
 
-const periodMillis = 500
+/** Longer than a command takes under a tight CPU limit, and well within the patience of callers. */
+const periodMillis = 800
 
-/** A request that is older than this many periods waits for something other than CPU time, and no longer counts. */
-const countedPeriods = 4
+/** A request that is older than about this waits for something other than CPU time, and no longer counts. */
+const countedMillis = 2000
 
 interface Period {
   readonly beganMillis: number
@@ -64,7 +65,7 @@ export class RunningRequests {
         this.onEnd()
       }
     }
-    const isCounted = ({ beganMillis }: Period) => nowMillis - beganMillis < countedPeriods * periodMillis
+    const isCounted = ({ beganMillis }: Period) => nowMillis - beganMillis < countedMillis
     for (const old of this.periods.filter((one) => !isCounted(one))) {
       this.running -= old.running
       old.running = 0
