@@ -105,7 +105,7 @@ describe("a rush of callers who give up after 2 s", () => {
   })
 })
 
-it("a session does not retry the refusals of a rush whose callers never give up", () => {
+it("a rush whose callers never give up is refused after seconds, and not at the session's timeout", () => {
   const scenario = Effect.fnUntraced(function* (world: World) {
     const call = work(yield* world.cluster.connect(world.leader))
     const results = yield* (yield* arrive(call, { perSecond: 300, seconds: 12 })).results

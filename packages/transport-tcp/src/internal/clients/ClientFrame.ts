@@ -6,8 +6,8 @@
  */
 import * as Zlib from "node:zlib"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import { isProposalRequest, type ProposalRequest } from "@effect-raft/core/unstable"
-import { OutcomeUnknown, RaftError, RaftErrorReason, Unreachable } from "@effect-raft/core/RaftError"
+import { isProposalRequest, type ProposalRequest, rememberLast } from "@effect-raft/core/unstable"
+import { OutcomeUnknown, RaftErrorReason, Unreachable } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -178,21 +178,23 @@ const Failure = Schema.Struct({
 })
 const FailureJson = Schema.fromJsonString(Schema.toCodecJson(Failure))
 const encodeFailure = Schema.encodeSync(FailureJson)
-const decodeFailure = Schema.decodeUnknownOption(FailureJson)
+
+/** Under overload, thousands of requests in a row are refused for the same reason, and a refusal must be cheap. */
+const encodeReason = rememberLast((reason: RaftErrorReason) =>
+  utf8.encode(encodeFailure({ reason, leaderAt: null }))
+)
+const decodeFailure = rememberLast(Schema.decodeUnknownOption(FailureJson))
 
 export const answerToItem = (answer: ClientAnswer): FrameItem => {
   if (answer._tag === "Done") return { id: answer.id, kind: answerKinds.Done, bytes: answer.bytes }
   if (answer._tag === "Item") return { id: answer.id, kind: answerKinds.Item, bytes: answer.bytes }
-  if (answer._tag === "End") {
-    const bytes = utf8.encode(encodeFailure({ reason: answer.reason, leaderAt: null }))
-    return { id: answer.id, kind: answerKinds.End, bytes }
-  }
+  if (answer._tag === "End")
+    return { id: answer.id, kind: answerKinds.End, bytes: encodeReason(answer.reason) }
   const { id, leaderAt, reason } = answer
-  const { outcome } = new RaftError({ reason })
   return {
     id,
-    kind: outcome === "none" ? answerKinds.Refused : answerKinds.InDoubt,
-    bytes: utf8.encode(encodeFailure({ reason, leaderAt }))
+    kind: reason.outcome === "none" ? answerKinds.Refused : answerKinds.InDoubt,
+    bytes: leaderAt === null ? encodeReason(reason) : utf8.encode(encodeFailure({ reason, leaderAt }))
   }
 }
 

@@ -66,6 +66,8 @@ export interface ProposeOptions {
   readonly token?: number | undefined
   readonly exactlyOnce?: boolean | undefined
   readonly failFast?: boolean | undefined
+  /** The command has `renewsLease`, and so does not wait behind the other commands of its process. */
+  readonly isRenewal?: boolean | undefined
 }
 
 export interface ReadOptions {

@@ -37,8 +37,8 @@ import type { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
 import { Deadline } from "./Deadline.ts"
 import * as Monotonic from "../../../Monotonic.ts"
 import * as Refusals from "../../raft/trace/Refusals.ts"
-import * as RetryBudget from "./RetryBudget.ts"
-import { Sequences, sessionWait } from "./Sequences.ts"
+import { SendQueue } from "./SendQueue.ts"
+import { Sequences } from "./Sequences.ts"
 import type { Request, SessionAnswer } from "./SessionRecord.ts"
 
 /** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
@@ -64,7 +64,7 @@ export interface Session {
 
   /**
    * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried, and
-   * `Overloaded` only within a budget (see `RetryBudget`). If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
+   * `Overloaded` only within a budget (see `SendQueue`). If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
    *
    * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
    * applied once a later command has succeeded that was sent while no earlier one was pending.
@@ -117,10 +117,11 @@ const openSession = (
       ),
       ({ session }) => (Deferred.isDoneUnsafe(expiry) ? Effect.void : close(channel, session))
     )
+    const sequences = new Sequences(limits.maxReplies)
     const nowMillis = () => Monotonic.millisOf(clock)
-    const countRefusals = yield* Refusals.make(nowMillis, Effect.runForkWith(yield* Effect.context()))
-    const sequences = new Sequences(limits.maxReplies, nowMillis, countRefusals)
-    const budget = new RetryBudget.RetryBudget()
+    const runFork = Effect.runForkWith(yield* Effect.context())
+    const countRefusals = yield* Refusals.make(nowMillis, runFork)
+    const queue = new SendQueue({ timeoutMillis, nowMillis, runFork, countRefusals })
     /** Whether the group has replied since the last check of `keepAlive`. */
     let hasReplied = true
 
@@ -137,10 +138,16 @@ const openSession = (
       )
 
     // The retries are set up only after the first attempt has failed, which is rare.
-    const proposeUntil: OpenSession["proposeUntil"] = (deadline, command, options) =>
+    const proposeUntil = (
+      deadline: Deadline,
+      command: Uint8Array,
+      options: ProposeOptions | undefined,
+      hasWaited = false
+    ): Effect.Effect<Applied, RaftError> =>
       Effect.uninterruptibleMask((restore) => {
+        if (!hasWaited && !queue.tryStart(options?.isRenewal === true))
+          return restore(queue.whenRoom(proposeUntil(deadline.start(), command, options, true)))
         const sequence = sequences.begin()
-        budget.calls += 1
         const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
           if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))
           if (!sequences.hasCapacity(sequence))
@@ -155,6 +162,7 @@ const openSession = (
             command
           } as const
           return Effect.catch(send(channel, record, deadline), (error) => {
+            queue.obstacle = error
             // The group never refuses the lowest command because of `maxSessionReplyBytes`, so the others can wait for it.
             if (!isOutOfReplyBytes(error) || sequence === acknowledgedBelow) return Effect.fail(error)
             sequences.refused(sequence, acknowledgedBelow)
@@ -162,10 +170,10 @@ const openSession = (
           })
         })
         return Effect.onExit(
-          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline, budget))),
+          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline, queue))),
           (exit) => {
-            if (exit._tag === "Success") budget.answers += 1
-            sequences.end(sequence, exit)
+            sequences.end(sequence)
+            if (!hasWaited) queue.end(exit)
             return observe(exit)
           }
         )
@@ -363,6 +371,8 @@ const timerSlackMillis = 1
 
 const shuttingDown = () => fromReason(new ShuttingDown())
 
+type RetryBudget = Pick<SendQueue, "mayRetry">
+
 /** The delays between attempts: short at first, at most about half a second. */
 const initialBackoffMillis = 10
 const pauses = Schedule.jittered(
@@ -377,7 +387,7 @@ const retry = <A>(
   call: Effect.Effect<A, RaftError>,
   deadline: Deadline,
   earlier?: RaftError,
-  budget?: RetryBudget.RetryBudget
+  budget?: RetryBudget
 ): Effect.Effect<A, RaftError> =>
   Effect.suspend(() => {
     let mayHaveTakenEffect = earlier?.outcome === "unknown"
@@ -391,7 +401,7 @@ const retry = <A>(
           mayHaveTakenEffect ||= error.outcome === "unknown"
         })
       ),
-      Effect.retry({ schedule: inTime, while: (error) => mayRetry(error, deadline, budget) }),
+      Effect.retry({ schedule: inTime, while: (error) => shouldRetry(error, budget) }),
       Effect.mapError((error) => deadline.withTotalWait(error)),
       Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error))
     )
@@ -402,33 +412,20 @@ const retryAfter = <A>(
   error: RaftError,
   call: Effect.Effect<A, RaftError>,
   deadline: Deadline,
-  budget?: RetryBudget.RetryBudget
+  budget?: RetryBudget
 ): Effect.Effect<A, RaftError> =>
-  Effect.flatMap(mayRetry(error, deadline, budget), (isAllowed) =>
-    isAllowed && initialBackoffMillis < deadline.remainingMillis
-      ? Effect.delay(retry(call, deadline, error, budget), initialBackoffMillis)
-      : Effect.fail(deadline.withTotalWait(error))
-  )
-
-/** After `Overloaded`, a command backs off for longer, and the budget decides. */
-const mayRetry = (
-  error: RaftError,
-  deadline: Deadline,
-  budget: RetryBudget.RetryBudget | undefined
-): Effect.Effect<boolean> => {
-  if (!shouldRetry(error)) return Effect.succeed(false)
-  if (budget === undefined || error.reason._tag !== "Overloaded") return Effect.succeed(true)
-  return deadline.remainingMillis > RetryBudget.maxBackoffMillis ? budget.mayRetry : Effect.succeed(false)
-}
+  shouldRetry(error, budget) && initialBackoffMillis < deadline.remainingMillis
+    ? Effect.delay(retry(call, deadline, error, budget), initialBackoffMillis)
+    : Effect.fail(deadline.withTotalWait(error))
 
 /** A session retries what is retryable, unless that needs another node, another session, or a wait that would hold up its later commands. */
-const shouldRetry = ({ reason }: RaftError): boolean =>
+const shouldRetry = ({ reason }: RaftError, budget?: RetryBudget): boolean =>
   reason.isRetryable &&
   !isStopReason(reason) &&
   !awaitsRollout(reason) &&
   reason._tag !== "SessionExpired" &&
-  // The command has already waited for room.
-  !(reason._tag === "Overloaded" && (reason.bound === "maxSessionReplies" || reason.bound === sessionWait))
+  // At `maxSessionReplies`, the command has already waited for room.
+  (reason._tag !== "Overloaded" || (reason.bound !== "maxSessionReplies" && budget?.mayRetry() !== false))
 
 /** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
 const isFinal = ({ reason }: RaftError): boolean =>

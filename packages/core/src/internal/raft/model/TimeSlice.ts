@@ -31,6 +31,35 @@ export const begin = (nowMillis: () => number): (() => boolean) => {
   return () => nowMillis() >= endMillis
 }
 
+const chunkSize = 64
+
+/**
+ * Calls `handle` with the first items at once, and with the others in later turns of the event loop. It is for refusals, each of
+ * which runs a caller: thousands of them in one turn would hold up the heartbeats.
+ */
+export const inChunks = <A>(
+  items: ReadonlyArray<A>,
+  runFork: (effect: Effect.Effect<void>) => unknown,
+  handle: (chunk: ReadonlyArray<A>) => void
+): void => {
+  let next = 0
+  const handleUpTo = (end: number) => {
+    const chunk = items.slice(next, end)
+    next = end
+    if (chunk.length > 0) handle(chunk)
+  }
+  if (items.length > chunkSize)
+    runFork(
+      Effect.gen(function* () {
+        while (next < items.length) {
+          yield* Effect.yieldNow
+          handleUpTo(next + chunkSize)
+        }
+      }).pipe(Effect.ensuring(Effect.sync(() => handleUpTo(items.length))))
+    )
+  handleUpTo(next + chunkSize)
+}
+
 /** A step of background work that takes this long is followed by a pause. */
 const slowStepMillis = 20
 

@@ -17,6 +17,7 @@ import * as MessageCheck from "../consensus/MessageCheck.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
 import * as Refusals from "../trace/Refusals.ts"
 import type { Applier } from "./Applier.ts"
 import * as LogAdmission from "./LogAdmission.ts"
@@ -69,7 +70,8 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const countRefusals = yield* Refusals.make(nowMillis, supervisor.runFork)
   const refuse: Calls["refuse"] = (refused, reason, cause) => {
     if (reason._tag === "Overloaded" && reason !== callerGaveUp) countRefusals(reason, refused.length, cause)
-    proposals.refuse(refused, reason)
+    if (supervisor.stopped() !== undefined) proposals.refuse(refused, reason)
+    else TimeSlice.inChunks(refused, supervisor.runFork, (chunk) => proposals.refuse(chunk, reason))
   }
 
   const admission = yield* LogAdmission.make(node, applier, refuse, (proposal) =>

@@ -5,6 +5,7 @@
 import { OutcomeUnknown, RaftErrorReason } from "../../../RaftError.ts"
 import type { ProposalKind } from "../model/LogEntry.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply } from "../model/RaftMessage.ts"
+import { rememberLast } from "../model/RememberLast.ts"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { MalformedMessage, type Reader, textBytes, type Writer } from "./MessageBytes.ts"
@@ -16,8 +17,9 @@ const withTraceParent = 2
 const outcomeCodes = { Applied: 0, Failed: 1 } as const
 
 const ReasonJson = Schema.fromJsonString(Schema.toCodecJson(RaftErrorReason))
-const encodeReason = Schema.encodeSync(ReasonJson)
-const reasonFromJson = Schema.decodeUnknownOption(ReasonJson)
+/** Under overload, thousands of commands in a row are refused for the same reason, and a refusal must be cheap. */
+const encodeReason = rememberLast(Schema.encodeSync(ReasonJson))
+const reasonFromJson = rememberLast(Schema.decodeUnknownOption(ReasonJson))
 
 // --- proposal -----------------------------------------------------------------------------------------
 

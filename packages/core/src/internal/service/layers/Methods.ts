@@ -65,6 +65,7 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
       )
     }
   }
+  const isRenewal = machine.definition.commands[tag]?.renewsLease === true
   const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
   const addKey = (key: string, payload: object | undefined, command: Uint8Array) =>
     tryEager(
@@ -73,7 +74,10 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
     )
   return (payload?: object, options?: CommandOptions) =>
     Effect.withFiber((fiber) => {
-      const propose = fiber.getRef(Caller.Current) === undefined ? withoutCaller : withCaller
+      const send = fiber.getRef(Caller.Current) === undefined ? withoutCaller : withCaller
+      const propose: Channel["propose"] = isRenewal
+        ? (command, given) => send(command, { ...given, isRenewal })
+        : send
       const encoded = tryEager(
         () => machine.command.encode({ _tag: tag, ...makePayload(payload) }),
         invalidCommand
@@ -116,6 +120,7 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
       return Effect.fail(invalidQuery(cause))
     }
   }
+  const isRenewal = machine.definition.commands[tag]?.renewsLease === true
   const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
   const ask = (payload?: object, options?: QueryOptions) =>
     Effect.withFiber((fiber) => {

@@ -1,0 +1,185 @@
+/**
+ * Limits how many commands a process has on their way to the leader. The others wait here.
+ *
+ * A leader pays for each command that it receives, also for one that it refuses. With cheap handlers, a rush would use up all its
+ * time like that. So the queue stands where a refusal costs least, at the caller. By Little's law, a command takes about
+ * `latelyMillis` if as many are on their way as were answered in that time.
+ *
+ * This is also the retry budget. A command that the leader has refused keeps its place while it backs off, so retries replace new
+ * commands instead of adding to them. And in a rush there are no such retries at all.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import { fromReason, Overloaded, type RaftError } from "../../../RaftError.ts"
+import { AdmissionQueue, type Place } from "../../raft/calls/AdmissionQueue.ts"
+import * as TimeSlice from "../../raft/model/TimeSlice.ts"
+import type { CountRefusals } from "../../raft/trace/Refusals.ts"
+
+/** So many commands may be on their way in any case. The limit then doubles with each round trip, like TCP's slow start. */
+const minRunning = 64
+const latelyMillis = 300
+
+/** Bounds the memory of the waiting commands. */
+const maxWaitingCommands = 65_536
+
+/**
+ * Callers without a timeout never give up. Their commands count as lost after this wait, if for a while now more have arrived
+ * than were answered. A burst, or a fixed number of callers, may wait for as long as the session allows.
+ */
+const maxRushWaitMillis = 3000
+const minRushMillis = 1000
+const arrivalsPerAnswer = 1.5
+
+/** For this time after a caller has given up, a refused command is not sent again: its own caller would not wait either. */
+const noRetryMillis = 2000
+
+const describeCause = () =>
+  "This process sends more commands than the cluster answers. Send fewer, make them cheaper, or give the nodes more CPU time"
+
+export type Turn = Place<Deferred.Deferred<void, RaftError>>
+
+export interface Host {
+  /** The time that a command has for all its waits and attempts. */
+  readonly timeoutMillis: number
+  readonly nowMillis: () => number
+  readonly runFork: (effect: Effect.Effect<void>) => unknown
+  readonly countRefusals: CountRefusals
+}
+
+export class SendQueue {
+  /** Why the latest attempt has failed, if nothing was answered since. If there is no leader, the waiting commands fail with that. */
+  obstacle: RaftError | undefined
+  private readonly host: Host
+  private readonly waiting: AdmissionQueue<Turn["call"]>
+  private running = 0
+  /** The counts since `measure` has run. It reads the clock, which a process with few commands does not pay for. */
+  private readonly unmeasured = { arrivals: 0, answers: 0 }
+  private readonly lately = { arrivals: 0, answers: 0, atMillis: 0 }
+  private rushSinceMillis = Number.POSITIVE_INFINITY
+  private lostMillis = Number.NEGATIVE_INFINITY
+
+  constructor(host: Host) {
+    this.host = host
+    this.waiting = new AdmissionQueue(host.timeoutMillis)
+    this.lately.atMillis = host.nowMillis()
+  }
+
+  /** Whether a new command may be sent at once. If so, call `end` afterwards, and otherwise `whenRoom`. */
+  tryStart(isRenewal: boolean): boolean {
+    this.unmeasured.arrivals += 1
+    if (!isRenewal && (this.waiting.size > 0 || this.running >= minRunning)) {
+      if (this.waiting.size > 0) return false
+      this.measure()
+      if (!this.hasRoom()) return false
+    }
+    this.running += 1
+    return true
+  }
+
+  /** Waits for its turn, and then runs `send`, which must not call `end`. */
+  whenRoom<A>(send: Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
+    return Effect.uninterruptibleMask((restore) => {
+      if (this.waiting.size >= maxWaitingCommands) {
+        const reason = new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands })
+        this.host.countRefusals(reason)
+        return Effect.fail(fromReason(reason))
+      }
+      const turn = this.waiting.add(Deferred.makeUnsafe(), this.host.nowMillis())
+      // The others may have ended since `tryStart`.
+      if (this.running < minRunning) this.startWaiting()
+      // Without the yield, the command would run inside of the call that ended another one.
+      const sent = Effect.flatMap(Deferred.await(turn.call), () => Effect.andThen(Effect.yieldNow, send))
+      return Effect.onExit(restore(sent), (exit) => Effect.sync(() => this.leave(turn, exit)))
+    })
+  }
+
+  /** A command that was sent has ended. */
+  end(exit: Exit.Exit<unknown, unknown>): void {
+    this.running -= 1
+    if (exit._tag === "Success") {
+      this.unmeasured.answers += 1
+      this.obstacle = undefined
+    } else if (Exit.hasInterrupts(exit)) this.lostMillis = this.host.nowMillis()
+    if (this.waiting.size > 0) this.startWaiting()
+  }
+
+  /** Whether a command that the leader has refused with `Overloaded` may be sent again. */
+  mayRetry(): boolean {
+    const nowMillis = this.measure()
+    return this.isBlocked() || (!this.isOutpaced() && nowMillis - this.lostMillis >= noRetryMillis)
+  }
+
+  private leave(turn: Turn, exit: Exit.Exit<unknown, unknown>): void {
+    const wasSent = turn.call.effect === Exit.void
+    if (Exit.hasInterrupts(exit)) this.waiting.onAbandoned(turn, (this.lostMillis = this.host.nowMillis()))
+    else if (wasSent) this.waiting.onAnswered()
+    if (wasSent) this.end(exit)
+  }
+
+  private startWaiting(): void {
+    this.refuseOverdue(this.measure())
+    while (this.waiting.size > 0 && this.hasRoom()) {
+      this.running += 1
+      Deferred.doneUnsafe(this.waiting.take()!.call, Exit.void)
+    }
+  }
+
+  private refuseOverdue(nowMillis: number): void {
+    const { countRefusals, runFork, timeoutMillis } = this.host
+    const overdue: Array<Turn["call"]> = []
+    while (nowMillis - this.rushSinceMillis >= minRushMillis) {
+      const oldest = this.waiting.peek()
+      if (oldest === undefined || nowMillis - oldest.arrivedMillis < maxRushWaitMillis) break
+      this.waiting.onAbandoned(oldest, oldest.arrivedMillis + maxRushWaitMillis)
+      overdue.push(oldest.call)
+    }
+    const isRush = overdue.length > 0
+    const refused = overdue.concat(this.waiting.takeOverdue(nowMillis))
+    if (refused.length === 0) return
+    const limit = Math.round(
+      Math.min(this.waiting.waitLimitMillis(nowMillis), isRush ? maxRushWaitMillis : timeoutMillis)
+    )
+    let error = this.obstacle
+    if (error?.reason._tag !== "NoLeader" && error?.reason._tag !== "Unreachable") {
+      const reason = new Overloaded({ bound: "sessionWaitMillis", limit })
+      countRefusals(reason, refused.length, describeCause)
+      error = fromReason(reason)
+    }
+    const refusal = Exit.fail(error)
+    TimeSlice.inChunks(refused, runFork, (chunk) => {
+      for (const turn of chunk) Deferred.doneUnsafe(turn, refusal)
+    })
+  }
+
+  private hasRoom(): boolean {
+    return this.running < minRunning + this.lately.answers
+  }
+
+  /** If nothing is answered, the cluster is not busy but blocked, as by an election or a migration. Commands wait for that to end. */
+  private isBlocked(): boolean {
+    return this.lately.answers < 0.01
+  }
+
+  private isOutpaced(): boolean {
+    return this.lately.arrivals > arrivalsPerAnswer * this.lately.answers + 2
+  }
+
+  /** Updates the counts of the last `latelyMillis`, in which older events weigh less and less. Returns the time. */
+  private measure(): number {
+    const { lately, unmeasured } = this
+    const nowMillis = this.host.nowMillis()
+    const periods = (nowMillis - lately.atMillis) / latelyMillis
+    const kept = Math.exp(-periods)
+    // The new events are taken to be spread evenly over the time since the last call.
+    const weight = periods > 0 ? (1 - kept) / periods : 1
+    const wasBlocked = kept * lately.answers < 0.01
+    lately.arrivals = kept * lately.arrivals + weight * unmeasured.arrivals
+    lately.answers = kept * lately.answers + weight * unmeasured.answers
+    lately.atMillis = nowMillis
+    unmeasured.arrivals = unmeasured.answers = 0
+    this.rushSinceMillis =
+      wasBlocked || !this.isOutpaced() ? Number.POSITIVE_INFINITY : Math.min(this.rushSinceMillis, nowMillis)
+    return nowMillis
+  }
+}

@@ -1,0 +1,13 @@
+/**
+ * Makes a pure function return its previous result if it gets the same argument again.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const rememberLast = <A, B>(f: (argument: A) => B): ((argument: A) => B) => {
+  let last: { readonly argument: A; readonly result: B } | undefined
+  return (argument) => {
+    if (last === undefined || last.argument !== argument) last = { argument, result: f(argument) }
+    return last.result
+  }
+}
