@@ -11,6 +11,7 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
 import { fromReason, Overloaded, type RaftError } from "../../../RaftError.ts"
 import { AdmissionQueue, type Place } from "../../raft/calls/AdmissionQueue.ts"
 import * as TimeSlice from "../../raft/model/TimeSlice.ts"
@@ -34,12 +35,18 @@ const arrivalsPerAnswer = 1.5
 /** For this time after a caller has given up, a refused command is not sent again: its own caller would not wait either. */
 const noRetryMillis = 2000
 
+/** A command still has the leader's queue before it, so it may spend only a little of its caller's patience here. */
+const shedding = { shareOfPatience: 1 / 8, maxPeriods: 4 }
+
 const describeCause = () =>
   "This process sends more commands than the cluster answers. Send fewer, make them cheaper, or give the nodes more CPU time"
 
-export type Turn = Place<Deferred.Deferred<void, RaftError>>
+const isOverloaded = (exit: Exit.Exit<unknown, RaftError>): boolean =>
+  Option.getOrUndefined(Exit.findErrorOption(exit))?.reason._tag === "Overloaded"
 
-export interface Host {
+type Turn = Place<Deferred.Deferred<void, RaftError>>
+
+interface Host {
   /** The time that a command has for all its waits and attempts. */
   readonly timeoutMillis: number
   readonly nowMillis: () => number
@@ -61,7 +68,7 @@ export class SendQueue {
 
   constructor(host: Host) {
     this.host = host
-    this.waiting = new AdmissionQueue(host.timeoutMillis)
+    this.waiting = new AdmissionQueue(host.timeoutMillis, shedding)
     this.lately.atMillis = host.nowMillis()
   }
 
@@ -110,10 +117,12 @@ export class SendQueue {
     return this.isBlocked() || (!this.isOutpaced() && nowMillis - this.lostMillis >= noRetryMillis)
   }
 
-  private leave(turn: Turn, exit: Exit.Exit<unknown, unknown>): void {
+  private leave(turn: Turn, exit: Exit.Exit<unknown, RaftError>): void {
     const wasSent = turn.call.effect === Exit.void
-    if (Exit.hasInterrupts(exit)) this.waiting.onAbandoned(turn, (this.lostMillis = this.host.nowMillis()))
-    else if (wasSent) this.waiting.onAnswered()
+    if (Exit.isSuccess(exit)) this.waiting.onAnswered()
+    // If the leader sheds the commands that have waited here, their callers do not get to the point of giving up.
+    else if (Exit.hasInterrupts(exit) || (wasSent && isOverloaded(exit)))
+      this.waiting.onAbandoned(turn, (this.lostMillis = this.host.nowMillis()))
     if (wasSent) this.end(exit)
   }
 
