@@ -178,7 +178,7 @@ const application = { subject: "effect-raft", shareOfCore: 0.25 }
 const store = { subject: "effect-raft", shareOfCore: 0.1 }
 
 export const all: ReadonlyArray<Door> = [
-  { ...application, name: "method", label: "method", start: startMethod },
+  { ...application, shareOfCore: 1, name: "method", label: "method", start: startMethod },
   { ...application, name: "native", label: "native client", start: startNative },
   { ...application, name: "http", label: "HTTP", start: startHttp },
   { ...application, name: "sockets", label: "WebSockets", start: startSockets },
