@@ -5,7 +5,7 @@
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { ConstraintViolated } from "@effect-raft/sqlite/SqlMachine"
 import * as Effect from "effect/Effect"
-import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
 
 /** After this time an impatient caller interrupts its call. */
 export const patienceMillis = 2000
@@ -82,16 +82,20 @@ export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
     yield* Effect.replicateEffect(callPatiently(load.seconds), load.callers, { concurrency: "unbounded" })
     return results
   }
-  const running = new Set<Fiber.Fiber<void>>()
+  // A Set of the running fibers would keep those that have ended for several garbage collections.
+  let running = 0
+  const allEnded = Latch.makeUnsafe(true)
   for (const [second, rate] of load.rates.entries()) {
     for (let at = 0; at < rate; at++) {
       const dueMillis = 1000 * (second + at / rate)
       while (nowMillis() < dueMillis) yield* Effect.sleep(tickMillis)
-      const fiber = yield* Effect.forkChild(callImpatiently(dueMillis), { startImmediately: true })
-      running.add(fiber)
-      fiber.addObserver((exit) => exit._tag === "Success" && running.delete(fiber))
+      if (running++ === 0) allEnded.closeUnsafe()
+      const fiber = yield* Effect.forkDetach(Effect.tapDefect(callImpatiently(dueMillis), Effect.logError), {
+        startImmediately: true
+      })
+      fiber.addObserver(() => --running === 0 && allEnded.openUnsafe())
     }
   }
-  yield* Fiber.joinAll(Array.from(running))
+  yield* allEnded.await
   return results
 })

@@ -14,8 +14,10 @@ import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import { fromReason, Overloaded, type RaftError } from "../../../RaftError.ts"
 import { AdmissionQueue, type Place } from "../../raft/calls/AdmissionQueue.ts"
+import { rememberLast } from "../../raft/model/RememberLast.ts"
 import * as TimeSlice from "../../raft/model/TimeSlice.ts"
 import type { CountRefusals } from "../../raft/trace/Refusals.ts"
+import type { Deadline } from "./Deadline.ts"
 
 /** So many commands may be on their way in any case. The limit then doubles with each round trip, like TCP's slow start. */
 const minRunning = 64
@@ -66,6 +68,12 @@ export class SendQueue {
   private rushSinceMillis = Number.POSITIVE_INFINITY
   private lostMillis = Number.NEGATIVE_INFINITY
 
+  /** An error costs more than the rest of a refusal, so the refusals share one. */
+  private readonly makeRefusal = rememberLast((limit: number) => {
+    const reason = new Overloaded({ bound: "sessionWaitMillis", limit })
+    return { reason, refusal: Exit.fail(fromReason(reason)) }
+  })
+
   constructor(host: Host) {
     this.host = host
     this.waiting = new AdmissionQueue(host.timeoutMillis, shedding)
@@ -84,19 +92,23 @@ export class SendQueue {
     return true
   }
 
-  /** Waits for its turn, and then runs `send`, which must not call `end`. */
-  whenRoom<A>(send: Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
+  /** Waits for its turn, and then runs `send`, which must not call `end`. Call it in the same step as `tryStart`. */
+  whenRoom<A>(deadline: Deadline, send: () => Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
+    const nowMillis = this.measure()
+    if (this.waiting.shedsNewCall(nowMillis, this.lately.answers / latelyMillis))
+      return this.toRefusal(1, this.waiting.waitLimitMillis(nowMillis))
+    if (this.waiting.size >= maxWaitingCommands) {
+      const reason = new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands })
+      this.host.countRefusals(reason)
+      return Effect.fail(fromReason(reason))
+    }
+    deadline.start()
     return Effect.uninterruptibleMask((restore) => {
-      if (this.waiting.size >= maxWaitingCommands) {
-        const reason = new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands })
-        this.host.countRefusals(reason)
-        return Effect.fail(fromReason(reason))
-      }
       const turn = this.waiting.add(Deferred.makeUnsafe(), this.host.nowMillis())
       // The others may have ended since `tryStart`.
       if (this.running < minRunning) this.startWaiting()
       // Without the yield, the command would run inside of the call that ended another one.
-      const sent = Effect.flatMap(Deferred.await(turn.call), () => Effect.andThen(Effect.yieldNow, send))
+      const sent = Effect.flatMap(Deferred.await(turn.call), () => Effect.flatMap(Effect.yieldNow, send))
       return Effect.onExit(restore(sent), (exit) => Effect.sync(() => this.leave(turn, exit)))
     })
   }
@@ -135,7 +147,7 @@ export class SendQueue {
   }
 
   private refuseOverdue(nowMillis: number): void {
-    const { countRefusals, runFork, timeoutMillis } = this.host
+    const { runFork, timeoutMillis } = this.host
     const overdue: Array<Turn["call"]> = []
     while (nowMillis - this.rushSinceMillis >= minRushMillis) {
       const oldest = this.waiting.peek()
@@ -146,19 +158,23 @@ export class SendQueue {
     const isRush = overdue.length > 0
     const refused = overdue.concat(this.waiting.takeOverdue(nowMillis))
     if (refused.length === 0) return
-    const limit = Math.round(
-      Math.min(this.waiting.waitLimitMillis(nowMillis), isRush ? maxRushWaitMillis : timeoutMillis)
+    const limitMillis = Math.min(
+      this.waiting.waitLimitMillis(nowMillis),
+      isRush ? maxRushWaitMillis : timeoutMillis
     )
-    let error = this.obstacle
-    if (error?.reason._tag !== "NoLeader" && error?.reason._tag !== "Unreachable") {
-      const reason = new Overloaded({ bound: "sessionWaitMillis", limit })
-      countRefusals(reason, refused.length, describeCause)
-      error = fromReason(reason)
-    }
-    const refusal = Exit.fail(error)
+    const refusal = this.toRefusal(refused.length, limitMillis)
     TimeSlice.inChunks(refused, runFork, (chunk) => {
       for (const turn of chunk) Deferred.doneUnsafe(turn, refusal)
     })
+  }
+
+  private toRefusal(count: number, limitMillis: number): Exit.Exit<never, RaftError> {
+    const { obstacle } = this
+    if (obstacle?.reason._tag === "NoLeader" || obstacle?.reason._tag === "Unreachable")
+      return Exit.fail(obstacle)
+    const { reason, refusal } = this.makeRefusal(Math.round(limitMillis))
+    this.host.countRefusals(reason, count, describeCause)
+    return refusal
   }
 
   private hasRoom(): boolean {

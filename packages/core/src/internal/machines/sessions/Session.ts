@@ -146,7 +146,7 @@ const openSession = (
     ): Effect.Effect<Applied, RaftError> =>
       Effect.uninterruptibleMask((restore) => {
         if (!hasWaited && !queue.tryStart(options?.isRenewal === true))
-          return restore(queue.whenRoom(proposeUntil(deadline.start(), command, options, true)))
+          return restore(queue.whenRoom(deadline, () => proposeUntil(deadline, command, options, true)))
         const sequence = sequences.begin()
         const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
           if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))

@@ -127,10 +127,24 @@ export class AdmissionQueue<A> {
       overdue.push(place.call)
       if (waitedMillis >= this.maxWaitMillis) this.onLost(this.maxWaitMillis, nowMillis)
     }
-    const { latestMillis, periodMillis, untilMillis } = this.shedding
-    if (overdue.length > 0 && nowMillis < untilMillis)
-      this.shedding.untilMillis = Math.min(latestMillis, nowMillis + periodMillis)
+    if (overdue.length > 0) this.keepShedding(nowMillis)
     return overdue
+  }
+
+  /**
+   * For an owner that knows how fast the queue moves: whether a new call would be shed before its turn. Refusing it at once is
+   * much cheaper, because a call that has waited has survived garbage collections.
+   */
+  shedsNewCall(nowMillis: number, callsPerMilli: number): boolean {
+    const { untilMillis, waitMillis } = this.shedding
+    if (nowMillis >= untilMillis || this.size <= callsPerMilli * waitMillis) return false
+    this.keepShedding(nowMillis)
+    return true
+  }
+
+  private keepShedding(nowMillis: number): void {
+    const { latestMillis, periodMillis, untilMillis } = this.shedding
+    if (nowMillis < untilMillis) this.shedding.untilMillis = Math.min(latestMillis, nowMillis + periodMillis)
   }
 
   private onLost(patienceMillis: number, nowMillis: number): void {

@@ -148,7 +148,7 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
 }) {
   override get message() {
     return this.bound.endsWith("WaitMillis")
-      ? `Overloaded: the call has waited behind others for ${this.limit} ms (${this.bound}), and had no effect; try again later`
+      ? `Overloaded: so many calls are waiting that this one does not get its turn within ${this.limit} ms (${this.bound}); try again later`
       : `Overloaded: ${this.bound} (${this.limit}) is reached; try again later`
   }
 
