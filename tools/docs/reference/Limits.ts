@@ -39,6 +39,11 @@ export const limits = (): string =>
         describeAllowance("lightCallerBytes"),
         "`Overloaded`"
       ],
+      [
+        "commands that wait in one process",
+        limit("core/machines/sessions/SendQueue", "maxWaitingCommands"),
+        "`Overloaded`"
+      ],
       ["pending commands per session", format(settings.maxSessionReplies), "waits, then `Overloaded`"],
       ...[
         ["nested levels in a payload's field", "maxDepth"],

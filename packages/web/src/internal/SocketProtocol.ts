@@ -138,8 +138,11 @@ export const make = Effect.fnUntraced(function* ({ isCommand, maxCommands, refus
     const message = Option.getOrUndefined(decodeMessage(text))
     if (message === undefined) return Effect.fail(new BadFrame())
     if (message._tag === "Request") return receiveRequest(client, message, Buffer.byteLength(frame))
-    if (message._tag === "Interrupt") client.queue.end(message.requestId, "abandoned")
-    return deliver(client.id, message)
+    if (message._tag !== "Interrupt") return deliver(client.id, message)
+    // The `RpcServer` does not know a command that still waits, and would answer at the cost of a fiber.
+    const isWaiting = client.queue.isWaiting(message.requestId)
+    client.queue.end(message.requestId, "abandoned")
+    return isWaiting ? Effect.void : deliver(client.id, message)
   }
 
   /** Upgrades the current request, and serves its socket until it fails, which includes a close. */

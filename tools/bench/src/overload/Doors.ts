@@ -172,16 +172,15 @@ const startEtcd = (directory: string) =>
     Effect.flatMap(connectEtcd)
   )
 
-const application = { subject: "effect-raft", shareOfCore: 0.25 }
-
-/** A put costs a server little more than it costs the load generator, so the limit must be lower. */
-const store = { subject: "effect-raft", shareOfCore: 0.1 }
+const ours = { subject: "effect-raft", shareOfCore: 0.4 }
 
 export const all: ReadonlyArray<Door> = [
-  { ...application, shareOfCore: 1, name: "method", label: "method", start: startMethod },
-  { ...application, name: "native", label: "native client", start: startNative },
-  { ...application, name: "http", label: "HTTP", start: startHttp },
-  { ...application, name: "sockets", label: "WebSockets", start: startSockets },
-  { ...store, name: "etcd-api", label: "etcd's API", start: startEtcdApi },
-  { ...store, name: "etcd", subject: "etcd", label: "etcd 3.5", start: startEtcd }
+  // Its callers run in the servers, so there is no load generator to leave room for.
+  { ...ours, shareOfCore: 1, name: "method", label: "method", start: startMethod },
+  { ...ours, name: "native", label: "native client", start: startNative },
+  { ...ours, name: "http", label: "HTTP", start: startHttp },
+  { ...ours, name: "sockets", label: "WebSockets", start: startSockets },
+  { ...ours, name: "etcd-api", label: "etcd's API", start: startEtcdApi },
+  // A put costs etcd little more than it costs the load generator, so its limit must be lower.
+  { subject: "etcd", shareOfCore: 0.1, name: "etcd", label: "etcd 3.5", start: startEtcd }
 ]

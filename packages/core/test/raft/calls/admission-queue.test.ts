@@ -67,3 +67,10 @@ it("never sheds a call that has waited for less than 100 ms", () => {
   expect(queue.takeOverdue(99)).toEqual([])
   expect(queue.takeOverdue(100)).toHaveLength(10)
 })
+
+it("refuses a new call at once only while it sheds, and only if the call would not get its turn", () => {
+  const { places, queue } = filled()
+  expect(queue.shedsNewCall(2000, 0.1)).toBe(false)
+  for (const place of places.slice(0, 30)) queue.onAbandoned(place, place.arrivedMillis + 2000)
+  expect([queue.shedsNewCall(2300, 0.1), queue.shedsNewCall(2300, 1)]).toEqual([true, false])
+})

@@ -97,6 +97,7 @@ const waiting = (proposals: AppendedProposals, position: EntryId) => {
     payload: new Uint8Array(),
     until: "Applied",
     outcome: Deferred.makeUnsafe(),
+    onAbandoned: undefined,
     index: undefined
   }
   proposals.add(position, [slot], 0)

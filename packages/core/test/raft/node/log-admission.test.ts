@@ -231,3 +231,32 @@ describe("what keeps the system alive", () => {
     run(scenario)
   })
 })
+
+describe("the queue of a process", () => {
+  it("keeps a burst away from the leader, and lets a renewal pass", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, follower, leader }: World) {
+      const mill = yield* cluster.connect(follower)
+      const burst = yield* Effect.forkChild(takeTurns(work(mill), 1000, 1))
+      yield* Effect.sleep(3000)
+      const { proposals, queued } = cluster.local(leader).running.waiting()
+      expect(proposals + queued).toBeLessThan(110)
+      const renewal = yield* timed((id) => mill.Renew({ id, millis: 0, replyBytes: 0 }))
+      expect([renewal.end, renewal.tookMillis < 500]).toEqual(["Answered", true])
+      expect(tally(yield* Fiber.join(burst))).toEqual({ Answered: 1000 })
+    })
+    run(scenario)
+  })
+
+  it("reports a missing leader as such, also to the commands that were never sent", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, follower }: World) {
+      const call = work(yield* cluster.connect(follower))
+      yield* timed(call)
+      for (const nodeId of cluster.nodeIds) if (nodeId !== follower) yield* cluster.kill(nodeId)
+      yield* Effect.sleep(2000)
+      const results = yield* takeTurns(call, 500, 1)
+      expect(tally(results)).toEqual({ NoLeader: 500 })
+      expect(Math.max(...results.map(({ tookMillis }) => tookMillis))).toBeLessThan(34_000)
+    })
+    run(scenario)
+  })
+})

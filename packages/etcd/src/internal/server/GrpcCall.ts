@@ -113,6 +113,11 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
     if (peer.refusal !== undefined && method.role !== "anyone") return end(stream, peer.refusal)
     const timeoutMillis = parseTimeout(header("grpc-timeout"))
     if (timeoutMillis === undefined) return end(stream, invalidTimeout)
+    const queueName = queueNames.get(name)
+    const queue = queueName && queues[queueName]
+    const onEnd = queue?.tryStart()
+    if (onEnd === undefined && queue?.refusesNew(timeoutMillis) === true)
+      return end(stream, EtcdError.tooManyRequests)
 
     const account = peer.openAccount()
     stream.on("close", account.close)
@@ -127,11 +132,7 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
     const message =
       method.kind === "Duplex" ? undefined : GrpcMessages.readOne(stream, account, maxBytesOf(method))
     const incoming = { stream, name, call, message }
-    const queueName = queueNames.get(name)
-    if (queueName === undefined) return start(incoming, timeoutMillis)
-    const queue = queues[queueName]
-    const onEnd = queue.tryStart()
-    if (onEnd !== undefined) start(incoming, timeoutMillis, onEnd)
+    if (queue === undefined || onEnd !== undefined) start(incoming, timeoutMillis, onEnd)
     else startLater(queue, incoming, timeoutMillis)
   }
 })

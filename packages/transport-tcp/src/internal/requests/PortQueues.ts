@@ -65,6 +65,7 @@ export const make = Effect.fnUntraced(function* (
 
   const makeQueue = (kind: keyof PortQueues) => {
     const counter = Metric.withAttributes(shedRequests, { port, kind })
+    let warnedSecond: number | undefined
     const describe = () =>
       `The ${port} port refuses ${kind}, because more arrive than it can answer in time. The event loop is ` +
       `${Math.round(100 * utilization())} % busy. Further cases are counted in shed_requests_total; see docs/concepts/overload.md`
@@ -75,7 +76,10 @@ export const make = Effect.fnUntraced(function* (
       isBusy: () => utilization() > busyUtilization[kind],
       onRefused: (count) => {
         counter.updateUnsafe(count, context)
-        Effect.runForkWith(context)(warn(kind, describe()))
+        // A refusal must be cheap, so only one in each second gets as far as the log's own limit.
+        const second = Math.floor(Monotonic.millisOf(clock) / 1000)
+        if (second !== warnedSecond) Effect.runForkWith(context)(warn(kind, describe()))
+        warnedSecond = second
       }
     })
   }

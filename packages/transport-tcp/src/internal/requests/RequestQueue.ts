@@ -11,7 +11,7 @@
  * when to refuse: only once callers have begun to give up.
  */
 import { AdmissionQueue, type Place, sliceMillis } from "@effect-raft/core/unstable"
-import { type EndRequest, RunningRequests } from "./RunningRequests.ts"
+import { type EndRequest, periodMillis, RunningRequests } from "./RunningRequests.ts"
 
 /** Bounds the memory of the waiting requests. */
 const maxWaitingRequests = 8192
@@ -123,9 +123,29 @@ export class RequestQueue {
     return this.running.start()
   }
 
-  /** A request that ends while it waits is dropped. Returns `undefined` if the queue is full, and the caller then refuses it. */
+  /** A request that ends while it waits is dropped. Returns `undefined` if it has no chance, and the caller then refuses it. */
   add(request: WaitingRequest): EndRequest | undefined {
     return this.enter(request, (entry) => this.enqueue(entry))
+  }
+
+  /**
+   * Whether a new request would be refused before its turn, or miss its caller's deadline. If so, it is counted, and the caller
+   * refuses it. Known deadlines let the shedding begin before anybody has given up, which saves the cost of all the cancellations.
+   */
+  refusesNew(timeoutMillis = Infinity): boolean {
+    const { waiting } = this
+    if (this.size === 0) return false
+    const nowMillis = this.host.nowMillis()
+    const answersPerMilli = this.running.answersPerMilli()
+    // The pace is known only once requests have waited for a whole period.
+    const isPaceKnown =
+      answersPerMilli > 0 && nowMillis - (waiting.peek()?.arrivedMillis ?? nowMillis) >= periodMillis
+    const isHopeless = isPaceKnown && waiting.size > answersPerMilli * timeoutMillis
+    if (isHopeless) waiting.onHopeless(timeoutMillis, nowMillis)
+    const isRefused =
+      isHopeless || this.size >= maxWaitingRequests || waiting.shedsNewCall(nowMillis, answersPerMilli)
+    if (isRefused) this.host.onRefused(1)
+    return isRefused
   }
 
   /**
@@ -154,10 +174,7 @@ export class RequestQueue {
   }
 
   private enter(request: WaitingRequest, put: (entry: Entry) => void): EndRequest | undefined {
-    if (this.size >= maxWaitingRequests) {
-      this.host.onRefused(1)
-      return undefined
-    }
+    if (this.refusesNew()) return undefined
     const entry: Entry = {
       request,
       arrivedMillis: this.host.nowMillis(),

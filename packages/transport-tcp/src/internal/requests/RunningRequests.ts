@@ -12,7 +12,7 @@
 export type EndRequest = (outcome: "answered" | "abandoned") => void
 
 /** Longer than a command takes under a tight CPU limit, and well within the patience of callers. */
-const periodMillis = 800
+export const periodMillis = 800
 
 /** A request that is older than about this waits for something other than CPU time, and no longer counts. */
 const countedMillis = 2000
@@ -39,6 +39,11 @@ export class RunningRequests {
 
   isAtLimit(minRunning: number): boolean {
     return this.running >= Math.max(minRunning, this.answered, this.answeredBefore)
+  }
+
+  /** How fast requests have recently been answered. */
+  answersPerMilli(): number {
+    return Math.max(this.answered, this.answeredBefore) / periodMillis
   }
 
   /** Call `advance` earlier in the same turn of the event loop. */

@@ -9,8 +9,8 @@
  * the newer calls get their turn in time. This is the idea of CoDel (Nichols and Jacobson, 2012), with a delay that is learned
  * from the callers.
  *
- * Only lost calls begin the shedding, and its own refusals prolong it at most up to a limit. Otherwise a fixed number of patient callers, which
- * come back after each refusal, would keep it going for ever.
+ * Only lost calls begin the shedding, and its own refusals prolong it at most up to a limit. Otherwise a fixed number of patient
+ * callers, which come back after each refusal, would keep it going for ever.
  */
 import { PendingCalls } from "./PendingCalls.ts"
 
@@ -140,6 +140,11 @@ export class AdmissionQueue<A> {
     if (nowMillis >= untilMillis || this.size <= callsPerMilli * waitMillis) return false
     this.keepShedding(nowMillis)
     return true
+  }
+
+  /** For callers that state their deadline: a new call could not be answered within `patienceMillis`, and so is lost already. */
+  onHopeless(patienceMillis: number, nowMillis: number): void {
+    this.onLost(patienceMillis, nowMillis)
   }
 
   private keepShedding(nowMillis: number): void {
