@@ -143,6 +143,16 @@ describe("patient callers are not refused", () => {
     })
   })
 
+  it("1,000 cheap commands at once, when the cluster has been idle for 3 s after a rush", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
+      const mill = yield* cluster.connect(leader)
+      yield* Effect.replicateEffect(timed(work(mill, 20), 5000), 500, { concurrency: "unbounded" })
+      yield* Effect.sleep(3000)
+      return tally(yield* takeTurns(work(mill, 0.1), 1000, 1))
+    })
+    expect(run(scenario)).toEqual({ Answered: 1000 })
+  })
+
   it("256 beside others who give up long before their turn", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
       const call = work(cluster.methods(leader))

@@ -138,6 +138,8 @@ export class AdmissionQueue<A> {
   shedsNewCall(nowMillis: number, callsPerMilli: number): boolean {
     const { untilMillis, waitMillis } = this.shedding
     if (nowMillis >= untilMillis || this.size <= callsPerMilli * waitMillis) return false
+    // After an idle time the measured rate is near zero, so the queue must also have shown that it is slow.
+    if (nowMillis - this.peek()!.arrivedMillis < waitMillis / 2) return false
     this.keepShedding(nowMillis)
     return true
   }
