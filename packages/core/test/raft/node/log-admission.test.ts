@@ -220,6 +220,15 @@ describe("what keeps the system alive", () => {
     expect(run(scenario)).toEqual({ Answered: 100 })
   })
 
+  it("a flood of renewals does not keep the other commands of its session from being sent", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = yield* world.cluster.connect(world.leader)
+      yield* Effect.forkScoped(takeTurns((id) => mill.Renew({ id, millis: 2, replyBytes: 0 }), 400, 10))
+      return (yield* Effect.delay(timed(work(mill), 3000), 2000)).end
+    })
+    expect(run(scenario)).toBe("Answered")
+  })
+
   it("timers are delayed by a rush, but all run", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)

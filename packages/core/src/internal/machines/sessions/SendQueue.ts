@@ -81,9 +81,9 @@ export class SendQueue {
   }
 
   /** Whether a new command may be sent at once. If so, call `end` afterwards, and otherwise `whenRoom`. */
-  tryStart(isRenewal: boolean): boolean {
+  tryStart(): boolean {
     this.unmeasured.arrivals += 1
-    if (!isRenewal && (this.waiting.size > 0 || this.running >= minRunning)) {
+    if (this.waiting.size > 0 || this.running >= minRunning) {
       if (this.waiting.size > 0) return false
       this.measure()
       if (!this.hasRoom()) return false

@@ -145,7 +145,9 @@ const openSession = (
       hasWaited = false
     ): Effect.Effect<Applied, RaftError> =>
       Effect.uninterruptibleMask((restore) => {
-        if (!hasWaited && !queue.tryStart(options?.isRenewal === true))
+        // A renewal takes no place in the queue: it must not wait, and a flood of renewals would keep all places.
+        const needsPlace = !hasWaited && options?.isRenewal !== true
+        if (needsPlace && !queue.tryStart())
           return restore(queue.whenRoom(deadline, () => proposeUntil(deadline, command, options, true)))
         const sequence = sequences.begin()
         const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
@@ -173,7 +175,7 @@ const openSession = (
           restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline, queue))),
           (exit) => {
             sequences.end(sequence)
-            if (!hasWaited) queue.end(exit)
+            if (needsPlace) queue.end(exit)
             return observe(exit)
           }
         )
