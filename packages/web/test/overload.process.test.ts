@@ -129,6 +129,17 @@ it.effect("500 requests of different users that connect at once are all answered
   })
 )
 
+it.effect.each([";", "#"])("a query cannot pass the queue as an event stream with %s in its path", (mark) =>
+  Effect.gen(function* () {
+    const { connectMany, seen } = yield* start(Effect.void)
+    const clients = yield* connectMany(100, String)
+    seen.costMillis = 500
+    for (const { send } of clients) send(`GET /app/Get${mark}/changes`)
+    yield* waitUntil(() => clients.every(({ reply }) => reply !== ""))
+    expect(new Set(clients.map(({ status }) => status()))).toEqual(new Set([200, 503]))
+  })
+)
+
 it.effect(
   "requests that have waited too long get a 503 before their login, and a probe behind them gets 200",
   () =>

@@ -33,8 +33,9 @@ const deferEvents = (
 
 const isEnding = (event: EventName) => event === "end" || event === "error" || event === "close"
 
+/** The router also ends a path at `;` and `#`. Otherwise any query could pose as an event stream, and pass the queue of the port. */
 export const asksForEvents = ({ method, url }: IncomingMessage) =>
-  method === "GET" && /^[^?]*\/changes(\?|$)/.test(url!)
+  method === "GET" && /^[^?;#]*\/changes(\?|$)/.test(url!)
 
 /** A pipelined request has no socket yet. It is not deferred, because it must be counted at once. */
 const isEventStream = (request: IncomingMessage, { socket }: ServerResponse) =>
