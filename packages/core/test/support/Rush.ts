@@ -109,7 +109,10 @@ export interface Result {
 
 let lastId = 0
 
-export const timed = Effect.fnUntraced(function* (call: Call, patienceMillis = Number.POSITIVE_INFINITY) {
+export const timed = Effect.fnUntraced(function* (
+  call: Call,
+  patienceMillis: number = Number.POSITIVE_INFINITY
+) {
   const id = ++lastId
   const beganMillis = yield* Clock.currentTimeMillis
   const ended = yield* Effect.match(call(id), {

@@ -97,7 +97,6 @@ const waiting = (proposals: AppendedProposals, position: EntryId) => {
     payload: new Uint8Array(),
     until: "Applied",
     outcome: Deferred.makeUnsafe(),
-    onAbandoned: undefined,
     index: undefined
   }
   proposals.add(position, [slot], 0)

@@ -32,7 +32,7 @@ const work =
     mill.Work({ id, millis, replyBytes })
 
 /** Eight seconds at three times the capacity, and then a trickle. */
-const rush = Effect.fnUntraced(function* (world: World, call: Call, patienceMillis = 2000) {
+const rush = Effect.fnUntraced(function* (world: World, call: Call, patienceMillis: number = 2000) {
   const term = world.cluster.state(world.leader).currentTerm
   const during = yield* arrive(call, { perSecond: 300, seconds: 8, patienceMillis })
   const recovery = yield* arrive(call, { perSecond: 10, seconds: 3, patienceMillis })
@@ -151,6 +151,17 @@ describe("patient callers are not refused", () => {
       return tally(yield* takeTurns(work(mill, 0.1), 1000, 1))
     })
     expect(run(scenario)).toEqual({ Answered: 1000 })
+  })
+
+  it("256 beside a few others who give up together near the front", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
+      const call = work(cluster.methods(leader))
+      const patient = yield* Effect.forkChild(takeTurns(call, 256, 4))
+      yield* Effect.sleep(3000)
+      yield* Effect.replicateEffect(timed(call, 2000), 30, { concurrency: "unbounded" })
+      return tally(yield* Fiber.join(patient))
+    })
+    expect(run(scenario)).toEqual({ Answered: 1024 })
   })
 
   it("256 beside others who give up long before their turn", () => {

@@ -3,6 +3,7 @@ import type { EventEmitter } from "node:events"
 import type { IncomingMessage, Server, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
 import type { PortQueues } from "./PortQueues.ts"
+import type { EndRequest } from "./RunningRequests.ts"
 
 /** The requests of a connection that may wait behind its current one. With one more, it is closed. */
 const maxPipelinedRequests = 16
@@ -50,19 +51,30 @@ export const queueHttpRequests = (server: Server, options: Options): void => {
 
   const admit = (event: string | symbol, request: IncomingMessage, response: ServerResponse): void => {
     // Without this check, a handler would begin after the event that should interrupt it.
-    const start = () => {
+    const run = () => {
       if (request.socket.writable) emit(event, request, response)
     }
     const isFirst = unused.delete(request.socket)
     const kind = classify(request)
-    if (kind === undefined) return start()
+    if (kind === undefined) return run()
     const queue = queues[kind]
     const refuse = () => void response.writeHead(refusal.status, headers).end(body)
+    const start = () => {
+      // A body that came with the headers is parsed after this event.
+      if (kind === "writes" && !request.complete) setImmediate(() => request.complete || endOnce("stalled"))
+      run()
+    }
     const running = isFirst ? undefined : queue.tryStart()
-    const end = running ?? (isFirst ? queue.addFirst({ start, refuse }) : queue.add({ start, refuse }))
+    let end = running ?? (isFirst ? queue.addFirst({ start, refuse }) : queue.add({ start, refuse }))
     if (end === undefined) return refuse()
+    const endOnce: EndRequest = (outcome) => {
+      end?.(outcome)
+      end = undefined
+    }
     // Whoever leaves an event stream has had an answer.
-    response.once("close", () => end(response.headersSent ? "answered" : "abandoned"))
+    response.once("close", () =>
+      endOnce(response.headersSent ? "answered" : request.complete ? "abandoned" : "stalled")
+    )
     if (running !== undefined) start()
   }
 

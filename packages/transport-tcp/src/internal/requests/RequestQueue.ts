@@ -189,7 +189,9 @@ export class RequestQueue {
       entry.isOver = true
       entry.endRunning?.(outcome)
       if (outcome === "answered") this.waiting.onAnswered()
-      else if (entry.place !== undefined) this.waiting.onAbandoned(entry.place, this.host.nowMillis())
+      else if (entry.place === undefined) return
+      else if (outcome === "stalled") this.waiting.remove(entry.place)
+      else this.waiting.onAbandoned(entry.place, this.host.nowMillis())
     }
   }
 

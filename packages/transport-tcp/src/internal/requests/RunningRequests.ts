@@ -4,12 +4,13 @@
  */
 
 /**
- * Call it once, when a request has ended, and say whether its caller was still there.
+ * Call it once, when a request has ended, and say whether its caller was still there. A request is `stalled` if its body has not
+ * arrived. It then gives up its place, and says nothing about the server, or anybody could keep others out by sending only headers.
  *
  * @category models
  * @since 0.1.0
  */
-export type EndRequest = (outcome: "answered" | "abandoned") => void
+export type EndRequest = (outcome: "answered" | "abandoned" | "stalled") => void
 
 /** Longer than a command takes under a tight CPU limit, and well within the patience of callers. */
 export const periodMillis = 800

@@ -40,8 +40,11 @@ const noRetryMillis = 2000
 /** A command still has the leader's queue before it, so it may spend only a little of its caller's patience here. */
 const shedding = { shareOfPatience: 1 / 8, maxPeriods: 4 }
 
-const describeCause = () =>
-  "This process sends more commands than the cluster answers. Send fewer, make them cheaper, or give the nodes more CPU time"
+const describeRush = () =>
+  "This process sends more commands than the cluster answers. Send fewer, make them cheaper, or check the nodes' CPU time and disks"
+
+const describeBlock = () =>
+  "The cluster answers no command at the moment. The leader's log says why, for example a migration or a disk that hangs"
 
 const isOverloaded = (exit: Exit.Exit<unknown, RaftError>): boolean =>
   Option.getOrUndefined(Exit.findErrorOption(exit))?.reason._tag === "Overloaded"
@@ -173,7 +176,7 @@ export class SendQueue {
     if (obstacle?.reason._tag === "NoLeader" || obstacle?.reason._tag === "Unreachable")
       return Exit.fail(obstacle)
     const { reason, refusal } = this.makeRefusal(Math.round(limitMillis))
-    this.host.countRefusals(reason, count, describeCause)
+    this.host.countRefusals(reason, count, this.isBlocked() ? describeBlock : describeRush)
     return refusal
   }
 

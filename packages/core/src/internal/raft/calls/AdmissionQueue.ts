@@ -43,8 +43,15 @@ const defaultShedding: Shedding = { shareOfPatience: 1 / 4, maxPeriods: 1 }
 /** An answer makes up for this many lost calls. So the queue sheds when it loses more than a third of its calls. */
 const lossesPerAnswer = 1 / 2
 
-/** This share of the waiting calls may be lost at once without a consequence, as when one client closes. */
+/**
+ * Some calls may be lost at once without a consequence, as when one client closes: this share of the waiting ones, or as many as
+ * the answers of the last period make up for.
+ */
 const toleratedShare = 1 / 16
+const answersPeriodMillis = 1000
+
+/** A caller who has waited for longer says no more about overload, and must not make the queue shed for minutes. */
+const maxPatienceMillis = 10_000
 
 /**
  * A queue that is first come, first served while callers wait, and prefers the newer calls when callers give up.
@@ -60,6 +67,7 @@ export class AdmissionQueue<A> {
   private nextId = 0
   /** How many more calls may be lost before the queue sheds. */
   private tolerance = 0
+  private readonly answers = { sinceMillis: 0, current: 0, previous: 0 }
   private shedding = {
     waitMillis: 0,
     periodMillis: 0,
@@ -81,6 +89,12 @@ export class AdmissionQueue<A> {
   add(call: A, nowMillis: number): Place<A> {
     const place = { call, arrivedMillis: nowMillis, id: this.nextId++ }
     this.places.add(place)
+    const { answers } = this
+    if (nowMillis - answers.sinceMillis >= answersPeriodMillis) {
+      answers.previous = (answers.current * answersPeriodMillis) / (nowMillis - answers.sinceMillis)
+      answers.current = 0
+      answers.sinceMillis = nowMillis
+    }
     return place
   }
 
@@ -103,6 +117,7 @@ export class AdmissionQueue<A> {
   /** Calls have been answered while their callers were still there. */
   onAnswered(count = 1): void {
     this.tolerance += count * lossesPerAnswer
+    this.answers.current += count
   }
 
   /** The caller has given up, while its call waited or after it was taken. Returns `true` if it waited, and is now removed. */
@@ -154,14 +169,16 @@ export class AdmissionQueue<A> {
     if (nowMillis < untilMillis) this.shedding.untilMillis = Math.min(latestMillis, nowMillis + periodMillis)
   }
 
-  private onLost(patienceMillis: number, nowMillis: number): void {
+  private onLost(waitedMillis: number, nowMillis: number): void {
     // A caller that leaves long before its turn wastes nothing, and says nothing about the calls at the front.
     const oldest = this.peek()
-    if (oldest === undefined || patienceMillis < (nowMillis - oldest.arrivedMillis) / 2) return
-    this.tolerance = Math.min(this.tolerance, 1 + this.size * toleratedShare) - 1
+    if (oldest === undefined || waitedMillis < (nowMillis - oldest.arrivedMillis) / 2) return
+    const maxTolerance = 1 + Math.max(this.size * toleratedShare, this.answers.previous * lossesPerAnswer)
+    this.tolerance = Math.min(this.tolerance, maxTolerance) - 1
     if (this.tolerance >= 0) return
     this.tolerance = 0
     const { maxPeriods, shareOfPatience } = this.options
+    const patienceMillis = Math.min(waitedMillis, maxPatienceMillis)
     const waitMillis = Math.min(this.maxWaitMillis, Math.max(minWaitMillis, patienceMillis * shareOfPatience))
     this.shedding = {
       waitMillis,

@@ -57,7 +57,7 @@ export interface PendingProposal extends CheckedEntry {
   /** Known as soon as the entry is in this leader's log. */
   index: LogIndex.LogIndex | undefined
   /** Set if it has had to wait. Tells its queue that the caller has given up. */
-  onAbandoned: (() => void) | undefined
+  onAbandoned?: (() => void) | undefined
 }
 
 /** A node that accepts proposals. */

@@ -120,7 +120,6 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
       return Effect.fail(invalidQuery(cause))
     }
   }
-  const isRenewal = machine.definition.commands[tag]?.renewsLease === true
   const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
   const ask = (payload?: object, options?: QueryOptions) =>
     Effect.withFiber((fiber) => {
