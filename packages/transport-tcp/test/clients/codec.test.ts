@@ -88,7 +88,7 @@ describe("the codec of the client protocol", () => {
   })
 
   it("refuses unknown kinds", () => {
-    for (const kind of [0, 10, 255]) {
+    for (const kind of [0, 11, 255]) {
       assert.throws(() => ClientFrame.toRequest(1, kind, new Uint8Array()), MalformedFrame)
       assert.throws(() => ClientFrame.answerOf(1, kind, new Uint8Array()), MalformedFrame)
     }

@@ -174,7 +174,6 @@ export const make = (settings: Settings) => {
     )
   })
 
-  const exceedsShare = Shares.make()
   const refuseExcess = Effect.andThen(
     report("share", "is saturated, and has refused a caller who makes far more calls than the others"),
     Effect.fail(
@@ -185,12 +184,17 @@ export const make = (settings: Settings) => {
   /** Commands and queries are counted apart, so that writes that wait for a leader or a migration leave room for reads. */
   const makeRunner = (what: string, kind: keyof PortQueues) => {
     const { during } = makeCounter(shared, "calls", what, 64 * 1024)
+    const shares = Shares.make()
     return <A, E, R>(sender: Caller.Caller, inputBytes: number, call: Effect.Effect<A, E, R>) =>
       Effect.withFiber<A, E | ApiError, R>((fiber) => {
-        const isExcess = exceedsShare(sender.id, Monotonic.millisOf(fiber.getRef(Clock.Clock)))
-        return isExcess && fiber.getRef(Server).queues?.[kind].isSaturated === true
-          ? refuseExcess
-          : during(sender, inputBytes, call)
+        const nowMillis = () => Monotonic.millisOf(fiber.getRef(Clock.Clock))
+        const isSaturated = fiber.getRef(Server).queues?.[kind].isSaturated === true
+        if (shares.isExcess(sender.id, nowMillis(), isSaturated)) return refuseExcess
+        return Effect.acquireUseRelease(
+          Effect.sync(() => shares.begin(sender.id, nowMillis())),
+          () => during(sender, inputBytes, call),
+          (end, exit) => Effect.sync(() => end(nowMillis(), Exit.isSuccess(exit)))
+        )
       })
   }
 

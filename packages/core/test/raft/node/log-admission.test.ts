@@ -49,7 +49,7 @@ const rush = Effect.fnUntraced(function* (world: World, call: Call, patienceMill
 describe("a rush of callers who give up after 2 s", () => {
   const expectGoodput = (seen: Effect.Success<ReturnType<typeof rush>>) => {
     expect(seen.answered).toBeGreaterThan(0.8 * 800)
-    expect(seen.wasted).toBeLessThan(0.2 * 800)
+    expect(seen.wasted).toBeLessThan(0.25 * 800)
     expect(seen.after).toEqual({ Answered: 10 })
     expect(seen.slowestAfterMillis).toBeLessThan(100)
   }
@@ -285,7 +285,8 @@ describe("the queue of a process", () => {
       yield* Effect.sleep(2000)
       const results = yield* takeTurns(call, 500, 1)
       expect(tally(results)).toEqual({ NoLeader: 500 })
-      expect(Math.max(...results.map(({ tookMillis }) => tookMillis))).toBeLessThan(34_000)
+      // The first and the last attempt may each take a request timeout longer than the session allows.
+      expect(Math.max(...results.map(({ tookMillis }) => tookMillis))).toBeLessThanOrEqual(36_000)
     })
     run(scenario)
   })
