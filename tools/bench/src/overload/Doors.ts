@@ -180,7 +180,7 @@ export const all: ReadonlyArray<Door> = [
   { ...ours, name: "native", label: "native client", start: startNative },
   { ...ours, name: "http", label: "HTTP", start: startHttp },
   { ...ours, name: "sockets", label: "WebSockets", start: startSockets },
-  { ...ours, name: "etcd-api", label: "etcd's API", start: startEtcdApi },
-  // A put costs etcd little more than it costs the load generator, so its limit must be lower.
+  // A put costs a server little more than it costs the load generator, so these limits must be lower.
+  { ...ours, shareOfCore: 0.25, name: "etcd-api", label: "etcd's API", start: startEtcdApi },
   { subject: "etcd", shareOfCore: 0.1, name: "etcd", label: "etcd 3.5", start: startEtcd }
 ]
