@@ -106,7 +106,11 @@ export const makeHttp = (port: number, files: Files) => {
   const ask = (question: HttpQuestion): Effect.Effect<HttpAnswer> =>
     Effect.callback((resume) => {
       const { body, method, path, type } = question
-      const headers = type === undefined ? {} : { "content-type": type }
+      const headers = {
+        ...(type !== undefined && { "content-type": type }),
+        // Node sends the body of a DELETE without its length, and the server would take it for a malformed second request.
+        ...(body !== undefined && { "content-length": Buffer.byteLength(body) })
+      }
       const request = NodeHttps.request(
         { host: "127.0.0.1", port, method, path, headers, agent },
         (response) => {
