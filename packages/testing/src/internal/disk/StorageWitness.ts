@@ -57,8 +57,8 @@ interface StoreRecord {
   pending: WriteBatch | undefined
   snapshot: SnapshotMeta | undefined
   identity: StoredIdentity | undefined
-  /** Requested but not acknowledged. */
-  pendingIdentity: StoredIdentity | undefined
+  /** Requested but not acknowledged. A node goes on after some failed saves, so the store may contain any of them. */
+  pendingIdentities: Array<StoredIdentity>
   /**
    * Snapshots whose commit did not finish, or that another of the same index replaced. The store may contain any of
    * them.
@@ -73,7 +73,7 @@ const newRecord = (nodeId: NodeId): StoreRecord => ({
   pending: undefined,
   snapshot: undefined,
   identity: undefined,
-  pendingIdentity: undefined,
+  pendingIdentities: [],
   pendingSnapshots: new Set(),
   writes: 0
 })
@@ -120,10 +120,10 @@ const check = (record: StoreRecord, store: LogStore): Effect.Effect<LogStore> =>
       write: (batch) => write(record, store, batch),
       saveIdentity: (saved) =>
         Effect.suspend(() => {
-          record.pendingIdentity = saved
+          record.pendingIdentities.push(saved)
           return Effect.map(store.saveIdentity(saved), () => {
             record.identity = saved
-            record.pendingIdentity = undefined
+            record.pendingIdentities = []
           })
         }),
       snapshots: recordCommits(record, store.snapshots)
@@ -154,11 +154,11 @@ const wrongSnapshot = (
 }
 
 const wrongIdentity = (
-  { identity, pendingIdentity }: StoreRecord,
+  { identity, pendingIdentities }: StoreRecord,
   found: StoredIdentity | undefined
 ): string | undefined => {
   const show = (one: StoredIdentity | undefined) => JSON.stringify(one) ?? "none"
-  return [identity, pendingIdentity].some((one) => Equal.equals(one, found))
+  return [identity, ...pendingIdentities].some((one) => Equal.equals(one, found))
     ? undefined
     : `its identity is ${show(found)}, not ${show(identity)}`
 }
@@ -173,7 +173,7 @@ const settle = (record: StoreRecord, recovered: RecoveredState): void => {
   record.pending = undefined
   record.snapshot = snapshot
   record.identity = identity
-  record.pendingIdentity = undefined
+  record.pendingIdentities = []
   record.pendingSnapshots.clear()
 }
 
