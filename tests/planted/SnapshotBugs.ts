@@ -8,7 +8,7 @@ import type { Bug } from "./Bug.ts"
 export const snapshotBugs: ReadonlyArray<Bug> = [
   {
     name: "a snapshot drops the newer entries behind it",
-    seed: 935,
+    seed: 1703,
     claim: "entries after one with the same index and term are kept (paper, figure 13, step 6)",
     file: "raft/consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
@@ -43,7 +43,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "what is not on disk is said to be installed",
-    seed: 15,
+    seed: 44,
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/consensus/Snapshotting.ts",
     find: "const matchIndex = LogIndex.min(lastIndex, following.durability.durableIndex)",

@@ -98,7 +98,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment is removed though an entry in it is needed",
-    seed: 9,
+    seed: 53,
     claim: "only what a snapshot covers may go (paper, 7)",
     file: "log/SegmentRotation.ts",
     find: "maxIndex > extent.base.index)",
