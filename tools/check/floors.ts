@@ -1,12 +1,14 @@
 /**
- * The three floors of the core (see docs/ARCHITECTURE.md) as rules for the linter. A file may import from its own folder, from
- * the folders before it on its floor, and from the floors below. That also holds for imports of types.
+ * The three floors of the core and the utilities below them (see docs/ARCHITECTURE.md) as rules for the linter. A file may import
+ * from its own folder, from the folders before it on its floor, and from the floors below. That also holds for imports of types.
  *
  * Each public module belongs to a floor and obeys its rule, so none is a way upward. One that is not listed is on the top floor.
  */
 import type { OxlintOverride } from "oxlint"
 
 const floors = [
+  // General utilities, which know nothing of Raft.
+  { name: "util", folders: [], publicModules: ["Monotonic", "RaftConfig"] },
   {
     name: "raft",
     folders: [
@@ -22,7 +24,7 @@ const floors = [
       "node",
       "memory"
     ],
-    publicModules: ["CertificateRole", "Monotonic", "RaftError"]
+    publicModules: ["CertificateRole", "RaftError"]
   },
   {
     name: "machines",
@@ -39,7 +41,7 @@ const floors = [
       "backup",
       "host"
     ],
-    publicModules: ["BinaryCodec", "Caller", "Contract", "RaftConfig"]
+    publicModules: ["BinaryCodec", "Caller", "Contract"]
   },
   { name: "service", folders: ["ports", "http", "node", "server", "client", "layers"], publicModules: [] }
 ]

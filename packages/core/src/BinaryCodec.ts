@@ -9,7 +9,7 @@
 import * as Schema from "effect/Schema"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 
-export { ByteSlab } from "./internal/raft/model/ByteSlab.ts"
+export { ByteSlab } from "./internal/util/ByteSlab.ts"
 
 /**
  * Both functions throw for an invalid input. The caller owns the encoded bytes, and equal values must have equal bytes on

@@ -140,7 +140,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "11-cond-as-latch",
-    file: `${core}/raft/model/Condition.ts`,
+    file: `${core}/util/Condition.ts`,
     name: "until",
     uses: "SubscriptionRef.changes",
     text: "Many fibers wait for the applied index, so it is a `SubscriptionRef`: each sees the current value first."

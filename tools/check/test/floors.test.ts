@@ -7,6 +7,8 @@ import { expect, it, onTestFinished } from "vitest"
 import { overrides } from "../floors.ts"
 
 const upward = {
+  "internal/util/A.ts": "../raft/model/LogIndex.ts",
+  "internal/util/B.ts": "../../RaftError.ts",
   "internal/raft/node/A.ts": "../../machines/replica/Replica.ts",
   "internal/raft/node/B.ts": "../../../StateMachine.ts",
   "internal/raft/node/C.ts": "../../../Caller.ts",
@@ -23,6 +25,7 @@ const upward = {
 }
 
 const downward = {
+  "internal/raft/model/Z.ts": "../../util/TimeSlice.ts",
   "internal/raft/node/Z.ts": "../../../RaftError.ts",
   "internal/machines/model/Z.ts": "../../raft/node/Node.ts",
   "internal/service/ports/Z.ts": "../../raft/node/Node.ts",

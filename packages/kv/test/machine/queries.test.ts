@@ -1,5 +1,5 @@
 /** The codecs of queries and answers, and the slab from which their bytes are allocated. */
-import { ByteSlab } from "@effect-raft/core/internal/raft/model/ByteSlab"
+import { ByteSlab } from "@effect-raft/core/internal/util/ByteSlab"
 import * as KeyCodecs from "../../src/internal/machine/KeyCodecs.ts"
 import { Entry, Key } from "../../src/internal/store/Entry.ts"
 import { assert, describe, it } from "@effect/vitest"

@@ -1,6 +1,6 @@
 /** However many requests arrive at once, the event loop still runs, and none of them is forgotten. */
 import type { RaftClientService } from "@effect-raft/core/RaftClientTransport"
-import { sliceMillis } from "@effect-raft/core/internal/raft/model/TimeSlice"
+import { sliceMillis } from "@effect-raft/core/internal/util/TimeSlice"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { assert, it } from "@effect/vitest"

@@ -11,7 +11,7 @@ import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
 import type { Copy } from "../model/OnDisk.ts"
-import * as ErrorText from "../../raft/model/ErrorText.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
 import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
 
 type Check = NonNullable<Copy["checkIntegrity"]>

@@ -12,7 +12,7 @@
  * | … | name, error tag, detail, reply, writes, and then each step of the schedule, all after their length (4) |
  */
 import type { LogClock } from "../model/ApplyMeta.ts"
-import { ByteSlab } from "../../raft/model/ByteSlab.ts"
+import { ByteSlab } from "../../util/ByteSlab.ts"
 import * as Envelope from "../model/Envelope.ts"
 import { evaluatedMarker, type Tagged } from "../model/Handler.ts"
 import type { NewEntry } from "../../raft/model/LogEntry.ts"

@@ -12,7 +12,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
-import { withoutStack } from "../../raft/model/ErrorText.ts"
+import { withoutStack } from "../../util/ErrorText.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import {
   AccessDenied,
@@ -24,7 +24,7 @@ import {
   QuotaExceeded,
   RaftError
 } from "../../../RaftError.ts"
-import { ByteSlab } from "../../raft/model/ByteSlab.ts"
+import { ByteSlab } from "../../util/ByteSlab.ts"
 import * as Envelope from "../model/Envelope.ts"
 import { evaluatedMarker, type Exit, type Tagged } from "../model/Handler.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"

@@ -11,7 +11,7 @@
  */
 import type { Difference, Engine } from "../model/OnDisk.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
-import * as ErrorText from "../../raft/model/ErrorText.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { Section } from "../../raft/model/Snapshot.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"

@@ -8,7 +8,7 @@ import type * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import type { Caller } from "../../../Caller.ts"
 import { Overloaded } from "../../../RaftError.ts"
-import * as BoundedLog from "../model/BoundedLog.ts"
+import * as BoundedLog from "../../util/BoundedLog.ts"
 import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
 
 /** Shares of the node's limit. Anonymous callers cannot be told apart, so they have one together. */

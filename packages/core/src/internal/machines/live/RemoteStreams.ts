@@ -3,7 +3,7 @@
  * to any node.
  */
 import * as Schema from "effect/Schema"
-import { withoutStack } from "../../raft/model/ErrorText.ts"
+import { withoutStack } from "../../util/ErrorText.ts"
 import type { Tagged } from "../model/Handler.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import * as Varints from "../definition/Varints.ts"

@@ -41,9 +41,9 @@
  * | … | the key in ASCII |
  */
 import { memoize } from "effect/Function"
-import { withoutStack } from "../../raft/model/ErrorText.ts"
+import { withoutStack } from "../../util/ErrorText.ts"
 import { maxIdBytes } from "../../../Caller.ts"
-import { ByteSlab } from "../../raft/model/ByteSlab.ts"
+import { ByteSlab } from "../../util/ByteSlab.ts"
 import type { IdempotencyKey } from "./IdempotencyKey.ts"
 import type { NewEntry } from "../../raft/model/LogEntry.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"

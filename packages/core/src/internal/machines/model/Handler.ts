@@ -1,7 +1,7 @@
 /** The values and errors that pass between a node and the handlers of a state machine. */
 import type { Caller } from "../../../Caller.ts"
-import * as ErrorText from "../../raft/model/ErrorText.ts"
-import { attach } from "../../raft/model/LocalCause.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
+import { attach } from "../../util/LocalCause.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import { messageOf } from "../../../RaftError.ts"
 

@@ -10,7 +10,7 @@ import { AccessDenied, Forbidden } from "../../../RaftError.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import { Durations } from "../../raft/trace/Durations.ts"
 import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
-import * as BoundedLog from "./BoundedLog.ts"
+import * as BoundedLog from "../../util/BoundedLog.ts"
 import type { Observer, OnDisk } from "./OnDisk.ts"
 import { SlowQuery } from "./SlowQuery.ts"
 

@@ -3,7 +3,7 @@
  * of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks cause elections.
  */
 import { lastHandler, type Subscribe } from "../model/Handler.ts"
-import * as LogThrottle from "../../raft/model/LogThrottle.ts"
+import * as LogThrottle from "../../util/LogThrottle.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import { type Machine, intercept } from "../definition/Machine.ts"
 import type { Replica } from "./Replica.ts"

@@ -27,7 +27,7 @@ import {
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { AnyDefinition } from "../definition/Machine.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
-import * as LocalCause from "../../raft/model/LocalCause.ts"
+import * as LocalCause from "../../util/LocalCause.ts"
 import { StorageError } from "../../raft/ports/RaftStorage.ts"
 
 export interface Channel {

@@ -4,7 +4,7 @@
  */
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
-import { ByteSlab } from "../../raft/model/ByteSlab.ts"
+import { ByteSlab } from "../../util/ByteSlab.ts"
 import * as Envelope from "../model/Envelope.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { CommandFailed } from "../../../RaftError.ts"

@@ -4,7 +4,7 @@
  */
 import * as Effect from "effect/Effect"
 import { Overloaded } from "../../../RaftError.ts"
-import type * as TimeSlice from "../model/TimeSlice.ts"
+import type * as TimeSlice from "../../util/TimeSlice.ts"
 import type { CountRefusals } from "../trace/Refusals.ts"
 import { AdmissionQueue } from "./AdmissionQueue.ts"
 

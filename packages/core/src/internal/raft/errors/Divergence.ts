@@ -1,6 +1,6 @@
 /** Why a node stops whose state differs from that of others. Its calls are retryable at another node. */
 import * as Schema from "effect/Schema"
-import { replaceNodeSteps, withSteps } from "../model/ErrorText.ts"
+import { replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import { NodeId } from "../model/NodeId.ts"
 import type { Outcome } from "./Outcome.ts"

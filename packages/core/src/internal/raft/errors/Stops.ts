@@ -1,6 +1,6 @@
 /** Why a node stops or does not start. Its calls end with that reason, and are retryable because another node may serve them. */
 import * as Schema from "effect/Schema"
-import { hasSteps, withSteps } from "../model/ErrorText.ts"
+import { hasSteps, withSteps } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import { NodeId } from "../model/NodeId.ts"
 import { Engine } from "../model/Snapshot.ts"

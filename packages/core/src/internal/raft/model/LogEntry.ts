@@ -17,7 +17,7 @@
  * | 24 | … | payload |
  */
 import * as Schema from "effect/Schema"
-import { ByteSlab } from "./ByteSlab.ts"
+import { ByteSlab } from "../../util/ByteSlab.ts"
 import * as LogIndex from "./LogIndex.ts"
 import type { MachineId } from "./MachineId.ts"
 import type { Term } from "./Term.ts"

@@ -18,7 +18,7 @@ import {
   ShuttingDown,
   StorageFailure
 } from "../../../RaftError.ts"
-import * as ErrorText from "../model/ErrorText.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { StorageError } from "../ports/RaftStorage.ts"
 

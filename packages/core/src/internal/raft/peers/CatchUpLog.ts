@@ -8,7 +8,7 @@ import * as Metric from "effect/Metric"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Action } from "../consensus/Action.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
-import * as LogThrottle from "../model/LogThrottle.ts"
+import * as LogThrottle from "../../util/LogThrottle.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
 

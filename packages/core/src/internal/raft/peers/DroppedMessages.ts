@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { DropReason, MessageDropped } from "../consensus/Action.ts"
-import * as LogThrottle from "../model/LogThrottle.ts"
+import * as LogThrottle from "../../util/LogThrottle.ts"
 
 const logIntervalMillis = 60_000
 

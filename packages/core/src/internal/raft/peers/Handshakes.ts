@@ -13,7 +13,7 @@ import type { ClusterId, Introduction, StoredCluster, StoredIdentity } from "../
 import * as ClusterCreation from "../consensus/ClusterCreation.ts"
 import * as Configurations from "../consensus/Configurations.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
-import * as ErrorText from "../model/ErrorText.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
 import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"

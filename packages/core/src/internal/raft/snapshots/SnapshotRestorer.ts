@@ -8,7 +8,7 @@
  */
 import * as Effect from "effect/Effect"
 import { MachineFailure, messageOf, BinaryTooOld, EngineMismatch } from "../../../RaftError.ts"
-import * as LocalCause from "../model/LocalCause.ts"
+import * as LocalCause from "../../util/LocalCause.ts"
 import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
 import type { Restoration, SnapshotMeta } from "../model/Snapshot.ts"

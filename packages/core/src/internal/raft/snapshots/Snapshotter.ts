@@ -21,7 +21,7 @@ import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
-import * as TimeSlice from "../model/TimeSlice.ts"
+import * as TimeSlice from "../../util/TimeSlice.ts"
 
 /**
  * The size of the log at which a snapshot is due. Frequent snapshots write more to the disk; a long log takes more

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import type { Overloaded } from "../../../RaftError.ts"
-import * as LogThrottle from "../model/LogThrottle.ts"
+import * as LogThrottle from "../../util/LogThrottle.ts"
 import * as RaftMetrics from "./RaftMetrics.ts"
 
 /** `cause` says why the limit was reached, and what to do, if the name of the limit does not. */

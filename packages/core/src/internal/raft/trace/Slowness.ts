@@ -3,7 +3,7 @@
  * an operator would otherwise see only slow calls.
  */
 import * as Effect from "effect/Effect"
-import * as LogThrottle from "../model/LogThrottle.ts"
+import * as LogThrottle from "../../util/LogThrottle.ts"
 
 /** The least time between two warnings about the same cause. */
 const quietMillis = 60_000

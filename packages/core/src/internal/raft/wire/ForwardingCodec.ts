@@ -5,7 +5,7 @@
 import { OutcomeUnknown, RaftErrorReason } from "../../../RaftError.ts"
 import type { ProposalKind } from "../model/LogEntry.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply } from "../model/RaftMessage.ts"
-import { rememberLast } from "../model/RememberLast.ts"
+import { rememberLast } from "../../util/RememberLast.ts"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { MalformedMessage, type Reader, textBytes, type Writer } from "./MessageBytes.ts"

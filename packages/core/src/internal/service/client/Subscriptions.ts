@@ -30,7 +30,7 @@ import {
 } from "../../../RaftError.ts"
 import { isStopReason } from "../../raft/errors/Reason.ts"
 import type { Channel } from "../../machines/sessions/Channel.ts"
-import * as TimeSlice from "../../raft/model/TimeSlice.ts"
+import * as TimeSlice from "../../util/TimeSlice.ts"
 import { type ClientAnswer, type ConnectionHandler, creditOf } from "../ports/RaftClientTransport.ts"
 import { checkRequestSize } from "./Connection.ts"
 import * as Dialer from "./Dialer.ts"

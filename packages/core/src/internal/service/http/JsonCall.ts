@@ -13,7 +13,7 @@ import {
   withoutBuiltIns
 } from "../../machines/definition/Machine.ts"
 import type { Sender } from "../../machines/model/Sender.ts"
-import * as ErrorText from "../../raft/model/ErrorText.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
 import * as Payloads from "./Payloads.ts"
 
 export { toStatus } from "./Status.ts"

@@ -22,7 +22,7 @@ import { invalidQuery } from "../../machines/sessions/Channel.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import { InvalidQuery, Overloaded, type RaftErrorReason, ShuttingDown } from "../../../RaftError.ts"
 import type { Subscribe, Subscription } from "../../machines/model/Handler.ts"
-import * as TimeSlice from "../../raft/model/TimeSlice.ts"
+import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
 /** What is sent before other fibers can run, as credit. */

@@ -3,7 +3,7 @@
  * node's log is the only place that can show file and line. The applier logs the exceptions of commands.
  */
 import type { RaftErrorReason } from "../../../RaftError.ts"
-import * as BoundedLog from "../../machines/model/BoundedLog.ts"
+import * as BoundedLog from "../../util/BoundedLog.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
 /** Takes any reason for which a request has failed, and ignores those that no exception has caused. */

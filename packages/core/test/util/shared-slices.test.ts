@@ -1,7 +1,7 @@
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import * as TimeSlice from "../../../src/internal/raft/model/TimeSlice.ts"
+import * as TimeSlice from "../../src/internal/util/TimeSlice.ts"
 
 it.effect("after a slow read the next one waits for the rest, but not if the node has been idle since", () =>
   Effect.gen(function* () {

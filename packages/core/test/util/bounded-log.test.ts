@@ -2,7 +2,7 @@ import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as TestClock from "effect/testing/TestClock"
-import * as BoundedLog from "../../../src/internal/machines/model/BoundedLog.ts"
+import * as BoundedLog from "../../src/internal/util/BoundedLog.ts"
 
 it.effect("a stranger's control characters are escaped, and the next line counts the omitted ones", () => {
   const lines: Array<string> = []
