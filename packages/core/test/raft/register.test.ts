@@ -29,7 +29,7 @@ const makeRegister = ({ calls }: Raft.Raft) => {
   // A linearizable read waits until this node has applied what the leader has committed (paper, section 8).
   const read = Effect.map(calls.confirmRead({ mayUseLease: false }), () => value)
 
-  const application: Application = {
+  const application: Application<Uint8Array> = {
     apply: ({ kind, payload }) => {
       const previous = value
       if (kind === "Command") value = payload.slice()

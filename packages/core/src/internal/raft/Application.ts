@@ -1,13 +1,13 @@
 /**
  * The port through which Raft sees the state machine that it replicates (the "service" of the labs). Commands, replies and
- * snapshots are opaque here: sessions, versions, timers and SQL are all behind this interface.
+ * snapshots are opaque here: sessions, versions, timers and SQL are all behind this interface. `RaftHandle` is the other direction.
  *
  * Four members are required, and `test/register.test.ts` implements them in a few lines. The optional ones are for an
  * application that keeps its state in files of its own, or that has its own calls and messages.
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import type { RaftErrorReason } from "../../RaftError.ts"
+import type { CommandFailed, RaftErrorReason } from "../../RaftError.ts"
 import type { ProposeForwarded } from "./calls/Forwarding.ts"
 import type { ReadableIndex } from "./calls/Reads.ts"
 import type { RaftLog } from "./consensus/RaftLog.ts"
@@ -21,13 +21,13 @@ import type { Failure, Restored, SnapshotRestoration } from "./snapshots/Snapsho
 import type { CapturedSnapshot, SnapshotHints } from "./snapshots/Snapshotter.ts"
 import type { Turn } from "./trace/RaftTrace.ts"
 
-export interface Application {
+/** `Reply` is what the proposer of an entry gets. By default there is none. */
+export interface Application<Reply = void> {
   /**
-   * Applies a committed entry. It gets every entry in the order of the log, also no-ops and configurations. The result is the
-   * reply for whoever has proposed the entry; a `CommandFailed` fails that call, and {@link NotYet} postpones the entry. An
-   * exception stops the node. `decoded` is what the proposer has attached, if that was this node.
+   * Applies a committed entry. It gets every entry in the order of the log, also no-ops and configurations. An exception
+   * stops the node. `decoded` is what the proposer has attached, if that was this node.
    */
-  readonly apply: (entry: LogEntry, decoded: unknown) => unknown
+  readonly apply: (entry: LogEntry, decoded: unknown) => ApplyResult<Reply>
   /** Captures the state after the last applied entry, which `meta` describes. The application may add its own fields to it. */
   readonly snapshot: (meta: SnapshotMeta) => CapturedSnapshot
   /** Begins to build a state from a snapshot, beside the current one. */
@@ -56,6 +56,14 @@ export interface Application {
   /** The node stops, and has answered its proposals. The application answers the calls that it holds itself. */
   readonly onStop?: (reason: RaftErrorReason) => void
 }
+
+export type ApplyResult<Reply> =
+  /** The entry is applied, and the call that has proposed it succeeds with this reply. */
+  | Reply
+  /** The entry counts as applied, but that call fails. */
+  | CommandFailed
+  /** The entry is postponed. */
+  | NotYet
 
 /** A result of `apply`: the entry is not applied. The applier ends its batch, and passes the entry again in the next one. */
 export class NotYet {

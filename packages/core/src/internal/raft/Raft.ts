@@ -1,6 +1,6 @@
 /**
  * A Raft node for any {@link Application}. `make` recovers the state and creates the queues (see Node), and `start` forks one
- * fiber for each part. In between, the caller builds its application, which needs the node in order to propose.
+ * fiber for each part. In between, the caller builds its application, which uses the node through a `RaftHandle`.
  *
  * | fiber | waits for |
  * | --- | --- |
@@ -61,9 +61,9 @@ export const make = (options: Options, supervisor: Supervisor) =>
   }).pipe(Scope.provide(supervisor.scope))
 
 /** Runs the node until its supervisor stops it. `forkOthers` forks the application's own fibers, which end first. */
-export const start = (
+export const start = <Reply>(
   raft: Raft,
-  application: Application,
+  application: Application<Reply>,
   forkOthers: Effect.Effect<void, never, Scope.Scope> = Effect.void
 ): Effect.Effect<void> =>
   Effect.gen(function* () {
@@ -93,7 +93,7 @@ export const start = (
 /** Handles the messages that do not concern the rules. */
 const readInbox = Effect.fnUntraced(function* (
   { calls: { forwarder }, node, peers }: Raft,
-  application: Application
+  application: Omit<Application, "apply">
 ) {
   while (true) {
     const events = yield* Queue.takeAll(peers.inbox)

@@ -20,24 +20,19 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import type * as Latch from "effect/Latch"
 import { HistoryChanged, type RaftErrorReason, StateDiverged } from "../../../RaftError.ts"
-import type { StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
 import { until } from "../../util/Condition.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import type { Captured, RecordedDigests } from "../../raft/model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
-import type { StorageError, StoreOwner, LogStore } from "../../raft/ports/RaftStorage.ts"
+import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 import type { Replicas } from "../replica/Replicas.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
-import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import type { DiskState } from "../database/DiskState.ts"
-import type { HealthMonitor } from "../../raft/trace/Health.ts"
-import type { PendingReads } from "../../raft/calls/Reads.ts"
+import type { RaftHandle } from "../../raft/RaftHandle.ts"
 
 export interface StartCheck {
   /** Call it for every entry that is applied or replayed. */
@@ -58,9 +53,8 @@ export interface Peers
   readonly restoredIndex: () => number
 }
 
-/** What both the check and the recording of digests need of their node. */
-interface CheckedNode {
-  readonly state: () => NodeState
+/** What the check and the recording of digests need of their node. */
+interface CheckedNode extends Omit<RaftHandle<unknown>, "recovered"> {
   readonly disk: DiskState | undefined
   /** What the node found in its store when it started. */
   readonly recovered: {
@@ -69,27 +63,11 @@ interface CheckedNode {
     /** `None` for a bootstrap member without data; `Accept` if the operator has set `acceptHistory`. */
     readonly history: "None" | "Check" | "Accept"
   }
-  /** The check opens this latch when the state has passed. */
-  readonly checked: Latch.Latch
-  readonly health: Pick<HealthMonitor, "isDiverged" | "leaderCommitIndex">
   /** The version of V8 in this process, if it is known. */
   readonly v8: string | undefined
 }
 
-interface StartingNode extends CheckedNode {
-  readonly owner: StoreOwner
-  readonly config: ResolvedConfig
-  readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
-  readonly reads: Pick<PendingReads, "lastReadIndex">
-  readonly nowMillis: () => number
-}
-
-interface RecordingNode extends CheckedNode {
-  readonly store: Pick<LogStore, "saveIdentity">
-  readonly supervisor: { readonly stopped: () => RaftErrorReason | undefined }
-}
-
-export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
+export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
   const { config, nowMillis, owner, recovered } = node
   const filesIndex = node.disk?.index ?? 0
   /** The index of the saved state from which a machine has started. */
@@ -106,7 +84,7 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
   const checkReplay = Effect.gen(function* () {
     if (recorded === undefined || expected.length === 0) return
     // A leader's snapshot may replace the state before the replay gets there.
-    const skipped = until(node.applied, (applied) => applied >= recorded.index)
+    const skipped = node.untilApplied((applied) => applied >= recorded.index)
     yield* Effect.raceFirst(Deferred.await(reached), skipped)
     const machine = DigestComparison.findDifference(
       yield* ConsistencyCheck.compute(captured.splice(0), nowMillis),
@@ -198,10 +176,10 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
     run: Effect.fnUntraced(function* (peers) {
       yield* checkReplay
       // The latch opens before `replayed` lets the start end, so that a single node is ready at once.
-      if (isOnlyVoter()) yield* node.checked.open
+      if (isOnlyVoter()) yield* node.markChecked
       yield* Deferred.succeed(replayed, undefined)
       if (!node.checked.isOpen()) yield* checkPeers(peers)
-      yield* node.checked.open
+      yield* node.markChecked
     })
   }
 }
@@ -214,14 +192,11 @@ const stopTimeout = "10 seconds"
  * By then the node's fibers must have ended, and its store must still be open.
  */
 export const startRecording = Effect.fnUntraced(function* (
-  node: RecordingNode,
+  node: CheckedNode,
   replicas: Replicas,
   scope: Scope.Scope,
-  parts: {
-    readonly identity: () => StoredIdentity
-    /** Commits a state on disk. */
-    readonly commit: Effect.Effect<void, StorageError>
-  }
+  /** Commits a state on disk. */
+  commit: Effect.Effect<void, StorageError>
 ) {
   const { recovered, v8 } = node
   const records = yield* Queue.sliding<RecordedDigests | undefined, Cause.Done>(1)
@@ -231,12 +206,9 @@ export const startRecording = Effect.fnUntraced(function* (
     Effect.logWarning(`The next start cannot check the last entries against this run: ${message}`)
 
   const save = (digests: RecordedDigests | undefined) => {
-    const { digests: _, ...identity } = parts.identity()
+    const { digests: _, ...identity } = node.identity()
     const accepted = recovered.history === "Accept" && { hasAcceptedHistory: true }
-    return Effect.catch(
-      node.store.saveIdentity({ ...identity, ...(digests && { digests }), ...accepted }),
-      warn
-    )
+    return Effect.catch(node.saveIdentity({ ...identity, ...(digests && { digests }), ...accepted }), warn)
   }
   const record = (digests: RecordedDigests | undefined): void => {
     recordedIndex = digests?.index ?? 0
@@ -251,7 +223,7 @@ export const startRecording = Effect.fnUntraced(function* (
     const isReplayable = index <= node.state().durability.durableIndex && index >= (node.disk?.index ?? 0)
     // The record of a state that no majority shares would make the next start refuse the correct binary.
     if (node.checked.isOpen() && !node.health.isDiverged && isReplayable) {
-      yield* Effect.catch(parts.commit, warn)
+      yield* Effect.catch(commit, warn)
       if (index > Math.max(recordedIndex, node.state().snapshot?.lastIndex ?? 0)) {
         const state = yield* Effect.try(() => replicas.digest())
         // No heartbeat waits any more, so no step counts as slow: the pauses would use up the timeout.

@@ -16,11 +16,12 @@ import {
   type QueueingNode,
   type Waiting
 } from "../../raft/calls/ProposalQueue.ts"
-import type { AppendedProposals, CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
+import type { CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
 import * as Reasons from "../../raft/calls/Reasons.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
+import type { SubmittedProposals } from "../../raft/RaftHandle.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import * as EntryResult from "../sessions/EntryResult.ts"
+import type { Reply } from "../sessions/EntryResult.ts"
 import type { DiskState } from "./DiskState.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Batch from "./Batch.ts"
@@ -30,7 +31,7 @@ import { hasCommand } from "./EvaluatedCommand.ts"
 interface EvaluatingNode extends Batch.Options, QueueingNode {
   readonly wallMillis: () => number
   readonly disk: DiskState | undefined
-  readonly proposals: AppendedProposals
+  readonly proposals: SubmittedProposals<Reply>
   /** The log's clock at the last applied entry. */
   readonly appliedClock: () => LogClock
   readonly appliedBeyond: (index: number) => Effect.Effect<void>
@@ -96,10 +97,9 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     catch: (cause) => SnapshotRestorer.failure(node.appliedClock().index, cause)
   })
 
-  const report = (position: number, outcome: Outcome): void => {
+  const report = (position: number, outcome: Outcome<Reply>): void => {
     const { waiting } = proposed[position]!
-    if (Exit.isSuccess(outcome) && EntryResult.fromReply(outcome.value.reply)._tag === "Stale")
-      queue.putBack(waiting)
+    if (Exit.isSuccess(outcome) && outcome.value.reply._tag === "Stale") queue.putBack(waiting)
     else Deferred.doneUnsafe(waiting.call.outcome, outcome)
   }
 

@@ -45,7 +45,7 @@ export const make = (node: Host, context: Context.Context<never>): ArchiveSource
       register(RaftMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1))
     ]
     node.archive.current = observer
-    observer.onApplied(node.state().log, node.raft.applier.appliedIndex())
+    observer.onApplied(node.state().log, node.applier.appliedIndex())
     yield* Effect.addFinalizer(() =>
       Effect.sync(() => {
         node.archive.current = undefined
@@ -62,8 +62,8 @@ export const make = (node: Host, context: Context.Context<never>): ArchiveSource
       ...node.replicas.all.map(({ migrationIndex }) => migrationIndex() ?? 0)
     ),
   isNewCluster: node.recovered.history === "None",
-  refuseProposals: node.raft.calls.refuseProposals,
-  awaitApplied: Effect.suspend(() => node.raft.applier.appliedBeyond(node.state().log.lastIndex - 1)),
+  refuseProposals: node.refuseProposals,
+  awaitApplied: Effect.suspend(() => node.applier.appliedBeyond(node.state().log.lastIndex - 1)),
   logMillis: () =>
     Timestamps.current(node.state(), { nowMillis: node.nowMillis(), wallMillis: node.wallMillis() })
 })

@@ -17,7 +17,7 @@ import { bytesOf, type DiskState } from "../database/DiskState.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
-import type { Applier } from "../../raft/node/Applier.ts"
+import type { AppliedProgress, ReadonlyLatch } from "../../raft/RaftHandle.ts"
 import type { Supervisor } from "../../raft/node/Supervisor.ts"
 import type { NotYet } from "../../raft/Application.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
@@ -67,7 +67,7 @@ interface CommittingNode {
   readonly config: ResolvedConfig
   readonly state: () => NodeState
   /** Opens when the state has passed the start check. */
-  readonly checked: Latch.Latch
+  readonly checked: ReadonlyLatch
   readonly supervisor: Pick<Supervisor, "runFork">
   readonly health: { readonly isDiverged: boolean }
 }
@@ -75,7 +75,7 @@ interface CommittingNode {
 export const make = (
   node: CommittingNode,
   disk: DiskState,
-  applier: Applier,
+  applier: AppliedProgress,
   describe: (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta
 ): DiskSnapshots => {
   const { replicas } = node

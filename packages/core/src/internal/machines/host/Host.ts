@@ -1,5 +1,7 @@
 /**
- * What the parts above Raft share: a Raft node, and the state machines that it hosts.
+ * What the parts above Raft share: the state machines of a node, and what they may use of Raft (see `RaftHandle`).
+ *
+ * A host is made in two steps, with the Raft node in between: Raft needs to know what the machines have recovered.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -13,7 +15,8 @@ import type { ArchiveStatus } from "../model/RaftStatus.ts"
 import * as Signature from "../../raft/model/Signature.ts"
 import type { RecordedDigests } from "../../raft/model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
-import * as Raft from "../../raft/Raft.ts"
+import type * as Raft from "../../raft/Raft.ts"
+import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import * as Recovery from "../../raft/node/Recovery.ts"
 import type { Supervisor } from "../../raft/node/Supervisor.ts"
 import * as EngineCheck from "../database/EngineCheck.ts"
@@ -24,6 +27,7 @@ import * as Replica from "../replica/Replica.ts"
 import { Replicas } from "../replica/Replicas.ts"
 import * as SlowSteps from "../replica/SlowSteps.ts"
 import * as SupportedVersion from "../replica/SupportedVersion.ts"
+import type { Reply } from "../sessions/EntryResult.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as MachineRecovery from "./MachineRecovery.ts"
 
@@ -44,10 +48,33 @@ export interface ArchiveObserver {
   readonly status: () => ArchiveStatus
 }
 
-export type Host = Effect.Success<ReturnType<typeof make>>
+export interface Host extends RaftHandle<Reply> {
+  readonly replicas: Replicas
+  /** The state on disk; absent if all states are in memory. */
+  readonly disk: Recovered["disk"]
+  /** What the node found in its store when it started. */
+  readonly recovered: RaftHandle<Reply>["recovered"] & Pick<Recovered, "digests" | "history">
+  /** The version of V8 in this process, if it is known. */
+  readonly v8: string | undefined
+  /** The engine of the node's database, if it has one. */
+  readonly engine: Recovered["engine"]
+  readonly slowSteps: Recovered["slowSteps"]
+  readonly admission: Admission.Admission
+  readonly migrationGate: MigrationGate.MigrationGate
+  readonly releases: Releases.Releases
+  /** Empty without an archive. */
+  readonly archive: MutableRef.MutableRef<ArchiveObserver | undefined>
+  /** Closes after the node's fibers and connections, and before its store. */
+  readonly lastScope: Scope.Scope
+}
 
-/** Recovers the state machines and their node from the store. Run it in the Scope of the supervisor. */
-export const make = Effect.fnUntraced(function* (options: Options, supervisor: Supervisor) {
+type Recovered = Effect.Success<ReturnType<typeof recover>>
+
+/** Opens the store and recovers the state machines. Run it in the Scope of the supervisor. */
+export const recover = Effect.fnUntraced(function* (
+  options: Options,
+  supervisor: Pick<Supervisor, "runFork" | "scope">
+) {
   const { address, attributes, clusterName, config, groupId, machines, nodeId } = options
   const clock = yield* Clock.Clock
   const store = yield* Recovery.openStore({ clusterName, groupId, nodeId })
@@ -86,31 +113,31 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
       ...EngineCheck.attributesOf(engine)
     }
   }
-  const raft = yield* Raft.make({ ...options, ...introduction, store, prepared }, supervisor)
-  const { node, peers } = raft
-  const { state } = node
-  const { attributesOf } = peers.endpoint
-  const { bootstrapMachines = [], storeId } = node.recovered.identity
+  const raftOptions: Raft.Options = { ...options, ...introduction, store, prepared }
+  return { raftOptions, digests, disk, engine, history, lastScope, release, replicas, slowSteps, v8 }
+})
+
+/** Joins the recovered machines to the node that was made from their `raftOptions`. */
+export const make = (recovered: Recovered, raft: RaftHandle<Reply>): Host => {
+  const { digests, disk, engine, history, lastScope, release, replicas, slowSteps, v8 } = recovered
+  const { peers, state } = raft
+  const { attributesOf } = peers
+  const { bootstrapMachines = [], storeId } = raft.recovered.identity
   if (disk !== undefined) disk.storeId = storeId
   const admission = Admission.make({ bootstrapMachines, state, attributesOf })
 
   return {
-    ...node,
-    raft,
+    ...raft,
     replicas,
-    /** The state on disk; absent if all states are in memory. */
     disk,
-    /** What the node found in its store when it started. */
-    recovered: { ...node.recovered, digests, history },
+    recovered: { ...raft.recovered, digests, history },
     v8,
     engine,
     slowSteps,
     admission,
-    migrationGate: MigrationGate.make(node, replicas, admission),
+    migrationGate: MigrationGate.make(raft, replicas, admission),
     releases: Releases.make({ own: release, state, connected: peers.connected, attributesOf }),
-    /** Empty without an archive. */
     archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
-    /** Closes after the node's fibers and connections, and before its store. */
     lastScope
   }
-})
+}

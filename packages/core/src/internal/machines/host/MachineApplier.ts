@@ -24,7 +24,7 @@ import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
 import type { Host } from "./Host.ts"
 
 export interface MachineApplier extends Pick<
-  Application,
+  Application<EntryResult.Reply>,
   "apply" | "onApplied" | "recover" | "restore" | "withBatch"
 > {
   /**
@@ -76,7 +76,7 @@ export const make = (
   const onReplaced = (): void => {
     consistencyCheck.onRestored(replicas.clock.timestampMillis)
     // The state with which the node starts is no news.
-    if (node.raft.applier.appliedIndex() === 0) reported = describeMachines(replicas)
+    if (node.applier.appliedIndex() === 0) reported = describeMachines(replicas)
   }
 
   const { snapshotIndex } = node.recovered
@@ -105,7 +105,7 @@ export const make = (
       startCheck.onBatchEnd()
     }
     if (snapshotIndex > 0)
-      yield* Restoration.fromStore(replicas, disk, node.store.snapshots, snapshotIndex, (restored) => {
+      yield* Restoration.fromStore(replicas, disk, node.snapshots, snapshotIndex, (restored) => {
         sizeBytes = restored.sizeBytes
         finish()
       })
@@ -134,7 +134,7 @@ export const make = (
     return new NotYet((batch) => Effect.andThen(onDisk!.commit, withBatch(batch)))
   }
 
-  const applyCommitted: Application["apply"] = (entry, decoded) => {
+  const applyCommitted: MachineApplier["apply"] = (entry, decoded) => {
     const postponed =
       entry.kind === "Migration" && entry.index > preparedIndex ? prepareFiles(entry) : undefined
     if (postponed !== undefined) return postponed

@@ -18,16 +18,17 @@ import * as ProposalSpans from "./ProposalSpans.ts"
 import * as Handover from "../database/Handover.ts"
 import * as ProposalCheck from "../replica/ProposalCheck.ts"
 import { encodeApplied } from "../replica/Replies.ts"
+import type { Reply } from "../sessions/EntryResult.ts"
 import type { Host } from "./Host.ts"
 
 export interface MachineCalls
   extends
-    Pick<ForwardingNode, "forward" | "propose">,
+    Pick<ForwardingNode<Reply>, "forward" | "propose">,
     Required<Pick<Application, "onStop" | "proposeForwarded">> {
   /** Proposes entries in one turn, and reports the outcome of each, by its position, as soon as it is known. */
   readonly proposeAll: (
     entries: ReadonlyArray<CheckedEntry>,
-    report: (position: number, outcome: Outcome) => void
+    report: (position: number, outcome: Outcome<Reply>) => void
   ) => Effect.Effect<void>
   /** Validates and decodes a proposal. Call it before `propose`. */
   readonly check: Handover.Check
@@ -40,8 +41,8 @@ export interface MachineCalls
 
 export const make = Effect.fnUntraced(function* (node: Host) {
   const { admission, config, migrationGate: gate, nowMillis, proposals, replicas, supervisor } = node
-  const { applier, calls, peers } = node.raft
-  const { admin, forwarder, submit } = calls
+  const { applier, calls, peers } = node
+  const { forward, submit, transferLeadership } = calls
   const replicaOf = ({ machine }: CheckedEntry) => replicas.get(machine!)!
   const withSpan = yield* ProposalSpans.make({
     nameOf: (entry) => replicaOf(entry).machine.name,
@@ -72,9 +73,9 @@ export const make = Effect.fnUntraced(function* (node: Host) {
   const offerToLog: Offer = (proposal) =>
     checkMachine(proposal) ??
     (proposal.kind === "Schedule" && !hasCommand(proposal)
-      ? calls.admission.offerAtOnce(proposal)
+      ? calls.offerAtOnce(proposal)
       : calls.offerByKind(proposal))
-  const offerEvaluated: Offer = (proposal) => checkMachine(proposal) ?? calls.admission.offerAtOnce(proposal)
+  const offerEvaluated: Offer = (proposal) => checkMachine(proposal) ?? calls.offerAtOnce(proposal)
 
   const evaluated = replicas.all.find(({ machine }) => machine.kind === "Disk")
   const evaluator =
@@ -86,7 +87,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       appliedClock: () => replicas.clock,
       appliedBeyond: applier.appliedBeyond,
       refuse: calls.refuse,
-      describeBlockedLog: calls.admission.describeBlockedLog,
+      describeBlockedLog: calls.describeBlockedLog,
       submit: (entry) => submit(entry, "Applied", offerEvaluated)
     }))
 
@@ -151,10 +152,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
     }))
   const check = handover?.check ?? checkProposal
   if (handover !== undefined)
-    yield* supervisor.fork(
-      "handover",
-      handover.run({ forward: forwarder.forward, transferLeadership: admin.transferLeadership })
-    )
+    yield* supervisor.fork("handover", handover.run({ forward, transferLeadership }))
   if (evaluator !== undefined) {
     const timeouts = {
       timeoutMillis: config.requestTimeoutMillis,
@@ -171,7 +169,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
     proposeAll,
     check,
     forward: (leader, term, proposal) =>
-      Effect.map(forwarder.forward(leader, term, proposal), (outcome) => {
+      Effect.map(forward(leader, term, proposal), (outcome) => {
         if (outcome._tag !== "Failed" || outcome.reason._tag !== "MachineNotActive") return outcome
         // A leader that lacks the machine knows only its id.
         const { isRemoved, lacking } = outcome.reason
@@ -195,7 +193,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       peers.send(from, { _tag: "ForwardReply", term, requestId, outcome: { _tag: "Failed", reason } })
       return true
     },
-    queued: () => calls.admission.queue.size + (evaluator?.queue.size ?? 0),
+    queued: () => calls.queue.size + (evaluator?.queue.size ?? 0),
     onStepDown: () => evaluator?.onStepDown(),
     onStop: (reason) => {
       evaluator?.failAll(reason)

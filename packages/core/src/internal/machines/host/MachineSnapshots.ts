@@ -18,13 +18,13 @@ export interface MachineSnapshots extends Required<Pick<Application, "snapshot" 
 }
 
 export const make = Effect.fnUntraced(function* (node: Host) {
-  const { disk, owner, raft, replicas } = node
+  const { applier, disk, owner, replicas } = node
   const describe = (taken: Omit<ReplicasSnapshot, "chunks">) =>
     completeMeta(
       Snapshotter.makeMeta(owner.nodeId, node.randomNumber(), node.state().configurations, taken.clock),
       taken
     )
-  const onDisk = disk && DiskSnapshots.make(node, disk, raft.applier, describe)
+  const onDisk = disk && DiskSnapshots.make(node, disk, applier, describe)
   if (onDisk !== undefined) yield* node.supervisor.fork("committer", onDisk.run)
 
   const backupOfMemory = Effect.sync(() => {
@@ -45,7 +45,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
     }),
     backup: onDisk?.backup ?? backupOfMemory,
     onDisk,
-    sizeBytes: () => raft.snapshotter.sizeBytes() + (disk?.files.sizeBytes() ?? 0)
+    sizeBytes: () => node.snapshotBytes() + (disk?.files.sizeBytes() ?? 0)
   }
   return snapshots
 })

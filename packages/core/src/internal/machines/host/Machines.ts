@@ -9,6 +9,7 @@ import * as MessageCheck from "../../raft/consensus/MessageCheck.ts"
 import * as Migrator from "./Migrator.ts"
 import * as StateChecks from "./StateChecks.ts"
 import * as EngineCheck from "../database/EngineCheck.ts"
+import type { Reply } from "../sessions/EntryResult.ts"
 import type { Host } from "./Host.ts"
 import * as MachineApplier from "./MachineApplier.ts"
 import * as MachineCalls from "./MachineCalls.ts"
@@ -21,9 +22,9 @@ export const make = Effect.fnUntraced(function* (node: Host) {
   const checks = yield* StateChecks.make(node, onDisk)
   const { tookEffect, ...applier } = MachineApplier.make(node, checks, onDisk)
   const migrationRequests = yield* Migrator.makeRequests
-  const checkEngines = EngineCheck.make(node.engine, node.raft.peers.endpoint)
+  const checkEngines = EngineCheck.make(node.engine, node.peers)
 
-  const application: Application = {
+  const application: Application<Reply> = {
     ...applier,
     snapshot: snapshots.snapshot,
     snapshotHints: snapshots.snapshotHints,

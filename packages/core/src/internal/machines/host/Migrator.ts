@@ -9,7 +9,6 @@ import * as Queue from "effect/Queue"
 import { MigrationFailed } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import { describeBatch, describeMigration, maxBatchBytes } from "../definition/MigrationList.ts"
-import { until } from "../../util/Condition.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { MigrationBatch, RequestMigration } from "../../raft/model/RaftMessage.ts"
 import * as EngineCheck from "../database/EngineCheck.ts"
@@ -58,9 +57,9 @@ export const announceEngine = Effect.fnUntraced(function* (
 ) {
   let checkedTerm = 0
   while (true) {
-    yield* until(node.status, ({ role, term }) => role === "Leader" && term > checkedTerm)
+    yield* node.untilStatus(({ role, term }) => role === "Leader" && term > checkedTerm)
     const { currentTerm } = node.state()
-    yield* until(node.applied, (applied) => applied > 0 && node.replicas.clock.term >= currentTerm)
+    yield* node.untilApplied((applied) => applied > 0 && node.replicas.clock.term >= currentTerm)
     if (replica.lifecycle() === "Removed" || !replica.replayCheck!.differsFrom()) checkedTerm = currentTerm
     else if (!(yield* Effect.isSuccess(calls.propose(MigrationHistory.toEntry(replica.machine, "None")))))
       yield* Effect.sleep(node.config.heartbeatIntervalMillis)
@@ -92,7 +91,7 @@ const findRefusal = (replica: Replica, batch: MigrationBatch): MigrationFailed |
 
 /** Opens the gate when the state has all migrations of this binary. Fails, which stops the node, if it never will. */
 export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, requests: Requests) {
-  const { calls, peers, statusWatch } = node.raft
+  const { calls, peers } = node
   const { lifecycle, machine, migrations } = replica
   const { list } = machine.migrations!
   const hashes = MigrationHistory.hashList(list)
@@ -108,12 +107,7 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
     const leader = NodeState.leaderOf(state)
     if (leader === null) return
     // Those voters would stop at the entry, and might take the quorum with them.
-    const mismatch = EngineCheck.checkVoters(
-      machine,
-      state,
-      peers.endpoint.attributesOf,
-      describeBatch(batch)
-    )
+    const mismatch = EngineCheck.checkVoters(machine, state, peers.attributesOf, describeBatch(batch))
     if (mismatch !== undefined && !isNew(replica)) return yield* mismatch
     // A new cluster gets its whole list, which is no news.
     if (batch.position !== loggedPosition && node.recovered.history !== "None")
@@ -140,26 +134,26 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
 
   const requestAll = Effect.gen(function* () {
     // The only voter passes its check before it has replayed its log.
-    yield* until(node.applied, (applied) => applied >= startIndex)
+    yield* node.untilApplied((applied) => applied >= startIndex)
     // A machine that is being added waits for all members. If this node were not ready, the rollout would not reach them.
-    if (node.migrationGate.isAdding()) node.health.isMigrating = false
-    yield* until(node.applied, () => !node.admission.isWaiting(replica))
+    if (node.migrationGate.isAdding()) node.setMigrating(false)
+    yield* node.untilApplied(() => !node.admission.isWaiting(replica))
     while (!isDecided()) {
       const history = migrations()
-      const retry = statusWatch.next(node.nowMillis() + node.config.electionTimeoutMillis)
+      const retry = node.nextStatus(node.nowMillis() + node.config.electionTimeoutMillis)
       yield* requestOrFail(MigrationHistory.toBatch(list, countApplied()))
       yield* Effect.raceFirst(
-        until(node.applied, () => migrations() !== history),
+        node.untilApplied(() => migrations() !== history),
         retry
       )
     }
   })
 
-  node.health.isMigrating = true
+  node.setMigrating(true)
   // The log may have the migrations already. Only a request needs the start check.
-  if (!isDecided()) yield* Effect.raceFirst(until(node.applied, isDecided), node.checked.whenOpen(requestAll))
+  if (!isDecided()) yield* Effect.raceFirst(node.untilApplied(isDecided), node.checked.whenOpen(requestAll))
   const changed = findChanged()
   if (changed !== undefined) return yield* changed
-  node.health.isMigrating = false
+  node.setMigrating(false)
   node.migrationGate.open()
 })

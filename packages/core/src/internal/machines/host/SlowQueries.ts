@@ -40,10 +40,10 @@ export const make = (
     })
 
   return (slow, ask) => {
-    const seenIndex = node.raft.applier.appliedIndex()
+    const seenIndex = node.applier.appliedIndex()
     const commit = Effect.gen(function* () {
       // The query may have waited for seconds. Its first state would be linearizable, but `allow` should see a ban since then.
-      const currentIndex = node.raft.applier.appliedIndex()
+      const currentIndex = node.applier.appliedIndex()
       // The first wait may be for a commit that has begun too early.
       for (let attempts = 0; attempts < 2 && disk!.index < currentIndex; attempts++)
         yield* commitWithin(disk!.index < seenIndex ? config.requestTimeoutMillis / 2 : optionalCommitMillis)
@@ -60,7 +60,7 @@ export const make = (
       inTimeSlice: (work) => readApplied(work, replicas.onDisk!.checkRemoved),
       commit,
       commitAgain: commitWithin(optionalCommitMillis),
-      countRefusals: node.raft.calls.countRefusals
+      countRefusals: node.calls.countRefusals
     })
     return Effect.raceFirst(finished, untilStopped)
   }

@@ -24,15 +24,11 @@ export interface StateChecks extends Pick<StartCheck.StartCheck, "replayed"> {
 }
 
 export const make = Effect.fnUntraced(function* (node: Host, onDisk: DiskSnapshots | undefined) {
-  const { lastScope, replicas } = node
-  const { applier, calls, peers } = node.raft
+  const { applier, calls, lastScope, peers, replicas } = node
   const { fork } = node.supervisor
   const self = node.owner.nodeId
   const startCheck = StartCheck.make(node, replicas)
-  const record = yield* StartCheck.startRecording(node, replicas, lastScope, {
-    identity: peers.handshakes.identity,
-    commit: onDisk?.commit ?? Effect.void
-  })
+  const record = yield* StartCheck.startRecording(node, replicas, lastScope, onDisk?.commit ?? Effect.void)
 
   /** Requests for a `Check` entry. Simultaneous ones share an entry; if that is refused or lost, the node asks again. */
   const requests = yield* Queue.dropping<void>(1)
@@ -44,7 +40,7 @@ export const make = Effect.fnUntraced(function* (node: Host, onDisk: DiskSnapsho
   const compareV8 = (others: ReadonlyArray<NodeId>) =>
     V8Version.findDifference(
       node.v8,
-      others.map((peer) => peers.endpoint.attributesOf(peer)[V8Version.attribute])
+      others.map((peer) => peers.attributesOf(peer)[V8Version.attribute])
     )
 
   const database = replicas.all.find(({ machine }) => machine.kind === "Disk")?.machine.name
@@ -65,7 +61,7 @@ export const make = Effect.fnUntraced(function* (node: Host, onDisk: DiskSnapsho
       node.archive.current?.onConfirmed(digests)
     },
     onOutvoted: (index) => node.archive.current?.onOutvoted(index),
-    setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
+    setDiverged: node.setDiverged,
     requestCheck,
     database,
     compareV8

@@ -17,7 +17,7 @@ import type { Machine } from "../definition/Machine.ts"
 import type { Tagged } from "../model/Handler.ts"
 import type { SessionId } from "../../raft/model/SessionId.ts"
 import * as Envelope from "../model/Envelope.ts"
-import type { Applier } from "../../raft/node/Applier.ts"
+import type { AppliedProgress } from "../../raft/RaftHandle.ts"
 
 export interface Committed<Command> extends EntryId {
   readonly command: Command
@@ -27,7 +27,7 @@ export interface Committed<Command> extends EntryId {
 }
 
 /** A node's log, and how far it is applied. */
-interface AppliedLog extends Pick<Applier, "appliedIndex" | "restoredIndex"> {
+interface AppliedLog extends Pick<AppliedProgress, "appliedIndex" | "restoredIndex"> {
   /** Whether the state machine has applied the command of that entry. */
   readonly tookEffect: (index: LogIndex.LogIndex) => boolean
   readonly state: () => { readonly log: RaftLog.RaftLog }

@@ -4,7 +4,6 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import type * as Latch from "effect/Latch"
 import {
   MachineNotActive,
   MigrationPending,
@@ -14,6 +13,7 @@ import {
 } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { ReadonlyLatch } from "../../raft/RaftHandle.ts"
 import type { Admission } from "./Admission.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
@@ -36,7 +36,7 @@ interface GatedNode {
   readonly config: ResolvedConfig
   readonly state: () => NodeState.NodeState
   /** Opens when the node has caught up, and passed its start check. */
-  readonly checked: Latch.Latch
+  readonly checked: ReadonlyLatch
 }
 
 export const make = (node: GatedNode, replicas: Replicas, admission: Admission): MigrationGate => {

@@ -13,7 +13,7 @@ import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import type { DiskState } from "../database/DiskState.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
-import type { Applier } from "../../raft/node/Applier.ts"
+import type { AppliedProgress } from "../../raft/RaftHandle.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
 
@@ -65,7 +65,7 @@ const resetShare = 0.75
 
 export const make = (
   node: QuotaNode,
-  applier: Applier,
+  applier: AppliedProgress,
   calls: Proposer
 ): Effect.Effect<ReadonlyArray<Quota>> =>
   Effect.map(Effect.serviceOption(Heap), (heap) => {
@@ -114,7 +114,7 @@ const findMemory = (
   }
 }
 
-const makeQuota = (resource: Resource, node: QuotaNode, applier: Applier, calls: Proposer): Quota => {
+const makeQuota = (resource: Resource, node: QuotaNode, applier: AppliedProgress, calls: Proposer): Quota => {
   const { name, quotaBytes, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
   let usedBytes = 0
   let isNearQuota = false

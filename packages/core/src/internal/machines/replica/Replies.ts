@@ -5,7 +5,7 @@ import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { CommandResult } from "../model/Handler.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
-import * as EntryResult from "../sessions/EntryResult.ts"
+import type { EntryResult, Reply } from "../sessions/EntryResult.ts"
 import { answerCodec, type SessionAnswer } from "../sessions/SessionRecord.ts"
 
 /** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
@@ -28,18 +28,18 @@ export const encodeReply = (
 }
 
 /** Encodes the reply to a proposal, unless it was forwarded and the leader has done so. */
-export const encodeApplied = (machine: Machine, { index, reply }: Applied): Uint8Array | CommandFailed => {
+export const encodeApplied = (
+  machine: Machine,
+  { index, reply }: Applied<Reply | Uint8Array>
+): Uint8Array | CommandFailed => {
   if (reply instanceof Uint8Array) return reply
-  const applied = EntryResult.fromReply(reply)
-  switch (applied._tag) {
+  switch (reply._tag) {
     case "Executed":
-      return encodeReply(machine, index, applied.result)
-    case "CommandFailed":
-      return applied
+      return encodeReply(machine, index, reply.result)
     case "KeyReply":
-      return applied.reply
+      return reply.reply
     case "SessionAnswer":
-      return answerCodec.encode(applied.answer)
+      return answerCodec.encode(reply.answer)
     case "Done":
     case "Ignored":
     case "Stale":
@@ -48,9 +48,8 @@ export const encodeApplied = (machine: Machine, { index, reply }: Applied): Uint
 }
 
 /** The answer to the proposal of a session's record, forwarded or not. */
-export const toSessionAnswer = ({ reply }: Pick<Applied, "reply">): SessionAnswer => {
+export const toSessionAnswer = ({ reply }: { readonly reply: EntryResult | Uint8Array }): SessionAnswer => {
   if (reply instanceof Uint8Array) return answerCodec.decode(reply)
-  const applied = EntryResult.fromReply(reply)
-  if (applied._tag !== "SessionAnswer") throw new Error(`A session's record has the result ${applied._tag}`)
-  return applied.answer
+  if (reply._tag !== "SessionAnswer") throw new Error(`A session's record has the result ${reply._tag}`)
+  return reply.answer
 }

@@ -36,7 +36,7 @@ export const begin = (replicas: Replicas, disk: DiskState | undefined, meta: Sna
 export const fromStore = (
   replicas: Replicas,
   disk: DiskState | undefined,
-  snapshots: SnapshotStore,
+  snapshots: Pick<SnapshotStore, "reader">,
   index: LogIndex,
   onReplaced: (restored: SnapshotRestorer.Restored) => void = constVoid
 ): Effect.Effect<void, SnapshotRestorer.Failure> =>

@@ -18,13 +18,14 @@ import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import * as BoundedLog from "../../util/BoundedLog.ts"
 import type { NewEntry } from "../../raft/model/LogEntry.ts"
+import type { Reply } from "../sessions/EntryResult.ts"
 import type { DueQueue } from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
 import { type ScheduleEntry, toProposal } from "./ScheduleEntry.ts"
 import { countCrash, crashError, deposedError, toLastError } from "./ScheduleRules.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 
-export interface AttemptingNode extends Proposals.ForwardingNode {
+export interface AttemptingNode extends Proposals.ForwardingNode<Reply> {
   readonly proposeAll: (
     entries: ReadonlyArray<NewEntry>,
     report: (position: number, outcome: Proposals.Outcome) => void

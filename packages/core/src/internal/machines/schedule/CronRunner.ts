@@ -11,7 +11,7 @@ import type { Machine } from "../definition/Machine.ts"
 import { toSleepMillis } from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
 import { cronKeyPrefix } from "./Planner.ts"
-import * as EntryResult from "../sessions/EntryResult.ts"
+import type { Reply } from "../sessions/EntryResult.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 
@@ -24,7 +24,7 @@ export const hasCrons = ({ crons, previous }: Machine): boolean =>
   crons.length > 0 || (previous !== undefined && hasCrons(previous))
 
 export interface Options {
-  readonly node: ProposingNode
+  readonly node: ProposingNode<Reply>
   readonly machine: Machine
   readonly table: ScheduleTable
   readonly logMillis: () => number
@@ -44,7 +44,7 @@ export const run = Effect.fnUntraced(function* ({ activeVersion, logMillis, mach
     const change = describeChange(table, entry)
     const log = change === undefined ? Effect.void : Effect.logInfo(`${machine.name}: ${change}`)
     return Effect.matchEffect(node.propose(ScheduleEntry.toProposal(machine, entry)), {
-      onSuccess: ({ reply }) => (EntryResult.fromReply(reply)._tag === "Done" ? log : Effect.sleep(1)),
+      onSuccess: ({ reply }) => (reply._tag === "Done" ? log : Effect.sleep(1)),
       onFailure: () => Effect.sleep(pollMillis)
     })
   }

@@ -18,6 +18,9 @@ export type EntryResult =
   | typeof ignored
   | typeof stale
 
+/** What the proposer of an entry gets from the node that has applied it. Raft turns a `CommandFailed` into the error of the call. */
+export type Reply = Exclude<EntryResult, CommandFailed>
+
 /** An entry without a command has had its effect, such as an upgrade or a change of the schedule. */
 export const done = { _tag: "Done" } as const
 
@@ -27,7 +30,7 @@ export const ignored = { _tag: "Ignored" } as const
 /** No effect: the command was evaluated on a different state. No caller sees this, because the leader evaluates it again. */
 export const stale = { _tag: "Stale" } as const
 
-/** Narrows the reply for an entry that this node has applied. The reply to a forwarded proposal arrives as bytes instead. */
+/** Narrows the reply that a `RaftTracer` gets. A tracer may observe any application, so Raft cannot give it a type. */
 export const fromReply = (reply: unknown): EntryResult => reply as EntryResult
 
 /** The failure that every node logs for an entry. */

@@ -41,12 +41,12 @@ export interface Proposal extends CheckedEntry {
   readonly machine: MachineId
 }
 
-/** The result of a proposal. `reply` is what `Application.apply` has returned, or its bytes if the proposal was forwarded. */
-export interface Applied extends EntryId {
-  readonly reply: unknown
+/** The result of a proposal. `reply` is what `Application.apply` has returned. Raft itself does not need to know its type. */
+export interface Applied<Reply = unknown> extends EntryId {
+  readonly reply: Reply
 }
 
-export type Outcome = Exit.Exit<Applied, RaftErrorReason>
+export type Outcome<Reply = unknown> = Exit.Exit<Applied<Reply>, RaftErrorReason>
 
 /** An entry that is proposed. Besides commands, the application may propose kinds of its own. */
 export interface PendingProposal extends CheckedEntry {
@@ -61,7 +61,7 @@ export interface PendingProposal extends CheckedEntry {
 }
 
 /** A node that accepts proposals. */
-export interface ProposingNode {
+export interface ProposingNode<Reply = unknown> {
   /**
    * Proposes an entry on this node and waits. Interruption drops an entry that still waits in front of the log; any other
    * may still be applied. `caller` is the caller's span.
@@ -70,11 +70,11 @@ export interface ProposingNode {
     entry: CheckedEntry,
     caller?: Tracer.AnySpan,
     until?: PendingProposal["until"]
-  ) => Effect.Effect<Applied, RaftErrorReason>
+  ) => Effect.Effect<Applied<Reply>, RaftErrorReason>
 }
 
 /** A node that can also forward proposals to the leader. */
-export interface ForwardingNode extends ProposingNode, ObservedNode {
+export interface ForwardingNode<Reply = unknown> extends ProposingNode<Reply>, ObservedNode {
   /** Forwards a command to the leader of `term`, and waits for the outcome. */
   readonly forward: (
     leader: NodeId,
@@ -87,8 +87,11 @@ export interface ForwardingNode extends ProposingNode, ObservedNode {
  * Proposes an entry to the current leader, and waits until it is applied. If another node leads, the entry is forwarded,
  * and the reply arrives as bytes.
  */
-export const propose = (node: ForwardingNode, proposal: Proposal): Effect.Effect<Applied, RaftErrorReason> =>
-  atLeader(node, (leader, term) =>
+export const propose = <Reply>(
+  node: ForwardingNode<Reply>,
+  proposal: Proposal
+): Effect.Effect<Applied<Reply | Uint8Array>, RaftErrorReason> =>
+  atLeader(node, (leader, term): Effect.Effect<Applied<Reply | Uint8Array>, RaftErrorReason> =>
     leader === node.state().self
       ? node.propose(proposal, Spans.current())
       : Effect.flatMap(node.forward(leader, term, proposal), (outcome) =>

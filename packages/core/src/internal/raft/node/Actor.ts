@@ -20,7 +20,7 @@ export const run = Effect.fnUntraced(function* (
   peers: Peers,
   calls: Calls,
   snapshots: Snapshots,
-  application: Application
+  application: Omit<Application, "apply">
 ) {
   const outbox = new Outbox(peers.send)
   const roles = yield* RoleFibers.make(node, peers.send, application.copyForPeer)

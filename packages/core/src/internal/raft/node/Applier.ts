@@ -47,7 +47,7 @@ export interface ApplyingNode {
   readonly nowMillis: () => number
 }
 
-type Applying = Pick<Application, "apply" | "onApplied" | "recover" | "withBatch">
+type Applying<Reply> = Pick<Application<Reply>, "apply" | "onApplied" | "recover" | "withBatch">
 
 /** What the applier needs of the node's snapshots. */
 export interface AppliedSnapshots {
@@ -91,11 +91,11 @@ export class Applier {
   }
 
   /** Applies the next entries, up to one that the application postpones. Throws if the state machine is broken. */
-  applyBatch({ commitIndex, log }: ApplyMessage, application: Applying): NotYet | undefined {
+  applyBatch<Reply>({ commitIndex, log }: ApplyMessage, application: Applying<Reply>): NotYet | undefined {
     const { nowMillis, proposals, tracer } = this.node
     const first = LogIndex.plus(this.appliedIndex(), 1)
     const last = LogIndex.min(commitIndex, LogIndex.plus(first, maxBatchEntries - 1))
-    const answers: Array<readonly [PendingProposal, Applied]> = []
+    const answers: Array<readonly [PendingProposal, Applied<Reply | CommandFailed>]> = []
     const beganMillis = nowMillis()
     let endMillis = beganMillis
     try {
@@ -131,10 +131,10 @@ export class Applier {
   }
 }
 
-export const run = Effect.fnUntraced(function* (
+export const run = Effect.fnUntraced(function* <Reply>(
   node: ApplyingNode,
   applier: Applier,
-  application: Applying,
+  application: Applying<Reply>,
   snapshots: AppliedSnapshots
 ): Effect.fn.Return<never, SnapshotRestorer.Failure> {
   const publishAppliedIndex = () => {

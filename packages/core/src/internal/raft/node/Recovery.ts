@@ -31,7 +31,7 @@ export interface Prepared {
   readonly committed: number
   /** What the application stores beside the node's ids. */
   readonly identity: Omit<ClusterIdentity.StoredIdentity, "cluster" | "storeId">
-  /** The application will open `Node.checked` itself, when it has checked its state. */
+  /** The application will call `RaftHandle.markChecked` when it has checked its state. */
   readonly needsCheck: boolean
 }
 

@@ -27,7 +27,7 @@ interface Parts {
 
 export const start = Effect.fnUntraced(function* (
   { applier, node, peers, snapshotter }: Parts,
-  application: Application
+  application: Omit<Application, "apply">
 ) {
   const { mailbox, owner, store, supervisor } = node
   const capture = () => {

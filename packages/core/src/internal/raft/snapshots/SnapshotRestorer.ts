@@ -68,7 +68,7 @@ const readBytes = 512 * 1024
 
 export const make = (
   begin: (meta: SnapshotMeta) => SnapshotRestoration,
-  snapshots: SnapshotStore
+  snapshots: Pick<SnapshotStore, "reader">
 ): SnapshotRestorer => {
   let arriving: Prepared | undefined
 
@@ -138,7 +138,7 @@ export const make = (
   }
 }
 
-const openCovering = (snapshots: SnapshotStore, index: LogIndex.LogIndex) =>
+const openCovering = (snapshots: Pick<SnapshotStore, "reader">, index: LogIndex.LogIndex) =>
   Effect.filterOrFail(
     snapshots.reader,
     (reader): reader is SnapshotReader => reader !== undefined && reader.meta.lastIndex >= index,

@@ -5,7 +5,6 @@ import type { ScheduleQuery, ScheduleSelector } from "../../../RaftNode.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import * as ReplicaStatus from "../../machines/replica/ReplicaStatus.ts"
-import * as EntryResult from "../../machines/sessions/EntryResult.ts"
 import * as ScheduleEntry from "../../machines/schedule/ScheduleEntry.ts"
 import { validate } from "./Parameters.ts"
 
@@ -25,7 +24,7 @@ export const make = (
   const propose = ({ machine }: Replica, entry: ScheduleEntry.ScheduleEntry) =>
     Effect.mapBoth(node.propose(ScheduleEntry.toProposal(machine, entry)), {
       onFailure: fromReason,
-      onSuccess: ({ reply }) => EntryResult.fromReply(reply)._tag === "Done"
+      onSuccess: ({ reply }) => reply._tag === "Done"
     })
 
   const select = Effect.fnUntraced(function* (method: string, { machine, name }: ScheduleSelector) {

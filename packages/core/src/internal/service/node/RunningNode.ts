@@ -29,6 +29,7 @@ import type { MigrationGate } from "../../machines/replica/MigrationGate.ts"
 import type { Quota } from "../../machines/replica/Quotas.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import type { Supervisor } from "../../raft/node/Supervisor.ts"
+import type { Reply } from "../../machines/sessions/EntryResult.ts"
 import type { Scheduler } from "../../machines/schedule/Scheduler.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import type { Subscribe } from "../../machines/model/Handler.ts"
@@ -48,7 +49,7 @@ export interface Waiting {
 
 export interface RunningNode
   extends
-    ForwardingNode,
+    ForwardingNode<Reply>,
     ReadingNode,
     Pick<AdminCalls, "changeMembership" | "transferLeadership">,
     Pick<Applier, "appliedIndex" | "restoredIndex">,

@@ -48,6 +48,7 @@ import * as ArchiveSource from "../../machines/host/ArchiveSource.ts"
 import * as Migrator from "../../machines/host/Migrator.ts"
 import * as NodeMetrics from "./NodeMetrics.ts"
 import * as Raft from "../../raft/Raft.ts"
+import * as RaftHandle from "../../raft/RaftHandle.ts"
 import type { RunningNode } from "./RunningNode.ts"
 import * as Supervisor from "../../raft/node/Supervisor.ts"
 
@@ -68,8 +69,11 @@ export const make = (
 
 const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Supervisor.Supervisor) {
   const { fork } = supervisor
-  const node = yield* Host.make(options, supervisor)
-  const { admission, migrationGate, raft, releases, replicas, slowSteps } = node
+  const recovered = yield* Host.recover(options, supervisor)
+  // Only this function holds the whole Raft node. The machines get a handle.
+  const raft = yield* Raft.make(recovered.raftOptions, supervisor)
+  const node = Host.make(recovered, RaftHandle.make(raft))
+  const { admission, migrationGate, releases, replicas, slowSteps } = node
   const { applier, peers, statusWatch } = raft
   const { application, calls, checks, migrationRequests, snapshots, tookEffect } = yield* Machines.make(node)
   const quotas = yield* Quotas.make(node, applier, calls)
@@ -96,7 +100,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
 
   const untilOutdated = Effect.raceFirst(
     supervisor.ended,
-    Effect.mapError(node.health.untilOutdated, fromReason)
+    Effect.mapError(raft.node.health.untilOutdated, fromReason)
   )
   const catchUp = (machine?: MachineId) =>
     Effect.suspend(() => Reads.read(running, constVoid, { mayUseLease: false, machine }))
@@ -110,8 +114,8 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     replicas,
     admission,
     reachability: peers.reachability,
-    declineLeadership: () => void MutableRef.set(node.isStopping, true),
-    isVolatile: node.store.isVolatile === true,
+    declineLeadership: () => void MutableRef.set(raft.node.isStopping, true),
+    isVolatile: raft.node.store.isVolatile === true,
     releases,
     migrationGate,
     quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),
@@ -143,15 +147,15 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
         running.afterCatchUp(replica),
         SlowSteps.timedSubscribe(replica, slowSteps.time)
       ),
-    appendedMillis: (index) => node.proposals.appendedMillis(index),
+    appendedMillis: (index) => raft.node.proposals.appendedMillis(index),
     owner: node.owner,
     config: node.config,
     state: node.state,
-    status: node.status,
+    status: raft.node.status,
     nextStatus: statusWatch.next,
     nowMillis: node.nowMillis,
     wallMillis: node.wallMillis,
-    health: node.health,
+    health: raft.node.health,
     untilOutdated,
     clusterId: peers.handshakes.clusterId,
     missingBootstrapMembers: peers.handshakes.missingBootstrapMembers,
@@ -167,8 +171,8 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     transferLeadership: raft.calls.admin.transferLeadership,
     waiting: () => ({
       queued: calls.queued(),
-      proposals: node.proposals.size,
-      reads: node.reads.size,
+      proposals: raft.node.proposals.size,
+      reads: raft.node.reads.size,
       forwarded: raft.calls.forwarder.size()
     }),
     readApplied: makeReadApplied(slices.run),
@@ -241,10 +245,10 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     reason._tag === "HistoryChanged" ? Effect.fail(reason) : Effect.void
   )
   const metrics = {
-    proposals: node.proposals,
+    proposals: raft.node.proposals,
     connected: peers.connected,
     snapshotBytes: snapshots.sizeBytes,
-    initialTerm: node.recovered.term
+    initialTerm: raft.node.recovered.term
   }
   return { running, metrics }
 })

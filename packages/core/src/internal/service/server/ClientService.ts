@@ -54,6 +54,7 @@ import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import { encodeApplied } from "../../machines/replica/Replies.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
+import type { Reply } from "../../machines/sessions/EntryResult.ts"
 import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
 import * as AwaitLeader from "./AwaitLeader.ts"
 import { awaitVersion } from "./AwaitVersion.ts"
@@ -311,7 +312,7 @@ class ServedConnection implements AcceptedConnection {
 
   private awaitOne(
     command: CheckedRequest,
-    proposed: Effect.Effect<Applied, RaftErrorReason>,
+    proposed: Effect.Effect<Applied<Reply>, RaftErrorReason>,
     failFast = false
   ): void {
     const { node, shared } = this
@@ -337,7 +338,7 @@ class ServedConnection implements AcceptedConnection {
       const proposed = unanswered
       const rejected: Array<CheckedRequest> = []
       let notLeader: Effect.Effect<void, RaftErrorReason> = Effect.void
-      const report = (position: number, outcome: Outcome): void => {
+      const report = (position: number, outcome: Outcome<Reply>): void => {
         const command = proposed[position]!
         if (Exit.isSuccess(outcome)) return this.reply(command, outcome.value)
         const reason = Cause.squash(outcome.cause) as RaftErrorReason
@@ -363,7 +364,7 @@ class ServedConnection implements AcceptedConnection {
     )
   }
 
-  private reply({ id }: CheckedRequest, applied: Applied): void {
+  private reply({ id }: CheckedRequest, applied: Applied<Reply>): void {
     if (this.client.admitReply?.(0) === false) return this.failed(id, replyDropped(applied))
     const bytes = encodeApplied(this.replica.machine, applied)
     if (!(bytes instanceof Uint8Array)) this.failed(id, bytes)
@@ -548,7 +549,7 @@ const sizeOf = (request: ProposalRequest): number =>
       : 0
 
 /** A client that fails fast tries each node only once, so a leader holds its command while the next leader is not known yet. */
-const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied, RaftErrorReason>) =>
+const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied<Reply>, RaftErrorReason>) =>
   Effect.retry(
     Effect.andThen(
       until(node.status, ({ transferTo }) => transferTo === null),

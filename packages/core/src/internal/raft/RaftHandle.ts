@@ -1,0 +1,201 @@
+/**
+ * What an application may use of its Raft node: the counterpart of `Application`, through which Raft sees the application.
+ *
+ * A handle has no mailbox, no queue and no writable state, so an application cannot get around the actor. It observes the
+ * node and makes calls, and the few things that it tells Raft are the operations at the end of {@link RaftHandle}.
+ * Most members are the node's own functions under a narrower type, so a call through the handle costs nothing extra.
+ */
+import * as Effect from "effect/Effect"
+import { until } from "../util/Condition.ts"
+import type { AdminCalls } from "./calls/AdminCalls.ts"
+import type { ObservedNode } from "./calls/AtLeader.ts"
+import type { Applied, ForwardingNode, Outcome, PendingProposal } from "./calls/Proposals.ts"
+import type { NodeState } from "./consensus/NodeState.ts"
+import type { StoredIdentity } from "./model/ClusterIdentity.ts"
+import type { LogIndex } from "./model/LogIndex.ts"
+import type { NodeId } from "./model/NodeId.ts"
+import type { AnnouncedStatus } from "./model/NodeStatus.ts"
+import type { RaftMessage } from "./model/RaftMessage.ts"
+import type { ResolvedConfig } from "./model/ResolvedConfig.ts"
+import type { Calls } from "./node/Calls.ts"
+import type { Supervisor } from "./node/Supervisor.ts"
+import type { LogStore, SnapshotStore, StoreOwner } from "./ports/RaftStorage.ts"
+import type { Endpoint } from "./ports/RaftTransport.ts"
+import type { Raft } from "./Raft.ts"
+import type { HealthMonitor } from "./trace/Health.ts"
+import type { RaftErrorReason } from "../../RaftError.ts"
+
+/** `Reply` is that of the node's `Application`. */
+export interface RaftHandle<Reply> {
+  /** The names of the cluster, the group and this node. */
+  readonly owner: StoreOwner
+  /** The node's timeouts and limits. */
+  readonly config: ResolvedConfig
+  /** What the node found in its store when it started. */
+  readonly recovered: { readonly identity: StoredIdentity; readonly snapshotIndex: LogIndex }
+  /** The monotonic clock, in milliseconds. */
+  readonly nowMillis: () => number
+  /** The wall clock, in milliseconds since the epoch. */
+  readonly wallMillis: () => number
+  /** A random number, so that no earlier run of the node has used it. */
+  readonly randomNumber: () => number
+  /** Forks the application's fibers, whose failure stops the node, and tells whether the node has stopped. */
+  readonly supervisor: Pick<Supervisor, "ended" | "fork" | "runFork" | "stopped">
+
+  /** The state of the rules as of the last turn. It is immutable: each turn makes a new one. */
+  readonly state: () => NodeState
+  /** Waits until role, term, leader and membership meet the condition. */
+  readonly untilStatus: (isMet: (status: AnnouncedStatus) => boolean) => Effect.Effect<void>
+  /** Waits for the next change of those, or until a deadline. */
+  readonly nextStatus: ObservedNode["nextStatus"]
+  /** How far the log is applied. */
+  readonly applier: AppliedProgress
+  /** Waits until a condition holds. It is tested now and after each batch, with the index of the last applied entry. */
+  readonly untilApplied: (isMet: (appliedIndex: LogIndex) => boolean) => Effect.Effect<void>
+  /** The index of the last read that a leader has confirmed, even if that read has timed out since. */
+  readonly reads: { readonly lastReadIndex: number | undefined }
+  /** Whether the node is up to date, and how slow it has been. */
+  readonly health: Readonly<
+    Pick<HealthMonitor, "current" | "isDiverged" | "leaderCommitIndex" | "slownessSince">
+  >
+  /** Opens with {@link RaftHandle.markChecked}. */
+  readonly checked: ReadonlyLatch
+  /** Reads the newest stored snapshot. Only Raft writes snapshots and the log. */
+  readonly snapshots: Pick<SnapshotStore, "reader">
+  /** The size of that snapshot. */
+  readonly snapshotBytes: () => number
+  /** The current ids of the store and its cluster, with the fields that the application has saved beside them. */
+  readonly identity: () => StoredIdentity
+
+  /** Proposals, reads and transfers of leadership. */
+  readonly calls: ApplicationCalls<Reply>
+  /** Waits for the outcomes of what `calls.submit` has begun. */
+  readonly proposals: SubmittedProposals<Reply>
+  /** The other nodes. */
+  readonly peers: ApplicationPeers
+
+  /** The application has checked its state (see `Prepared.needsCheck`): the node may take snapshots, and become ready. */
+  readonly markChecked: Effect.Effect<void>
+  /** Reports in the node's health whether its state differs from that of the other voters. */
+  readonly setDiverged: (isDiverged: boolean) => void
+  /** Reports in the node's health whether its state lacks migrations. */
+  readonly setMigrating: (isMigrating: boolean) => void
+  /** Saves the application's fields, such as digests for its next start. All others must be those of `identity`. */
+  readonly saveIdentity: LogStore["saveIdentity"]
+  /** The node is about to stop: from now on it refuses new proposals whenever it leads. */
+  readonly refuseProposals: () => void
+}
+
+export interface AppliedProgress {
+  /** The index of the last applied entry, also in the middle of a batch. */
+  readonly appliedIndex: () => LogIndex
+  /** The last index of the snapshot from which the state was last restored, or 0. */
+  readonly restoredIndex: () => LogIndex
+  /** Waits until an entry after `index` is applied. */
+  readonly appliedBeyond: (index: number) => Effect.Effect<void>
+}
+
+/** A `Latch` that its holder can neither open nor close. */
+export interface ReadonlyLatch {
+  readonly await: Effect.Effect<void>
+  readonly isOpen: () => boolean
+  readonly whenOpen: <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
+}
+
+interface ApplicationCalls<Reply> {
+  /** Proposes an entry on this node, and waits until it is applied. */
+  readonly propose: ForwardingNode<Reply>["propose"]
+  /** Begins a proposal without waiting. The application may pass its own `offer`, to refuse it or to queue it first. */
+  readonly submit: Calls["submit"]
+  /** The default `offer`, which lets a command wait for room in the log. */
+  readonly offerByKind: Calls["offerByKind"]
+  /** The `offer` for an entry that must not wait, or has waited elsewhere. */
+  readonly offerAtOnce: Calls["admission"]["offerAtOnce"]
+  /** The commands that wait for room in the log. */
+  readonly queue: { readonly size: number }
+  /** Why the log does not advance, for a warning; `undefined` if it does. */
+  readonly describeBlockedLog: () => string | undefined
+  /** Fails proposals that the application has queued, and that are not in the log. */
+  readonly refuse: Calls["refuse"]
+  /** Counts other calls that the application has refused with `Overloaded`. */
+  readonly countRefusals: Calls["countRefusals"]
+  /** Forwards a command to the leader, and waits for the outcome. */
+  readonly forward: ForwardingNode<Reply>["forward"]
+  /** Waits until the applied state is recent enough for a linearizable read. */
+  readonly confirmRead: Calls["confirmRead"]
+  /** Transfers leadership, and waits until this node knows the next leader. */
+  readonly transferLeadership: AdminCalls["transferLeadership"]
+}
+
+export interface SubmittedProposals<Reply> {
+  /** Waits for the outcome of one proposal. */
+  readonly await: (proposal: PendingProposal) => Effect.Effect<Applied<Reply>, RaftErrorReason>
+  /** Waits for several, and reports each outcome with the proposal's position as soon as it is known. */
+  readonly awaitEach: (
+    proposals: ReadonlyArray<PendingProposal>,
+    report: (position: number, outcome: Outcome<Reply>) => void
+  ) => Effect.Effect<void>
+}
+
+/** The messages that an application may send. None of them reaches the rules of its receiver. */
+type ApplicationMessage = Extract<
+  RaftMessage,
+  { readonly _tag: "ForwardReply" | "RequestCheck" | "RequestMigration" | "StateDigest" }
+>
+
+interface ApplicationPeers {
+  /** The peers to which this node has a connection now. */
+  readonly connected: ReadonlySet<NodeId>
+  /** What a peer has announced when it last connected. */
+  readonly attributesOf: Endpoint["attributesOf"]
+  /** Sends a message, which may be lost. Returns `false` if it was dropped at once. */
+  readonly send: (to: NodeId, message: ApplicationMessage) => boolean
+}
+
+/** The node must be started with an `Application<Reply>`. */
+export const make = <Reply>(raft: Raft): RaftHandle<Reply> => {
+  const { applier, calls, node, peers, snapshotter, statusWatch } = raft
+  const { admission } = calls
+  const handle: RaftHandle<unknown> = {
+    owner: node.owner,
+    config: node.config,
+    recovered: node.recovered,
+    nowMillis: node.nowMillis,
+    wallMillis: node.wallMillis,
+    randomNumber: node.randomNumber,
+    supervisor: node.supervisor,
+    state: node.state,
+    untilStatus: (isMet) => until(node.status, isMet),
+    nextStatus: statusWatch.next,
+    applier,
+    untilApplied: (isMet) => until(node.applied, isMet),
+    reads: node.reads,
+    health: node.health,
+    checked: node.checked,
+    snapshots: node.store.snapshots,
+    snapshotBytes: snapshotter.sizeBytes,
+    identity: peers.handshakes.identity,
+    calls: {
+      propose: calls.propose,
+      submit: calls.submit,
+      offerByKind: calls.offerByKind,
+      offerAtOnce: admission.offerAtOnce,
+      queue: admission.queue,
+      describeBlockedLog: admission.describeBlockedLog,
+      refuse: calls.refuse,
+      countRefusals: calls.countRefusals,
+      forward: calls.forwarder.forward,
+      confirmRead: calls.confirmRead,
+      transferLeadership: calls.admin.transferLeadership
+    },
+    proposals: node.proposals,
+    peers: { connected: peers.connected, attributesOf: peers.endpoint.attributesOf, send: peers.send },
+    markChecked: Effect.asVoid(node.checked.open),
+    setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
+    setMigrating: (isMigrating) => void (node.health.isMigrating = isMigrating),
+    saveIdentity: (identity) => node.store.saveIdentity(identity),
+    refuseProposals: calls.refuseProposals
+  }
+  // Inside Raft a reply is opaque: the applier passes it from `apply` to the proposer. Here it gets its type back.
+  return handle as RaftHandle<Reply>
+}

@@ -1,0 +1,31 @@
+/** The compiler checks these: `pnpm check` fails if an application can reach further into Raft, or `apply` loses its type. */
+import type * as Effect from "effect/Effect"
+import { expectTypeOf, it } from "vitest"
+import type { Host } from "../../src/internal/machines/host/Host.ts"
+import type { Reply } from "../../src/internal/machines/sessions/EntryResult.ts"
+import type { Application, NotYet } from "../../src/internal/raft/Application.ts"
+import type { Node } from "../../src/internal/raft/node/Node.ts"
+import type { CommandFailed } from "../../src/RaftError.ts"
+
+type Internals = Pick<
+  Node,
+  "applied" | "applyCh" | "isStopping" | "mailbox" | "stateRef" | "status" | "store" | "writes"
+>
+
+it("the machines have neither the whole node, nor its queues, nor its writable state", () => {
+  expectTypeOf<Extract<keyof Host, keyof Internals | "node" | "raft">>().toBeNever()
+  expectTypeOf<keyof Host["checked"]>().toEqualTypeOf<"await" | "isOpen" | "whenOpen">()
+  expectTypeOf<Pick<Host["health"], "isDiverged">>().toEqualTypeOf<{ readonly isDiverged: boolean }>()
+  expectTypeOf<keyof Host["snapshots"]>().toEqualTypeOf<"reader">()
+})
+
+it("the machines cannot send a message of the rules", () => {
+  type Sent = Parameters<Host["peers"]["send"]>[1]["_tag"]
+  expectTypeOf<Extract<Sent, "AppendEntries" | "RequestVote">>().toBeNever()
+})
+
+it("apply returns a reply, a failure or a postponement, and the proposer gets only the reply", () => {
+  expectTypeOf<ReturnType<Application<Reply>["apply"]>>().toEqualTypeOf<Reply | CommandFailed | NotYet>()
+  expectTypeOf<Effect.Success<ReturnType<Host["calls"]["propose"]>>["reply"]>().toEqualTypeOf<Reply>()
+  expectTypeOf<Extract<Reply, CommandFailed>>().toBeNever()
+})
