@@ -1,0 +1,232 @@
+/**
+ * Turns the commands of a remote client, and the records of its sessions, into proposals.
+ *
+ * The commands of a batch share a fiber, which ends with the connection, but each has its own outcome.
+ */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import type { AcceptOptions, ProposalRequest } from "../ports/RaftClientTransport.ts"
+import type { Caller } from "../../../Caller.ts"
+import { InvalidCommand, OutcomeUnknown, type RaftErrorReason, ShuttingDown } from "../../../RaftError.ts"
+import type { Applied, Outcome, Proposal } from "../../raft/calls/Proposals.ts"
+import * as Envelope from "../../machines/model/Envelope.ts"
+import * as Sender from "../../machines/model/Sender.ts"
+import { until } from "../../util/Condition.ts"
+import * as Spans from "../../raft/model/Spans.ts"
+import type { Replica } from "../../machines/replica/Replica.ts"
+import { encodeApplied } from "../../machines/replica/Replies.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import type { Reply } from "../../machines/sessions/EntryResult.ts"
+import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
+import type * as AwaitLeader from "./AwaitLeader.ts"
+import { awaitVersion } from "./AwaitVersion.ts"
+import * as ClientGuard from "./ClientGuard.ts"
+import type { PendingRequests, ServedClient } from "./PendingRequests.ts"
+
+/** What the commands of all connections of a node share. */
+export interface SharedByCommands {
+  readonly awaitLeader: AwaitLeader.AwaitLeader
+  /** The commands that wait for a new version. They take at most `maxUncommittedBytes`. */
+  bytesAwaitingSwitch: number
+}
+
+/** A request that has passed the checks, and its entry. */
+export interface CheckedRequest {
+  readonly id: number
+  readonly proposal: Proposal
+}
+
+export class ClientCommands {
+  private readonly node: RunningNode
+  private readonly replica: Replica
+  private readonly client: AcceptOptions
+  private readonly identity: Caller
+  private readonly caller: Caller | undefined
+  private readonly sender: Caller | undefined
+  private readonly pending: PendingRequests
+  private readonly shared: SharedByCommands
+
+  constructor(served: ServedClient, shared: SharedByCommands) {
+    this.node = served.node
+    this.replica = served.replica
+    this.client = served.client
+    this.identity = served.identity
+    this.caller = served.caller
+    this.sender = served.sender
+    this.pending = served.pending
+    this.shared = shared
+  }
+
+  /** Adds a valid request to `batch`, unless it needs a fiber of its own: for its span, to fail fast, or to confirm a denial. */
+  admit(request: ProposalRequest, batch: Array<CheckedRequest>): void {
+    const { node } = this
+    const { failFast, id, traceParent } = request
+    const signed = this.sender === undefined ? request : ClientGuard.withCaller(request, this.sender)
+    const onWait = (abandon: () => void) => void this.pending.waiting.set(id, abandon)
+    const proposal = this.pending.batchRefusal ?? toProposal(signed, node, this.replica, this.sender, onWait)
+    if ("_tag" in proposal)
+      return proposal._tag === "VersionNotActive"
+        ? this.admitAfterSwitch(request, proposal)
+        : this.pending.failed(id, proposal)
+    const needsCheck =
+      this.caller !== undefined ||
+      (ClientGuard.parseCommand(request)?.caller !== undefined && Sender.isChecked(this.identity))
+    const authorized = needsCheck
+      ? ClientGuard.checkProposal(node, this.replica, this.identity, request)
+      : undefined
+    if (authorized === undefined && traceParent === undefined && failFast !== true)
+      return void batch.push({ id, proposal })
+
+    // Earlier commands first, so that the log has them in the order of their arrival.
+    this.proposeAll(batch.splice(0))
+    const proposed = node.propose(proposal, Spans.fromTraceParent(traceParent))
+    this.awaitOne(
+      { id, proposal },
+      authorized === undefined ? proposed : Effect.andThen(authorized, proposed),
+      failFast
+    )
+  }
+
+  private admitAfterSwitch(request: ProposalRequest, refusal: RaftErrorReason): void {
+    const { node, shared } = this
+    const bytes = sizeOf(request)
+    if (shared.bytesAwaitingSwitch + bytes > node.config.maxUncommittedBytes)
+      return this.pending.failed(request.id, refusal)
+    shared.bytesAwaitingSwitch += bytes
+    const switched = Effect.ensuring(
+      awaitVersion(node, this.replica, refusal),
+      Effect.sync(() => (shared.bytesAwaitingSwitch -= bytes))
+    )
+    this.pending.fork(
+      Effect.match(request.failFast === true ? node.reachability.failFast(switched) : switched, {
+        onSuccess: () => {
+          const batch: Array<CheckedRequest> = []
+          this.admit(request, batch)
+          this.proposeAll(batch)
+        },
+        onFailure: (reason) => this.pending.failed(request.id, reason)
+      })
+    )
+  }
+
+  private awaitOne(
+    command: CheckedRequest,
+    proposed: Effect.Effect<Applied<Reply>, RaftErrorReason>,
+    failFast = false
+  ): void {
+    const { node, shared } = this
+    const bytes = command.proposal.payload.byteLength
+    const answered = failFast
+      ? node.reachability.failFast(shared.awaitLeader(afterTransfer(node, proposed), bytes))
+      : shared.awaitLeader(proposed, bytes)
+    this.pending.fork(
+      Effect.match(answered, {
+        onSuccess: (applied) => this.reply(command, applied),
+        onFailure: (reason) => this.pending.failed(command.id, reason)
+      })
+    )
+  }
+
+  /** Proposes commands in one fiber. Those that fail with `NotLeader` are not in the log, and may wait for a leader. */
+  proposeAll(commands: ReadonlyArray<CheckedRequest>): void {
+    const { node } = this
+    if (commands.length === 0) return
+    if (commands.length === 1) return this.awaitOne(commands[0]!, node.propose(commands[0]!.proposal))
+    let unanswered = commands
+    const attempt = Effect.suspend(() => {
+      const proposed = unanswered
+      const rejected: Array<CheckedRequest> = []
+      let notLeader: Effect.Effect<void, RaftErrorReason> = Effect.void
+      const report = (position: number, outcome: Outcome<Reply>): void => {
+        const command = proposed[position]!
+        if (Exit.isSuccess(outcome)) return this.reply(command, outcome.value)
+        const reason = Cause.squash(outcome.cause) as RaftErrorReason
+        if (reason._tag !== "NotLeader") return this.pending.failed(command.id, reason)
+        rejected.push(command)
+        notLeader = Effect.fail(reason)
+      }
+      unanswered = rejected
+      const entries = proposed.map(({ proposal }) => proposal)
+      return Effect.flatMap(node.proposeAll(entries, report), () => notLeader)
+    })
+    const bytes = commands.reduce((sum, { proposal }) => sum + proposal.payload.byteLength, 0)
+    const failUnanswered = (reason: RaftErrorReason) =>
+      Effect.sync(() => {
+        for (const { id } of unanswered) this.pending.failed(id, reason)
+        unanswered = []
+      })
+    this.pending.fork(
+      this.shared.awaitLeader(attempt, bytes).pipe(
+        Effect.catch(failUnanswered),
+        Effect.onInterrupt(() => failUnanswered(node.stopped() ?? new ShuttingDown()))
+      )
+    )
+  }
+
+  private reply({ id }: CheckedRequest, applied: Applied<Reply>): void {
+    if (this.client.admitReply?.(0) === false) return this.pending.failed(id, replyDropped(applied))
+    const bytes = encodeApplied(this.replica.machine, applied)
+    if (!(bytes instanceof Uint8Array)) this.pending.failed(id, bytes)
+    else if (this.client.admitReply?.(bytes.byteLength) === false)
+      this.pending.failed(id, replyDropped(applied))
+    else this.pending.done(id, bytes, true)
+  }
+}
+
+const sizeOf = (request: ProposalRequest): number =>
+  request._tag === "Propose"
+    ? request.command.byteLength
+    : request._tag === "Session"
+      ? request.record.byteLength
+      : 0
+
+/** A client that fails fast tries each node only once, so a leader holds its command while the next leader is not known yet. */
+const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied<Reply>, RaftErrorReason>) =>
+  Effect.retry(
+    Effect.andThen(
+      until(node.status, ({ transferTo }) => transferTo === null),
+      proposed
+    ),
+    { while: (reason) => reason._tag === "NotLeader" && reason.isTransferring === true }
+  )
+
+/** After this error a session sends the command again, and gets the reply that the group has kept. */
+const replyDropped = ({ index, term }: Applied) =>
+  new OutcomeUnknown({
+    index,
+    term,
+    detail:
+      "the command was committed, but its reply was dropped, because too many replies are unread (maxTotalUnsentBytes). " +
+      "Send fewer commands with large replies at a time"
+  })
+
+/** Converts a request to a proposal, or returns why it is invalid. */
+const toProposal = (
+  request: ProposalRequest,
+  { check, config }: RunningNode,
+  { machine: { id: machine } }: Replica,
+  sender: Caller | undefined,
+  onWait: Proposal["onWait"]
+): Proposal | RaftErrorReason => {
+  switch (request._tag) {
+    case "OpenSession": {
+      const open = SessionRecord.encode(SessionRecord.makeOpen(config))
+      return {
+        kind: "Session",
+        machine,
+        payload: sender === undefined ? open : Envelope.addOwner(open, sender),
+        onWait
+      }
+    }
+    case "Propose":
+      return check({ kind: "Command", machine, payload: request.command, onWait })
+    case "Session":
+      // With a sender, `addOwner` has made such a record invalid.
+      if (sender === undefined && Envelope.hasOwner(request.record))
+        return new InvalidCommand({ detail: "a client cannot name the owner of a session" })
+      return Envelope.readSessionTag(request.record) === "Open"
+        ? new InvalidCommand({ detail: "a client cannot open a session with its own limits" })
+        : check({ kind: "Session", machine, payload: request.record, onWait })
+  }
+}
