@@ -7,6 +7,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Fiber from "effect/Fiber"
 import * as Ref from "effect/Ref"
 import * as TestClock from "effect/testing/TestClock"
@@ -304,21 +305,21 @@ describe("13 Start and applyCh", () => {
 
   it.effect("a command that an isolated leader started is replaced", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Start.Register)
+      const cluster = yield* RaftTest.makeService(Layer.empty)
       const deposed = yield* cluster.awaitLeader()
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== deposed)
       yield* cluster.isolate(deposed)
-      // The second command gets the index at which the next leader puts its first, after its no-op.
+      // The next leader puts its no-op at the index of the first command, and its own command at that of the second.
       const lost = yield* cluster.drive(
-        Effect.forEach(["a", "b"], (command) =>
-          Start.start([cluster.machineNode(Start.Register, deposed)], command)
-        )
+        Effect.forEach(["a", "b"], (command) => Start.start([cluster.node(deposed)], command))
       )
-      const leader = cluster.machineNode(Start.Register, yield* cluster.awaitLeader({ among: others }))
+      const leader = cluster.node(yield* cluster.awaitLeader({ among: others }))
       const kept = yield* cluster.drive(Start.start([leader], "c"))
       assert.strictEqual(kept.index, lost[1]!.index)
-      const outcomes = Effect.forEach([...lost, kept], (started) => Start.isCommitted(leader, started))
-      assert.deepEqual(yield* cluster.drive(outcomes), [false, false, true])
+      assert.isTrue(yield* cluster.drive(Start.isCommitted(leader, kept)))
+      yield* cluster.heal
+      const outcomes = Effect.forEach(lost, (started) => Start.isCommitted(cluster.node(deposed), started))
+      assert.deepEqual(yield* cluster.drive(outcomes), [false, false])
     })
   )
 })

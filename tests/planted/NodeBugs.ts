@@ -93,8 +93,8 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "a read waits until its read index is applied (thesis, 6.4)",
     file: "raft/calls/Reads.ts",
-    find: "readIndex <= appliedIndex",
-    replace: "readIndex >= 0"
+    find: "if (readIndex > appliedIndex) continue",
+    replace: "if (readIndex < 0) continue"
   },
   {
     name: "a forwarded command that arrives twice is taken twice",

@@ -5,12 +5,14 @@
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { expect } from "@effect/vitest"
 import * as Backup from "@effect-raft/core/Backup"
+import * as Raft from "@effect-raft/core/Raft"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as RaftOptions from "@effect-raft/core/internal/service/layers/RaftOptions"
 import * as BackupFormat from "@effect-raft/core/internal/machines/backup/BackupFormat"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
+import * as ServiceOptions from "@effect-raft/core/internal/raft/layer/NodeOptions"
 import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -21,6 +23,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Predicate from "effect/Predicate"
+import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Struct from "effect/Struct"
@@ -130,6 +133,23 @@ for (const { machine, read } of machines)
     }, quiet)
   )
 
+const ports = Layer.merge(MemoryStorage.layer, MemoryTransport.layer)
+
+const raftLayer = (given: object) =>
+  Layer.provide(Raft.layer({ nodeId: "n1", members: { n1: "n1" }, ...given }), ports)
+
+Command.scenario(
+  `no argument of a method of the Raft service causes a defect or stops the node (seed ${seed})`,
+  Effect.fnUntraced(function* () {
+    const raft = Context.get(yield* Layer.build(raftLayer({})), Raft.Raft)
+    yield* Effect.forkChild(Effect.forever(Queue.take(raft.applyCh)))
+    yield* raft.readIndex
+    expect(yield* Library.fuzz(raft, undefined, new Values(seed, hints), 20 * rounds)).toEqual([])
+    const { index } = yield* raft.start(Uint8Array.of(1))
+    while ((yield* raft.readIndex) < index) yield* Effect.sleep(10)
+  }, quiet)
+)
+
 /** Options that differ from the default in one place. */
 const varyOptions = (values: Values, schemas: Readonly<Record<string, Schema.Top>>) =>
   Object.entries(schemas).flatMap(([name, schema]) =>
@@ -164,13 +184,34 @@ Command.scenario(
       }))
     ]
     const { members, nodeId } = options
-    const ports = Layer.merge(MemoryStorage.layer, MemoryTransport.layer)
     yield* Effect.forEach(
       values.sample(ofCore, 30 * rounds),
       (given) =>
         attempt(
           given,
           use(() => Layer.provide(Counter.layer({ nodeId, members, ...given }), ports))
+        ),
+      concurrently
+    )
+
+    const ofService = [
+      ...varyOptions(values, ServiceOptions.schemas),
+      ...varyOptions(values, Struct.pick(ResolvedConfig.fields, ServiceOptions.configNames)).map(
+        (config) => ({ config })
+      )
+    ]
+    const startOne = Raft.Raft.use((raft) =>
+      Effect.timeoutOption(Effect.andThen(raft.readIndex, raft.start(Uint8Array.of(1))), "30 millis")
+    )
+    yield* Effect.forEach(
+      values.sample(ofService, 15 * rounds),
+      (given) =>
+        attempt(
+          given,
+          Effect.provide(
+            startOne,
+            Layer.suspend(() => raftLayer(given))
+          )
         ),
       concurrently
     )

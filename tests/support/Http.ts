@@ -15,7 +15,7 @@ const timeoutMillis = 60_000
 
 /** One request. */
 export const request = (
-  method: "GET" | "PUT",
+  method: "GET" | "POST" | "PUT",
   url: string,
   body?: Uint8Array<ArrayBuffer> | string
 ): Effect.Effect<Answer, Error> =>

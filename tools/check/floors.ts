@@ -22,9 +22,10 @@ const floors = [
       "calls",
       "peers",
       "node",
-      "memory"
+      "memory",
+      "layer"
     ],
-    publicModules: ["CertificateRole", "RaftError"]
+    publicModules: ["CertificateRole", "Raft", "RaftError"]
   },
   {
     name: "machines",
@@ -87,7 +88,6 @@ export const overrides = floors.flatMap(({ folders, name, publicModules }, level
     restrict([`${source}/internal/${name}/*.ts`], "../.."),
     ...folders.map((folder, at) =>
       restrict([`${source}/internal/${name}/${folder}/**`], "../../..", folders.slice(at + 1))
-    ),
-    ...(name === "raft" ? [restrict(["packages/core/test/raft/register.test.ts"], "../../src")] : [])
+    )
   ]
 })

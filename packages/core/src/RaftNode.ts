@@ -14,7 +14,8 @@ import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { BackupHeader } from "./Backup.ts"
 import type { Caller } from "./Caller.ts"
-import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
+import type * as Raft from "./Raft.ts"
+import type { RaftConfig } from "./RaftConfig.ts"
 import type {
   IncompatibleSchema,
   MachineFailure,
@@ -25,10 +26,7 @@ import type {
   HistoryChanged,
   RaftError
 } from "./RaftError.ts"
-import type { LogSummary } from "./internal/raft/trace/LogSummary.ts"
 import type { QueryOptions } from "./internal/machines/definition/Definition.ts"
-import type { EntryId } from "./internal/raft/model/LogEntry.ts"
-import type { Membership, MembershipChange } from "./internal/raft/model/Membership.ts"
 import type {
   MachineStatus,
   RaftStatus,
@@ -38,7 +36,6 @@ import type {
 import type { Committed } from "./internal/machines/replica/CommittedCommands.ts"
 import type { ClientListener, RaftClientService } from "./internal/service/ports/RaftClientTransport.ts"
 import type { StorageError } from "./internal/raft/ports/RaftStorage.ts"
-import type { TransportError } from "./internal/raft/ports/RaftTransport.ts"
 import type { Tagged } from "./internal/machines/model/Handler.ts"
 import type { Scheduler } from "./internal/machines/schedule/Scheduler.ts"
 import type { ArchiveSource } from "./internal/machines/host/ArchiveSource.ts"
@@ -83,37 +80,12 @@ export interface ScheduleQuery extends ScheduleSelector {
 }
 
 /**
- * The place of a node in its cluster.
+ * The place of a node in its cluster, and its settings.
  *
  * @category options
  * @since 0.1.0
  */
-export interface Options {
-  /** 1 to 64 letters, digits, dots, dashes or underscores. One of `members`, unless the node joins a cluster. */
-  readonly nodeId: string
-  /**
-   * The first voters of a new cluster, with the addresses at which their peers reach them. Must be the same on every
-   * node. Once the cluster exists, its log determines the members, and this option only their current addresses.
-   */
-  readonly members?: Readonly<Record<string, string>> | undefined
-  /** The current address of this node for its peers. Default: from `members`, or else from the log. */
-  readonly address?: string | undefined
-  /**
-   * Instead of `members`: the node waits until the leader of a cluster to which it was added sends it the log. Until
-   * then it serves no requests and starts no elections.
-   */
-  readonly join?: boolean | undefined
-  /** Nodes with different cluster names refuse each other. Default: "effect-raft". */
-  readonly clusterName?: string | undefined
-  /** The name of the Raft group, if a process runs several. Must be the same on every node. Default: "default". */
-  readonly groupId?: string | undefined
-  /**
-   * The id of the voter that should lead this group. Give every member the same value. Another leader transfers its
-   * leadership to it (thesis, section 3.10) when it has kept up with the log for five election timeouts; repeated
-   * attempts wait longer. After an explicit transfer the new leader stays, until the preferred one has been disconnected
-   * or has fallen behind. Default: none, and a leader stays until it fails.
-   */
-  readonly preferredLeader?: string | undefined
+export interface Options extends Omit<Raft.Options, "config"> {
   /** Timeouts and limits. */
   readonly config?: RaftConfig | undefined
   /** A label for this release in `status`, such as a tag or a commit: 1 to 64 printable ASCII characters. Default: none. */
@@ -141,9 +113,7 @@ export interface Options {
  * @since 0.1.0
  */
 export type StartError =
-  | InvalidOptions
-  | StorageError
-  | TransportError
+  | Raft.StartError
   | MachineFailure
   | BinaryTooOld
   | EngineMismatch
@@ -181,9 +151,7 @@ export interface Of<Self> {
  */
 export class RaftNode extends Context.Service<
   RaftNode,
-  {
-    readonly nodeId: string
-    readonly groupId: string
+  Raft.Administration<RaftStatus> & {
     /** The names of its state machines, in the order of the list. */
     readonly machineNames: ReadonlyArray<string>
     /** The settings that code around a node must respect, with their defaults. */
@@ -192,19 +160,6 @@ export class RaftNode extends Context.Service<
       readonly requestTimeout: Duration.Duration
       readonly maxCommandBytes: number
     }
-
-    /** The current status. */
-    readonly status: Effect.Effect<RaftStatus>
-
-    /**
-     * The status now, after every change of role, term, leader or membership, when a leadership transfer begins or
-     * ends, and on the leader when one of its `peers` becomes reachable or unreachable. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
-     * ends, or fails like `failure`.
-     */
-    readonly statusChanges: Stream.Stream<RaftStatus, RaftError>
-
-    /** The range and the terms of this node's log. */
-    readonly log: Effect.Effect<LogSummary>
 
     /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
     readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
@@ -239,22 +194,6 @@ export class RaftNode extends Context.Service<
 
     /** Sets the function that identifies remote clients which log in. Without it, such clients are not accepted. */
     readonly authenticateWith: NonNullable<ClientListener["authenticateWith"]>
-
-    /**
-     * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new one
-     * when it is committed. Fails with `NotLeader` on other nodes, with `MembershipRejected` if nothing was changed, and with
-     * `OutcomeUnknown` if the leader steps down or the request times out first; then `status` shows the membership.
-     *
-     * Interruption ends only the wait: the change may still complete.
-     */
-    readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
-
-    /**
-     * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
-     * 3.10). Commands wait meanwhile, for at most an election timeout; after that the call fails with `TransferFailed`.
-     * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
-     */
-    readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
 
     /** The scheduled commands, jobs and crons, as far as this node has applied the log, the earliest first. */
     readonly scheduled: (options?: ScheduleQuery) => Effect.Effect<ReadonlyArray<ScheduledItem>, RaftError>
@@ -317,9 +256,6 @@ export class RaftNode extends Context.Service<
      */
     readonly outdated: Effect.Effect<never, RaftError>
 
-    /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
-    readonly failure: Effect.Effect<never, RaftError>
-
     /** What a listener of a `RaftClientTransport` calls to serve remote clients. */
     readonly clientService: RaftClientService["Service"]
 
@@ -351,17 +287,12 @@ export interface MachineNode<State, Command> {
   readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
 
   /**
-   * Appends a command to the leader's log and returns its position at once: `Start` in the MIT 6.824 labs. It may not be
-   * on any disk yet, and `committed` may show another command at its index. Fails with `NotLeader` on other nodes and
-   * during a leadership transfer. A SQL machine's command may be evaluated more than once, so its position is returned only
-   * when it is applied.
-   */
-  readonly submit: (command: Command) => Effect.Effect<EntryId, RaftError>
-
-  /**
-   * The committed commands from a log index on, in order, and then each new one: `applyCh` in the labs. Fails with
-   * `Compacted` if the log no longer has the next one, and like `RaftNode.outdated`. A command whose Schemas have changed
-   * since its version has that version in its tag, such as "Hold@0". A SQL machine's commands have only name and caller.
+   * A feed of changes: the committed commands from a log index on, in order, and then each new one. **It cannot rebuild a state**,
+   * because the node compacts its log whenever it likes, and the feed has no snapshots: it then fails with `Compacted`. For that,
+   * build on `applyCh` of the `Raft` service. The feed also fails like `RaftNode.outdated`.
+   *
+   * A command whose Schemas have changed since its version has that version in its tag, such as "Hold@0". A SQL machine's
+   * commands have only name and caller.
    */
   readonly committed: (options: {
     readonly from: number

@@ -63,6 +63,8 @@ export * as LocalNode from "./internal/service/layers/LocalNode.ts"
 export * as NodeServices from "./internal/service/layers/NodeServices.ts"
 export { type AnyClass, connect, toContext } from "./internal/service/layers/MachineLayers.ts"
 export * as RaftOptions from "./internal/service/layers/RaftOptions.ts"
+export * as NodeOptions from "./internal/raft/layer/NodeOptions.ts"
+export * as RaftService from "./internal/raft/layer/RaftService.ts"
 export * as MemoryStorage from "./internal/raft/memory/MemoryStorage.ts"
 export * as MemoryTransport from "./internal/raft/memory/MemoryTransport.ts"
 export { clusterIdOf, newStore, StoreId } from "./internal/raft/model/ClusterIdentity.ts"
@@ -112,6 +114,7 @@ export {
   applyBatch,
   damageAdvice,
   emptyState,
+  findWriter,
   isUsed,
   lastIndexOf
 } from "./internal/raft/ports/RaftStorage.ts"

@@ -1,4 +1,5 @@
 /** What a node records and measures of its state machines. */
+import * as Caller from "@effect-raft/core/Caller"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
@@ -90,8 +91,8 @@ it.effect("the rows of a table are counted across slices, and without a rowid on
 it.effect("a SQL machine's command is shown with its name, its caller and the tag of its error", () =>
   Effect.gen(function* () {
     const read = yield* start
-    const command = { _tag: "Fill", "~caller": { kind: "client", id: "ann" } } as const
-    yield* Effect.replicateEffect((yield* Rows.Node).submit(command), 2)
+    const fill = Effect.provideService((yield* Rows).Fill(), Caller.Current, { kind: "client", id: "ann" })
+    yield* Effect.andThen(fill, Effect.flip(fill))
     const { last } = yield* read(false)
     assert.deepInclude(last[0], { name: "Fill", error: "ConstraintViolated", payload: 'caller: "ann"' })
   }).pipe(Effect.provide(Rows.layerMemory))

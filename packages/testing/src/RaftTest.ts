@@ -2,25 +2,27 @@
  * Tests state machines, and the application around them, in a whole cluster in memory: real nodes, a simulated network and disks, and virtual time.
  *
  * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the machines under
- * random faults. Both check the safety properties of the Raft paper (figure 3) at each step of each node.
+ * random faults. {@link makeService} starts a cluster of your own service on `Raft`. All of them check the
+ * safety properties of the Raft paper (figure 3) at each step of each node.
  *
  * @since 0.1.0
  */
-import { InvalidOptions, type RaftConfig } from "@effect-raft/core/RaftConfig"
+import type * as Raft from "@effect-raft/core/Raft"
+import type { RaftConfig } from "@effect-raft/core/RaftConfig"
+import type { RaftError } from "@effect-raft/core/RaftError"
 import type { MachineNode, RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
-import { RaftOptions, ResolvedConfig } from "@effect-raft/core/unstable"
+import { NodeOptions, RaftOptions } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
-import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
-import type { Fate, FaultyDisk, LinkSettings } from "./Faults.ts"
+import * as Control from "./internal/cluster/ClusterControl.ts"
+import * as ServiceNodes from "./internal/cluster/ServiceCluster.ts"
 import * as TestCluster from "./internal/cluster/TestCluster.ts"
-import type { NotReached } from "./internal/cluster/Nodes.ts"
 import type { Invariant } from "./internal/invariants/MachineChecks.ts"
-import * as LinkFaults from "./internal/network/LinkFaults.ts"
 
+export type { ClusterControl, ClusterOptions } from "./internal/cluster/ClusterControl.ts"
 export { NotReached } from "./internal/cluster/Nodes.ts"
 export type { Invariant } from "./internal/invariants/MachineChecks.ts"
 export {
@@ -51,27 +53,9 @@ export {
  * @category models
  * @since 0.1.0
  */
-export interface Options<M extends Machines, A = never, E = never, R = never> {
-  /** The number of members, with the ids n1, n2, … Default: 3. */
-  readonly size?: number | undefined
-  /** The number of further nodes, which wait to be added at the address `memory:<id>`. Default: 0. */
-  readonly spares?: number | undefined
-  /** The source of all randomness: the same seed gives the same run. Default: "1". */
-  readonly seed?: string | undefined
+export interface Options<M extends Machines, A = never, E = never, R = never> extends Control.ClusterOptions {
   /** The `config` of every node. */
   readonly config?: RaftConfig | undefined
-  /**
-   * Makes the cluster's own timeouts this many times longer, for a test that advances hours or days. Every heartbeat costs CPU time, and
-   * an hour has 36,000 of them; with 100 it has 360. It multiplies `heartbeatInterval`, `electionTimeout`, `requestTimeout`,
-   * `sessionTimeout` and the default of `within`, but not the timers of your machines. A whole number up to 100,000. Default: 1.
-   */
-  readonly timeoutScale?: number | undefined
-  /** The initial settings of all links. Default: `Faults.reliable`. */
-  readonly network?: LinkSettings | undefined
-  /** The disks of the nodes. Default: `Faults.makeMemoryDisk()`. */
-  readonly disk?: FaultyDisk | undefined
-  /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
-  readonly trace?: boolean | undefined
   /** Conditions on the states: `[RaftTest.invariant(Bank, (accounts) => …)]`. */
   readonly invariants?: ReadonlyArray<Invariant> | undefined
   /** Earlier versions or releases of the machines, or only some of them, which the nodes run until {@link Cluster.deploy}. */
@@ -90,9 +74,7 @@ export interface Options<M extends Machines, A = never, E = never, R = never> {
  * @category models
  * @since 0.1.0
  */
-export interface Cluster<M extends Machines, A = never, E = never> {
-  readonly nodeIds: ReadonlyArray<string>
-
+export interface Cluster<M extends Machines, A = never, E = never> extends Control.ClusterControl<E> {
   /**
    * The service of a state machine, as `yield* Counter` returns it, through a running node that knows the leader. Its
    * commands are retried and applied exactly once.
@@ -114,65 +96,11 @@ export interface Cluster<M extends Machines, A = never, E = never> {
   /** The services of `app` in a running node, and those that it was built with, for `Effect.provide`. Use them with `drive`. */
   readonly app: (nodeId: string) => Context.Context<A | Services<M>>
 
-  /** Starts a stopped node with the contents of its disk. If a majority runs, it waits until `app` is built, and fails with its error. */
-  readonly start: (nodeId: string) => Effect.Effect<void, StartError | E>
-  /** Stops a node gracefully: `app` closes first, and then a leader transfers its leadership. */
-  readonly stop: (nodeId: string) => Effect.Effect<void>
-  /** `stop`, and then `start`. */
-  readonly restart: (nodeId: string) => Effect.Effect<void, StartError | E>
   /**
    * Restarts a node with other versions or releases of the machines, or only some of them, as in a rolling upgrade or a rollback.
    * It waits up to 10 seconds for the migrations of a SQL machine, and fails with `MigrationFailed` or `MigrationChanged`.
    */
   readonly deploy: (nodeId: string, machines: Versions<M>) => Effect.Effect<void, StartError | E>
-  /**
-   * A power failure: writes that were not fsynced are lost, unless `fate` is "Kept". The timers of `app` stop. Its finalizers
-   * run when the node is dead, and nothing waits for them.
-   */
-  readonly kill: (nodeId: string, fate?: Fate) => Effect.Effect<void>
-  /** Like `kill`, and the disk is empty at the next `start`. */
-  readonly wipe: (nodeId: string) => Effect.Effect<void>
-
-  /** Only nodes of the same group reach each other; those in no group form another one. Replaces an earlier partition. */
-  readonly partition: (...groups: ReadonlyArray<ReadonlyArray<string>>) => Effect.Effect<void>
-  /** Cuts a node off from all others. */
-  readonly isolate: (nodeId: string) => Effect.Effect<void>
-  /** Drops the messages of one direction, including those in transit. */
-  readonly cut: (link: { readonly from: string; readonly to: string }) => Effect.Effect<void>
-  /** Undoes every `partition`, `isolate` and `cut`. */
-  readonly heal: Effect.Effect<void>
-  /** Replaces the settings of one direction, or of all links. */
-  readonly setLinks: (
-    settings: LinkSettings,
-    link?: { readonly from: string; readonly to: string }
-  ) => Effect.Effect<void>
-  /** The faults of a node's disk. */
-  readonly disk: (nodeId: string) => {
-    /** Writes do not return until `repair`. */
-    readonly hang: Effect.Effect<void>
-    /** Each write takes this long. */
-    readonly setWriteLatency: (latency: Duration.Input) => Effect.Effect<void>
-    /** The next write fails, which stops the node. */
-    readonly failNextWrite: Effect.Effect<void>
-    /** Removes these faults. */
-    readonly repair: Effect.Effect<void>
-  }
-
-  /** Waits for a leader that a majority follows, and returns its id. `among` restricts the candidates. */
-  readonly awaitLeader: (
-    options?: Within & { readonly among?: ReadonlyArray<string> }
-  ) => Effect.Effect<string, NotReached>
-  /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
-  readonly until: (what: string, holds: () => boolean, options?: Within) => Effect.Effect<void, NotReached>
-  /** Runs an effect, and advances the time until it completes. */
-  readonly drive: <A, E, R>(
-    effect: Effect.Effect<A, E, R>,
-    options?: Within
-  ) => Effect.Effect<A, E | NotReached, R>
-  readonly advance: (duration: Duration.Input) => Effect.Effect<void>
-
-  /** What has happened so far, as one line of text for each event. */
-  readonly trace: () => ReadonlyArray<string>
 }
 
 /** Any version of one of the machines. */
@@ -208,28 +136,6 @@ export const invariant = <M extends Any>(
 ): Invariant => ({
   machine,
   holds
-})
-
-interface Within {
-  /** The call fails with `NotReached` after this much virtual time. Default: 10 seconds, times `timeoutScale`. */
-  readonly within?: Duration.Input
-}
-
-const scaleTimeouts = Effect.fnUntraced(function* (config: RaftOptions.Options["config"], scale: number) {
-  if (scale === 1) return config
-  if (!Number.isInteger(scale) || scale < 1 || scale > 100_000)
-    return yield* new InvalidOptions({
-      option: "timeoutScale",
-      detail: `expected a whole number from 1 to 100,000, got ${scale}`
-    })
-  const defaults = new ResolvedConfig({})
-  return {
-    ...config,
-    heartbeatIntervalMillis: scale * (config?.heartbeatIntervalMillis ?? defaults.heartbeatIntervalMillis),
-    electionTimeoutMillis: scale * (config?.electionTimeoutMillis ?? defaults.electionTimeoutMillis),
-    requestTimeoutMillis: scale * (config?.requestTimeoutMillis ?? defaults.requestTimeoutMillis),
-    sessionTimeoutMillis: scale * (config?.sessionTimeoutMillis ?? defaults.sessionTimeoutMillis)
-  }
 })
 
 /**
@@ -269,39 +175,21 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
   options: Options<NoInfer<M>, A, E, R> = {}
 ): Effect.Effect<Cluster<M, A, E>, StartError | E, Scope.Scope | Exclude<R, Services<M>>> =>
   Effect.gen(function* () {
-    const { disk, invariants, seed = "1", size = 3, spares = 0, startWith = machines, trace = true } = options
+    const { invariants, startWith = machines } = options
     const deployed = new Map<string, Machines>()
-    const { timeoutScale = 1 } = options
-    const config = yield* scaleTimeouts(yield* RaftOptions.toConfig(options.config), timeoutScale)
     const settings = {
+      ...(yield* Control.toSettings(options, yield* RaftOptions.toConfig(options.config))),
       app: options.app as TestCluster.Options["app"],
-      checks: { invariants, mustNotThrow: false },
-      size,
-      spares,
-      seed,
-      trace,
-      config,
-      timeoutScale,
-      network: LinkFaults.resolve(options.network ?? {})
+      checks: { invariants, mustNotThrow: false }
     }
     const cluster = yield* TestCluster.make(
       machines as never,
-      disk === undefined ? settings : { ...settings, disk },
+      settings,
       (nodeId) => deployed.get(nodeId) ?? startWith
     )
-    const { network, nodeIds } = cluster
     const awaitApps = cluster.awaitApps as Effect.Effect<void, E>
     yield* awaitApps
-
-    /** A fault for a misspelled id would do nothing, and the test would pass. */
-    const known = (nodeId: string): string => {
-      if (nodeIds.includes(nodeId)) return nodeId
-      throw new Error(`invalid node id "${nodeId}": expected one of ${nodeIds.join(", ")}`)
-    }
-    const linkOf = ({ from, to }: { readonly from: string; readonly to: string }) => ({
-      from: known(from),
-      to: known(to)
-    })
+    const known = (nodeId: string) => Control.known(cluster, nodeId)
 
     const awaitMigrations = Effect.fnUntraced(function* (nodeId: string) {
       const { migrationGate: gate, stopped } = cluster.local(nodeId).running
@@ -314,54 +202,98 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
     })
 
     const made: Cluster<M, A, E> = {
-      nodeIds,
+      ...Control.make<E>(cluster),
       client: (machine) => cluster.of(machine).client,
       at: (machine, nodeId) => cluster.of(machine).at(known(nodeId)),
       remote: (version, nodeId) => cluster.of(version).remote(version, known(nodeId)),
       node: (nodeId) => cluster.raftNode(known(nodeId)),
       machineNode: (machine, nodeId) => cluster.of(machine).machineNode(known(nodeId)),
       stateOf: (machine, nodeId) => cluster.of(machine).stateOf(known(nodeId)),
-      app: (nodeId) => {
-        const built = cluster.app(known(nodeId))
-        if (built?._tag === "Success") return built.value as Context.Context<A | Services<M>>
-        throw new Error(`${nodeId} has no app: it is stopped, its app is still being built, or there is none`)
-      },
-      start: (nodeId) => Effect.andThen(cluster.start(known(nodeId)), awaitApps),
-      stop: (nodeId) => cluster.stop(known(nodeId)),
-      restart: (nodeId) => Effect.andThen(cluster.restart(known(nodeId)), awaitApps),
+      app: (nodeId) => Control.appOf(cluster, nodeId),
       deploy: (nodeId, versions) =>
         Effect.suspend(() => {
           deployed.set(known(nodeId), versions)
           return cluster
             .restart(nodeId)
             .pipe(Effect.andThen(awaitMigrations(nodeId)), Effect.andThen(awaitApps))
-        }),
-      kill: (nodeId, fate) => cluster.kill(known(nodeId), fate),
-      wipe: (nodeId) => cluster.wipe(known(nodeId)),
-      partition: (...groups) => Effect.sync(() => network.partition(groups.map((group) => group.map(known)))),
-      isolate: (nodeId) => Effect.sync(() => network.isolate(known(nodeId))),
-      cut: (link) => Effect.sync(() => network.cut(linkOf(link))),
-      heal: Effect.sync(() => network.heal()),
-      setLinks: (changed, link) =>
-        Effect.sync(() =>
-          link === undefined
-            ? network.configure(LinkFaults.resolve(changed))
-            : network.configureLink(linkOf(link), LinkFaults.resolve(changed))
-        ),
-      disk: (nodeId) => {
-        const owner = cluster.ownerOf(known(nodeId))
-        return {
-          hang: cluster.disk.hang(owner),
-          setWriteLatency: (latency) => cluster.disk.setWriteLatency(owner, latency),
-          failNextWrite: cluster.disk.failNextWrite(owner),
-          repair: cluster.disk.repair(owner)
-        }
-      },
-      awaitLeader: cluster.awaitLeader,
-      until: cluster.until,
-      drive: cluster.drive,
-      advance: cluster.advance,
-      trace: cluster.trace
+        })
+    }
+    return made
+  })
+
+/**
+ * The settings of {@link makeService}; all have a default.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ServiceOptions extends Control.ClusterOptions {
+  /** The `config` of every node. */
+  readonly config?: Raft.Config | undefined
+}
+
+/**
+ * A running cluster of a service on `Raft`. Virtual time passes only while a node stops or builds its service, and in
+ * `awaitLeader`, `until`, `drive` and `advance`. A node id that the cluster does not have is a defect.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> {
+  /** The `Raft` of a node's latest start. Its calls do not advance the time: pass them to `drive`. */
+  readonly node: (nodeId: string) => Raft.Raft["Service"]
+  /**
+   * Runs an effect with the services of a node, like a client's request that reaches it. No partition affects it. It fails with
+   * `ShuttingDown` if the node is down, and with `OutcomeUnknown` if the node stops or is killed meanwhile. It does not advance the
+   * time: pass it to `drive`, or fork it.
+   */
+  readonly call: <X, E2, R>(
+    nodeId: string,
+    effect: Effect.Effect<X, E2, R>
+  ) => Effect.Effect<X, E2 | RaftError, Exclude<R, A | Raft.Raft>>
+}
+
+/**
+ * Starts a cluster in which each node runs `Raft` with your service on top, until the scope closes. It needs the `TestClock`, which
+ * `it.effect` provides. The service is the cluster's `app`: it is built anew at each start of a node, and ends with the node. Its
+ * requirements other than `Raft` come from the caller, and all nodes share them. To read `applyCh` in the test itself, pass `Layer.empty`.
+ *
+ * The safety properties of Raft are checked as in {@link make}. The test kit cannot see your service's state, so check its answers,
+ * for example with `Linearizability`.
+ *
+ * @example
+ * ```ts
+ * import { RaftTest } from "@effect-raft/testing"
+ * import { assert, it } from "@effect/vitest"
+ * import { Effect, Layer, Queue } from "effect"
+ *
+ * it.effect("the leader delivers its own first entry, and then a command", () =>
+ *   Effect.gen(function* () {
+ *     const cluster = yield* RaftTest.makeService(Layer.empty)
+ *     const raft = cluster.node(yield* cluster.awaitLeader())
+ *     yield* cluster.drive(raft.start(Uint8Array.of(1)))
+ *     assert.strictEqual((yield* cluster.drive(Queue.take(raft.applyCh)))._tag, "Internal")
+ *     assert.strictEqual((yield* cluster.drive(Queue.take(raft.applyCh)))._tag, "Command")
+ *   })
+ * )
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeService = <A, E, R>(
+  service: Layer.Layer<A, E, R>,
+  options: ServiceOptions = {}
+): Effect.Effect<ServiceCluster<A, E>, StartError | E, Scope.Scope | Exclude<R, Raft.Raft>> =>
+  Effect.gen(function* () {
+    const config = yield* NodeOptions.toConfig(options.config, NodeOptions.configNames)
+    const app = service as TestCluster.Options["app"]
+    const cluster = yield* ServiceNodes.make({ ...(yield* Control.toSettings(options, config)), app })
+    yield* cluster.awaitApps as Effect.Effect<void, E>
+    const made: ServiceCluster<A, E> = {
+      ...Control.make<E>(cluster),
+      node: (nodeId) => cluster.local(Control.known(cluster, nodeId)),
+      call: (nodeId, effect) => ServiceNodes.call(cluster, Control.known(cluster, nodeId), effect)
     }
     return made
   })

@@ -1,5 +1,6 @@
 /** Calls of every method that a service has, and the verdict on a call. */
 import { payloadOf } from "@effect-raft/core/internal/machines/definition/Codecs"
+import * as Arguments from "@effect-raft/core/internal/raft/layer/Arguments"
 import { parameters } from "@effect-raft/core/internal/service/layers/Parameters"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -34,31 +35,32 @@ const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, 
     if (Effect.isEffect(member) || Stream.isStream(member) || name === "clientService") return []
     // Only `layerJobs`, the admin API, the dashboard and the archive use these, after they have validated the input.
     if (name === "~runJobs" || name === "~machines" || name === "~archive") return []
-    if (name === "~logging") return []
+    if (name === "~logging" || name === "applyCh") return []
     if (!Predicate.isObjectKeyword(member)) return []
     const inner = methodsIn(member, `${prefix}${name}.`)
     return Predicate.isFunction(member) ? [[prefix + name, member as Method], ...inner] : inner
   })
 
 /** The parameters of a method. One that has no Schema gets arguments of all types. */
-const parametersOf = ({ definition }: Machine, path: string): Schema.Struct.Fields => {
-  const { commands, queries = {}, streams = {} } = definition
+const parametersOf = (machine: Machine | undefined, path: string): Schema.Struct.Fields => {
+  const { commands = {}, queries = {}, streams = {} } = machine?.definition ?? {}
   const [name = ""] = path.split(".")
   if (name in commands) return { payload: payloadOf(commands[name]!), ...parameters.command.fields }
   if (name in queries) return { payload: payloadOf(queries[name]!), ...parameters.query.fields }
   if (name in streams) return parameters.stream.fields
   if (name === "state") return parameters.query.fields
-  const known: Readonly<Record<string, { readonly fields: Schema.Struct.Fields }>> = parameters
+  const known: Readonly<Record<string, { readonly fields: Schema.Struct.Fields }>> =
+    machine === undefined ? Arguments.parameters : parameters
   return known[path]?.fields ?? { first: Schema.Unknown, second: Schema.Unknown }
 }
 
 /** For each method. More of them mostly have the same cause. */
 const maxFaults = 3
 
-/** Calls each method at most `count` times, and returns the faults. */
+/** Calls each method at most `count` times, and returns the faults. The `Raft` service has no `machine`. */
 export const fuzz = Effect.fnUntraced(function* (
   service: object,
-  machine: Machine,
+  machine: Machine | undefined,
   values: Values,
   count: number
 ) {

@@ -10,7 +10,7 @@ const dedent = (lines: ReadonlyArray<string>): string => {
 /** The constant or method `name`, without its docstring. Throws unless exactly one is outermost. */
 export const declarationOf = (source: string, name: string): string => {
   const lines = source.split("\n")
-  const head = new RegExp(`^ *((export )?const ${name}\\b|readonly ${name} =|${name}\\((.*\\{)?$)`)
+  const head = new RegExp(`^ *((export )?const ${name}\\b|readonly ${name} =|${name}(<\\w+>)?\\((.*\\{)?$)`)
   const heads = lines.flatMap((line, at) => (head.test(line) ? [{ at, indent: indentOf(line) }] : []))
   const [first, second] = heads.toSorted((a, b) => a.indent - b.indent)
   if (first === undefined) throw new Error(`"${name}" is not declared`)

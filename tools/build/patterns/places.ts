@@ -162,18 +162,17 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/service/layers/NodeServices.ts`,
-    name: "toMachineNode",
-    lines: ["const submit =", "  }"],
-    uses: '"Appended"',
-    text: "`submit` is a proposal that waits only until its entry is appended."
+    file: `${core}/raft/layer/RaftService.ts`,
+    name: "makeStart",
+    uses: "calls.start",
+    text: "`start` is a proposal that waits only until its entry is appended."
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/raft/node/Applier.ts`,
-    name: "run",
-    uses: "Queue.take(node.applyCh)",
-    text: "Inside the node, `applyCh` is a `Queue` from the actor to the applier fiber."
+    file: `${core}/raft/layer/ApplyChannel.ts`,
+    name: "deliver",
+    uses: "Queue.offer(queue, message)",
+    text: "The applier fiber offers each committed entry to `applyCh`, a `Queue` without a buffer, and waits until the service takes it."
   },
   {
     pattern: "14-happens-before",

@@ -21,7 +21,7 @@ const upward = {
   "internal/service/node/A.ts": "../../../index.ts",
   "RaftError.ts": "./internal/machines/model/Handler.ts",
   "Monotonic.ts": "./StateMachine.ts",
-  "../test/raft/register.test.ts": "../../src/StateMachine.ts"
+  "Raft.ts": "./RaftNode.ts"
 }
 
 const downward = {

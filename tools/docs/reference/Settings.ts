@@ -7,6 +7,7 @@ type Source = readonly [file: string, start: string]
 type Group = readonly [title: string, what: string, ...Array<Source>]
 
 const definition = "core/src/internal/machines/definition/Definition.ts"
+const nodeOptions = "core/src/internal/raft/layer/NodeOptions.ts"
 const http = "node/src/internal/http/Settings.ts"
 
 const method: ReadonlyArray<Source> = [
@@ -19,9 +20,15 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Node",
     "The options of `NodeRaft.layer`. `NodeRaft.layerDev` takes only `directory`, `http`, `clients` and `config`, all optional",
+    [nodeOptions, "Options"],
     ["core/src/RaftNode.ts", "Options"],
     ["node/src/NodeRaft.ts", "Options"],
     [http, "Security"]
+  ],
+  [
+    "Node without state machines",
+    "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`",
+    [nodeOptions, "Options"]
   ],
   [
     "Timeouts, backpressure and snapshots",
@@ -178,7 +185,18 @@ const services: ReadonlyArray<Group> = [
 ]
 
 const tests: ReadonlyArray<Group> = [
-  ["Test cluster", "The options of `RaftTest.make`", ["testing/src/RaftTest.ts", "Options"]],
+  [
+    "Test cluster",
+    "The options of `RaftTest.make`",
+    ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
+    ["testing/src/RaftTest.ts", "Options"]
+  ],
+  [
+    "Test cluster of a service on Raft",
+    "The options of `RaftTest.makeService`",
+    ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
+    ["testing/src/RaftTest.ts", "ServiceOptions"]
+  ],
   [
     "Simulation",
     "The options of `RaftTest.simulate`",

@@ -1,17 +1,15 @@
 /**
  * The vocabulary of the 6.5840 labs on whole clusters under `TestClock`.
  *
- * Readers of the labs will recognize `checkOneLeader`, `nCommitted`, `one`, `disconnect`,
- * `crash`. A test is written as it is there, with sleeps, on virtual time, and may take two minutes of it.
- * Four things are different:
+ * Readers of the labs will recognize `checkOneLeader`, `start`, `nCommitted`, `one`, `disconnect`, `crash`. Each server runs the
+ * public `Raft` service, and `LabService` reads its `applyCh`. A test is written as it is there, with sleeps, on virtual time, and
+ * may take two minutes of it. Three things are different:
  *
  * - a leader's first entry is a no-op, so the first command is not at index 1: `placeOf` counts commands;
- * - `submit` is the labs' `Start`; `start` brings a crashed server up again;
  * - the labs count RPCs. Here a request and its reply are two messages, and `rpcs` counts the requests;
  * - no server is notified of one that crashes or is cut off (`notifyLost: false`), because the labs' network does not.
  *
- * Every step of every server is also checked against the properties of the paper's figure 3, so what the
- * labs' `applyCh` reader checks (same command at the same index, no index twice) holds all the time.
+ * Every step of every server is also checked against the properties of the paper's figure 3.
  */
 import { assert } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -23,12 +21,9 @@ import * as LogIndexModule from "../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { isReply, RaftMessage } from "../../src/internal/raft/model/RaftMessage.ts"
 import type { Term } from "../../src/internal/raft/model/Term.ts"
-import {
-  type ClusterOptions,
-  clusterTest,
-  type JournalCluster
-} from "../../../../tests/support/ClusterTest.ts"
-import { append, decodeText } from "../../../../tests/support/fixtures/Journal.ts"
+import type { ServiceCluster } from "@effect-raft/testing/internal/cluster/ServiceCluster"
+import { type ServiceClusterOptions, serviceClusterTest } from "../../../../tests/support/ClusterTest.ts"
+import * as LabService from "./LabService.ts"
 
 /** How many servers applied a command at an index, and which. */
 export interface Committed {
@@ -37,7 +32,7 @@ export interface Committed {
 }
 
 export interface Lab {
-  readonly cluster: JournalCluster
+  readonly cluster: ServiceCluster
   readonly servers: ReadonlyArray<NodeId>
 
   /** Waits until exactly one connected server leads the newest term, and fails if two lead one term. */
@@ -49,18 +44,18 @@ export interface Lab {
 
   /** How many servers have applied a command at `index`. */
   readonly nCommitted: (index: LogIndex) => Committed
-  /** The commands that a server has applied since it started, in order. */
+  /** The commands that a server has applied, in order, including those that it has restored from a snapshot. */
   readonly commands: (server: NodeId) => ReadonlyArray<string>
-  /** The current state of a server's machine. */
-  readonly journal: (server: NodeId) => Effect.Effect<ReadonlyArray<string>>
+  /** How often a leader's snapshot has replaced the state of a server. */
+  readonly installs: () => number
   /** The size of the log on a server's disk. */
   readonly logBytes: (server: NodeId) => Effect.Effect<number>
   /** The number of the command at an applied index, counted from 1. */
   readonly placeOf: (index: LogIndex) => number
   /** The labs' `Start`: `undefined` where the server is not the leader. */
-  readonly submit: (server: NodeId, command: string) => Effect.Effect<EntryId | undefined>
-  /** As `submit`, at a server that must be the leader. */
-  readonly submitAtLeader: (server: NodeId, command: string) => Effect.Effect<EntryId>
+  readonly start: (server: NodeId, command: string) => Effect.Effect<EntryId | undefined>
+  /** As `start`, at a server that must be the leader. */
+  readonly startAtLeader: (server: NodeId, command: string) => Effect.Effect<EntryId>
   /**
    * Gets one command committed by at least `expectedServers` and gives its index. With `retry` it is proposed again if
    * it was lost; without `retry` that fails the test. Fails after 10 seconds.
@@ -75,7 +70,7 @@ export interface Lab {
   readonly isConnected: (server: NodeId) => boolean
   readonly crash: (server: NodeId) => Effect.Effect<void>
   /** Starts a server that is down, on what its disk holds. It stays disconnected if it was. */
-  readonly start: (server: NodeId) => Effect.Effect<void>
+  readonly restart: (server: NodeId) => Effect.Effect<void>
   readonly isUp: (server: NodeId) => boolean
   /** The server `steps` after this one, in a ring. */
   readonly after: (server: NodeId, steps: number) => NodeId
@@ -91,17 +86,19 @@ export interface Lab {
 /** A test on `size` servers. */
 export const lab = <E>(
   name: string,
-  options: Omit<ClusterOptions, "notifyLost">,
+  { snapshotEvery, ...options }: Omit<ServiceClusterOptions, "app" | "notifyLost"> & LabService.Options,
   body: (lab: Lab) => Effect.Effect<void, E>
-): void =>
-  clusterTest(name, { ...options, notifyLost: false }, (cluster) =>
-    cluster.drive(body(make(cluster)), { within: "2 minutes" })
+): void => {
+  const service = LabService.make({ snapshotEvery })
+  serviceClusterTest(name, { ...options, app: service.layer, notifyLost: false }, (cluster) =>
+    cluster.drive(Effect.raceFirst(service.failed, body(make(cluster, service))), { within: "2 minutes" })
   )
+}
 
 /** The election timeout of the labs, the measure of their sleeps. */
 export const labElectionTimeoutMillis = 1000
 
-const make = (cluster: JournalCluster): Lab => {
+const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
   const servers = cluster.nodeIds
   const cutOff = new Set<NodeId>()
   let commandNumber = 0
@@ -124,26 +121,23 @@ const make = (cluster: JournalCluster): Lab => {
   })
 
   const nCommitted = (index: LogIndex): Committed => {
+    const command = service.commandAt(index)
+    if (command === undefined) return { count: 0, command }
     // A server with a snapshot has applied the entries that it covers.
-    const entry = cluster.appliedAt(index)
-    if (entry?.kind !== "Command") return { count: 0, command: undefined }
-    return {
-      count: servers.filter((server) => cluster.appliedIndex(server) >= index).length,
-      command: decodeText(entry.payload)
-    }
+    return { count: servers.filter((server) => service.stateOf(server).index >= index).length, command }
   }
 
-  const submit = (server: NodeId, command: string) =>
+  const start = (server: NodeId, command: string) =>
     isUp(server)
-      ? Effect.catch(cluster.node(server).submit(append(command)), () => Effect.undefined)
+      ? Effect.catch(cluster.local(server).start(LabService.encode(command)), () => Effect.undefined)
       : Effect.undefined
 
-  const submitAtLeader = (server: NodeId, command: string) =>
-    Effect.map(submit(server, command), (position) => position ?? assert.fail(`${server} refused ${command}`))
+  const startAtLeader = (server: NodeId, command: string) =>
+    Effect.map(start(server, command), (position) => position ?? assert.fail(`${server} refused ${command}`))
 
-  const submitAnywhere = Effect.fnUntraced(function* (command: string) {
+  const startAnywhere = Effect.fnUntraced(function* (command: string) {
     for (const server of reachable()) {
-      const position = yield* submit(server, command)
+      const position = yield* start(server, command)
       if (position !== undefined) return position
     }
     return undefined
@@ -167,7 +161,7 @@ const make = (cluster: JournalCluster): Lab => {
   const one: Lab["one"] = Effect.fnUntraced(function* (command, { expectedServers, retry }) {
     const giveUpMillis = (yield* Clock.currentTimeMillis) + 10_000
     while ((yield* Clock.currentTimeMillis) < giveUpMillis) {
-      const position = yield* submitAnywhere(command)
+      const position = yield* startAnywhere(command)
       if (position === undefined) {
         yield* Effect.sleep(50)
         continue
@@ -189,26 +183,15 @@ const make = (cluster: JournalCluster): Lab => {
     }),
     checkNoLeader: Effect.sync(() => assert.deepStrictEqual(leaders(), [])),
     nCommitted,
-    commands: (server) =>
-      cluster
-        .applied(server)
-        .filter((entry) => entry.kind === "Command")
-        .map((entry) => decodeText(entry.payload)),
-    placeOf: (index) => {
-      let place = 0
-      for (let at = LogIndexModule.zero; at < index; at = next(at)) {
-        if (cluster.appliedAt(next(at))?.kind === "Command") place++
-      }
-      return place
-    },
-    journal: (server) =>
-      Effect.orDie(cluster.node(server).read((journal) => journal, { consistency: "stale" })),
+    commands: (server) => service.stateOf(server).commands,
+    installs: service.installs,
+    placeOf: (index) => service.commandsUpTo(index).length,
     logBytes: (server) =>
       Effect.map(cluster.disk.durable(cluster.ownerOf(server)), ({ blocks }) =>
         blocks.reduce((sum, block) => sum + block.bytes.byteLength, 0)
       ),
-    submit,
-    submitAtLeader,
+    start,
+    startAtLeader,
     one,
     disconnect: (server) => {
       cutOff.add(server)
@@ -220,7 +203,7 @@ const make = (cluster: JournalCluster): Lab => {
     },
     isConnected,
     crash: (server) => cluster.kill(server),
-    start: (server) =>
+    restart: (server) =>
       Effect.suspend(() => (isUp(server) ? Effect.void : Effect.orDie(cluster.start(server)))),
     isUp,
     after: (server, steps) => servers[(servers.indexOf(server) + steps) % servers.length]!,

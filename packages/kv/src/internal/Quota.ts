@@ -9,36 +9,27 @@ import * as Effect from "effect/Effect"
 import * as Function from "effect/Function"
 import * as Schedule from "effect/Schedule"
 import * as Semaphore from "effect/Semaphore"
-import * as Stream from "effect/Stream"
+import type { KvMachine } from "../KvMachine.ts"
 import type { KvState } from "./machine/KvState.ts"
 import { headerBytes } from "./store/RecordFormat.ts"
 
 type Node = Pick<MachineNode<KvState, unknown>, "read">
 
-interface SetQuota {
-  readonly _tag: "SetQuota"
-  readonly bytes: number
-}
-
 const everySecond = Schedule.spaced("1 second")
 
 const usageOf = (node: Node) => node.read((state) => state.usage(), { consistency: "stale" })
 
-/**
- * Keeps the quota of the cluster at `bytes`. Run it on the leader. It uses the node, because the `KvMachine` of the context
- * may be a client of another cluster.
- */
+/** Keeps the quota of the cluster at `bytes`. Run it on the leader. */
 export const enforce = (
-  node: Node &
-    Pick<MachineNode<KvState, unknown>, "committed"> &
-    Pick<MachineNode<KvState, SetQuota>, "submit">,
+  node: Node,
+  { SetQuota }: KvMachine["Service"],
   bytes: number
 ): Effect.Effect<unknown> =>
   Effect.gen(function* () {
     const { quotaBytes } = yield* usageOf(node)
     if (quotaBytes === bytes) return
-    const { index } = yield* node.submit({ _tag: "SetQuota", bytes })
-    yield* Stream.runHead(node.committed({ from: index }))
+    // Setting a quota twice does no harm, so it needs no session.
+    yield* SetQuota({ bytes }, { exactlyOnce: false })
     yield* Effect.logInfo(
       `Changed the quota of the store from ${inMebibytes(quotaBytes)} to ${inMebibytes(bytes)}`
     )

@@ -178,7 +178,6 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       requestTimeout: Duration.millis(config.requestTimeoutMillis),
       maxCommandBytes: config.maxCommandBytes
     },
-    submit: (command) => Effect.map(propose(machine.command.encode(command)), () => metaAt(applied - 1)),
     committed: () => Stream.empty,
     read: (f, options) => read(({ state }) => f(state as KvState), options),
     requireOperator: (caller, options) =>

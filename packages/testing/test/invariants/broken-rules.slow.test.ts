@@ -7,11 +7,10 @@ import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
 import * as Transition from "@effect-raft/core/internal/raft/consensus/Transition"
 import type { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
-import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { virtually } from "../../../../tests/support/ClusterTest.ts"
-import { append, Journal } from "../../../../tests/support/fixtures/Journal.ts"
+import * as ServiceCluster from "@effect-raft/testing/internal/cluster/ServiceCluster"
+import { drainApplyCh, type ServiceClusterOptions, virtually } from "../../../../tests/support/ClusterTest.ts"
 
-type Rules = NonNullable<TestCluster.Options["rules"]>
+type Rules = NonNullable<ServiceClusterOptions["rules"]>
 
 /** Rules with one mistake each, by a description of the mistake. */
 const broken: Readonly<Record<string, Rules>> = {
@@ -53,7 +52,8 @@ const runWithFaults = (rules: Rules | undefined, seed: string) =>
   virtually(
     seed,
     Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(Journal, {
+      const cluster = yield* ServiceCluster.make({
+        app: drainApplyCh,
         size: 3,
         seed,
         notifyLost: false,
@@ -66,7 +66,7 @@ const runWithFaults = (rules: Rules | undefined, seed: string) =>
 
       for (let round = 0; round < 40; round++) {
         yield* cluster.advance(yield* Random.nextIntBetween(1, 1000))
-        for (const nodeId of nodeIds) yield* Effect.ignore(cluster.node(nodeId).submit(append(`${round}`)))
+        for (const nodeId of nodeIds) yield* Effect.ignore(cluster.local(nodeId).start(Uint8Array.of(round)))
         yield* cluster.advance(yield* Random.nextIntBetween(1, 8))
         const [leader] = cluster.leaders()
         const fault = yield* Random.nextIntBetween(0, 3)

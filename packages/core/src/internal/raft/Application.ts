@@ -2,8 +2,8 @@
  * The port through which Raft sees the state machine that it replicates (the "service" of the labs). Commands, replies and
  * snapshots are opaque here: sessions, versions, timers and SQL are all behind this interface. `RaftHandle` is the other direction.
  *
- * Four members are required, and `test/register.test.ts` implements them in a few lines. The optional ones are for an
- * application that keeps its state in files of its own, or that has its own calls and messages.
+ * Two members are required, and `layer/ApplyChannel.ts` implements them in a few lines. The optional ones are for an application
+ * that leaves the timing of snapshots to Raft, keeps its state in files of its own, or has its own calls and messages.
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -28,12 +28,16 @@ export interface Application<Reply = void> {
    * stops the node. `decoded` is what the proposer has attached, if that was this node.
    */
   readonly apply: (entry: LogEntry, decoded: unknown) => ApplyResult<Reply>
-  /** Captures the state after the last applied entry, which `meta` describes. The application may add its own fields to it. */
-  readonly snapshot: (meta: SnapshotMeta) => CapturedSnapshot
   /** Begins to build a state from a snapshot, beside the current one. */
   readonly restore: (meta: SnapshotMeta) => SnapshotRestoration
-  /** On the leader: checks a command that a follower has forwarded, proposes it, and encodes its reply. */
-  readonly proposeForwarded: ProposeForwarded
+
+  /**
+   * Captures the state after the last applied entry, which `meta` describes, whenever Raft finds that a snapshot is due. The application
+   * may add its own fields to `meta`. Without this member, the application hands in snapshots itself (`Snapshotter.save`).
+   */
+  readonly snapshot?: (meta: SnapshotMeta) => CapturedSnapshot
+  /** On the leader: checks a command that a follower has forwarded, proposes it, and encodes its reply. Without it, those are dropped. */
+  readonly proposeForwarded?: ProposeForwarded
 
   /**
    * Loads the state when the node starts, if the application's own files are newer than the stored snapshot. It calls

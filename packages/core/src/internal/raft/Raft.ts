@@ -111,7 +111,8 @@ const readInbox = Effect.fnUntraced(function* (
       const { from, message } = event
       node.tracer.onEvent?.(event)
       if (application.onMessage?.(from, message) === true) continue
-      if (isForwardingMessage(message)) forwarder.onMessage(from, message, application.proposeForwarded)
+      if (application.proposeForwarded && isForwardingMessage(message))
+        forwarder.onMessage(from, message, application.proposeForwarded)
     }
   }
 })

@@ -13,8 +13,12 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 import * as Transition from "../../../src/internal/raft/consensus/Transition.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
-import { clusterTest, clusterTestOf, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
-import { append } from "../../../../../tests/support/fixtures/Journal.ts"
+import {
+  clusterTest,
+  clusterTestOf,
+  type JournalCluster,
+  serviceClusterTest
+} from "../../../../../tests/support/ClusterTest.ts"
 
 const firstIndex = LogIndex.plus(LogIndex.zero, 1)
 
@@ -72,19 +76,30 @@ clusterTest("shutdown answers every call, without time passing", { size: 3 }, (c
   })
 )
 
-clusterTest(
-  "a caller that stops the node when its command is in the log leaves the outcome of the others unknown",
+serviceClusterTest(
+  "a caller that stops the node when its command is in the log does not make the others of its turn fail",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const node = cluster.node(leader)
-      const start = <A, E>(call: Effect.Effect<A, E>) => Effect.forkChild(call, { startImmediately: true })
-      yield* start(Effect.andThen(node.submit(append("last")), cluster.stop(leader)))
-      const other = yield* start(ending(cluster.methods(node.nodeId).Append({ text: "in the same turn" })))
+      const start = cluster.local(leader).start(Uint8Array.of(1))
+      yield* Effect.forkChild(Effect.andThen(start, cluster.stop(leader)), { startImmediately: true })
+      const other = yield* Effect.forkChild(ending(start), { startImmediately: true })
       yield* cluster.advance("1 millis")
-      assert.strictEqual(yield* Fiber.join(other), "OutcomeUnknown")
+      // The command is in the log, and an error of `start` would say that it is not.
+      assert.strictEqual(yield* Fiber.join(other), "value")
     })
+)
+
+serviceClusterTest("after a disk has failed, start fails with StorageFailure", { size: 1 }, (cluster) =>
+  Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    const { failure, start } = cluster.local(leader)
+    yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
+    yield* start(Uint8Array.of(1))
+    assert.strictEqual(yield* cluster.drive(ending(failure)), "StorageFailure")
+    assert.strictEqual(yield* ending(start(Uint8Array.of(2))), "StorageFailure")
+  })
 )
 
 clusterTest("a crash answers every call, without time passing", { size: 3 }, (cluster) =>
@@ -120,7 +135,6 @@ clusterTest("a failed disk ends every call with StorageFailure", { size: 3 }, (c
     assert.strictEqual(yield* ending(node.failure), "StorageFailure")
     for (const call of [
       cluster.methods(node.nodeId).Append({ text: "late" }),
-      node.submit(append("late")),
       node.read((journal) => journal.length)
     ]) {
       assert.strictEqual(yield* ending(Effect.asVoid<unknown, RaftError, never>(call)), "StorageFailure")

@@ -9,8 +9,12 @@ import * as Result from "effect/Result"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { proposeCommand } from "../../../src/internal/service/server/LocalChannel.ts"
-import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
-import { append, decodeCount, encodeText, Journal } from "../../../../../tests/support/fixtures/Journal.ts"
+import {
+  clusterTest,
+  type JournalCluster,
+  serviceClusterTest
+} from "../../../../../tests/support/ClusterTest.ts"
+import { decodeCount, encodeText, Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 
 /** The request timeout, and the time until the node's next turn. */
 const givenUpWithin = "3105 millis"
@@ -45,10 +49,11 @@ clusterTest("every node accepts commands and returns their index", { size: 3 }, 
   })
 )
 
-clusterTest("submit at a follower fails with NotLeader", { size: 3 }, (cluster) =>
+serviceClusterTest("start at a follower is not forwarded, and fails with NotLeader", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
-    const { leader, follower } = yield* elect(cluster)
-    const error = yield* Effect.flip(cluster.node(follower).submit(append("x")))
+    const leader = yield* cluster.awaitLeader()
+    const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+    const error = yield* Effect.flip(cluster.local(follower).start(Uint8Array.of(1)))
     assert.deepInclude(error.reason, { _tag: "NotLeader", leader })
     assert.strictEqual(error.outcome, "none")
   })

@@ -4,12 +4,10 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Schema from "effect/Schema"
+import * as Queue from "effect/Queue"
 import type { RaftError } from "../../../src/RaftError.ts"
-import * as StateMachine from "../../../src/StateMachine.ts"
-import { clusterTest, clusterTestOf } from "../../../../../tests/support/ClusterTest.ts"
+import { clusterTest, drainApplyCh, serviceClusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import type { JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
-import { append } from "../../../../../tests/support/fixtures/Journal.ts"
 
 const journal = (all: ReadonlyArray<string>) => all
 
@@ -58,87 +56,62 @@ clusterTest(
     })
 )
 
-let onFirst = () => {}
+const command = new Uint8Array(100)
 
-/** Calls `onFirst` while it applies the first command. */
-class Watched extends StateMachine.Service<Watched>()("test/Watched", {
-  state: Schema.Int,
-  initial: 0,
-  commands: {
-    Append: {
-      payload: { text: Schema.String },
-      success: Schema.Int,
-      apply: (count) => {
-        if (count === 0) onFirst()
-        return { state: count + 1, success: count }
-      }
-    }
-  }
-}) {}
-
-clusterTestOf(Watched)(
-  "proposals fail with Overloaded while the state machine is behind",
+serviceClusterTest(
+  "start fails with Overloaded while the service is behind",
   { size: 1, config: { maxUncommittedBytes: 1000 } },
   (cluster) =>
     Effect.gen(function* () {
-      const node = cluster.node(yield* cluster.awaitLeader())
-      let late: Fiber.Fiber<RaftError, unknown> | undefined
-      onFirst = () => {
-        late = Effect.runFork(Effect.flip(node.submit(append("while 19 others wait"))))
-      }
-      const submits = Array.from({ length: 20 }, () => node.submit(append("x".repeat(100))))
-      yield* cluster.drive(Effect.all(submits, { concurrency: "unbounded" }))
-      const { reason } = yield* Fiber.join(late!)
+      const leader = yield* cluster.awaitLeader()
+      const { applyCh, start } = cluster.local(leader)
+      const { index } = yield* start(new Uint8Array(1000))
+      yield* cluster.until("it is committed", () => cluster.state(leader).commitIndex === index)
+      const { reason } = yield* Effect.flip(start(command))
       assert.deepInclude(reason, { _tag: "Overloaded", bound: "maxUncommittedBytes" })
-      yield* cluster.drive(cluster.methods(node.nodeId).Append({ text: "later" }))
+      yield* Effect.replicateEffect(Queue.take(applyCh), index)
+      yield* cluster.advance("1 millis")
+      yield* start(command)
     })
 )
 
-clusterTestOf(Watched)(
-  "a follower whose state machine is behind still says that it does not lead",
+serviceClusterTest(
+  "a follower whose service is behind still says that it does not lead",
   { size: 3, config: { maxUncommittedBytes: 1000 } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
-      const errors: Array<string> = []
-      onFirst = () => {
-        for (const nodeId of followers)
-          Effect.runFork(
-            Effect.map(Effect.flip(cluster.node(nodeId).submit(append("x"))), ({ reason }) =>
-              errors.push(reason._tag)
-            )
-          )
+      const { index } = yield* cluster.local(leader).start(new Uint8Array(1000))
+      for (const follower of cluster.nodeIds.filter((nodeId) => nodeId !== leader)) {
+        yield* cluster.until("it is committed", () => cluster.state(follower).commitIndex === index)
+        const { reason } = yield* Effect.flip(cluster.local(follower).start(command))
+        assert.strictEqual(reason._tag, "NotLeader")
       }
-      const submits = Array.from({ length: 20 }, () => cluster.node(leader).submit(append("x".repeat(100))))
-      yield* cluster.drive(Effect.all(submits, { concurrency: "unbounded" }))
-      yield* cluster.advance("1 second")
-      assert.deepStrictEqual(new Set(errors), new Set(["NotLeader"]))
     })
 )
 
-clusterTest(
-  "proposals beyond maxUncommittedBytes fail with Overloaded",
-  { size: 3, config: { maxUncommittedBytes: 1000 } },
+serviceClusterTest(
+  "commands beyond maxUncommittedBytes fail with Overloaded",
+  { size: 3, config: { maxUncommittedBytes: 1000 }, app: drainApplyCh },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       for (const nodeId of followers) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
-      const node = cluster.node(leader)
+      const { readIndex, start } = cluster.local(leader)
       let taken = 0
       const error = yield* Effect.gen(function* () {
-        for (taken = 0; taken < 100; taken++) yield* node.submit(append("x".repeat(100)))
+        for (taken = 0; taken < 100; taken++) yield* start(command)
         return assert.fail("no bound")
       }).pipe(Effect.flip)
       assert.deepInclude(error.reason, { _tag: "Overloaded", bound: "maxUncommittedBytes", limit: 1000 })
       assert.isAtMost(taken, 10)
 
       // Reads are not held up, and writes continue as soon as something commits.
-      assert.deepStrictEqual(yield* cluster.read(journal, leader), [])
+      assert.strictEqual<number>(yield* cluster.drive(readIndex), 1)
       for (const nodeId of followers) yield* cluster.disk.release(cluster.ownerOf(nodeId))
       yield* cluster.until("they commit", () => cluster.state(leader).commitIndex === taken + 1)
-      assert.strictEqual(yield* cluster.at(leader).Append({ text: "later" }), taken)
+      assert.strictEqual<number>((yield* start(command)).index, taken + 2)
     })
 )
 
@@ -149,35 +122,42 @@ clusterTest(
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
       for (const nodeId of cluster.nodeIds) {
-        const node = cluster.node(nodeId)
-        for (const call of [
-          Effect.asVoid(cluster.methods(node.nodeId).Append({ text: "x".repeat(101) })),
-          Effect.asVoid(node.submit(append("x".repeat(101))))
-        ]) {
-          const { reason, outcome } = yield* Effect.flip(call)
-          assert.deepInclude(reason, { _tag: "CommandTooLarge", maxBytes: 100 })
-          if (reason._tag === "CommandTooLarge") assert.isAbove(reason.bytes, 100)
-          assert.strictEqual(outcome, "none")
-        }
+        const { reason, outcome } = yield* Effect.flip(
+          cluster.methods(nodeId).Append({ text: "x".repeat(101) })
+        )
+        assert.deepInclude(reason, { _tag: "CommandTooLarge", maxBytes: 100 })
+        if (reason._tag === "CommandTooLarge") assert.isAbove(reason.bytes, 100)
+        assert.strictEqual(outcome, "none")
       }
       assert.strictEqual(yield* cluster.at().Append({ text: "x".repeat(80) }), 0)
     })
 )
 
+serviceClusterTest(
+  "start fails with CommandTooLarge on every node from one byte above maxCommandBytes",
+  { size: 3, config: { maxCommandBytes: 100 } },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      for (const nodeId of cluster.nodeIds) {
+        const { reason, outcome } = yield* Effect.flip(cluster.local(nodeId).start(new Uint8Array(101)))
+        assert.deepInclude(reason, { _tag: "CommandTooLarge", bytes: 101, maxBytes: 100 })
+        assert.strictEqual(outcome, "none")
+      }
+      assert.strictEqual<number>((yield* cluster.local(leader).start(new Uint8Array(100))).index, 2)
+    })
+)
+
 clusterTest("a command that does not fit its schema fails with InvalidCommand", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
-    yield* cluster.awaitLeader()
-    const node = cluster.node(cluster.nodeIds[0]!)
+    const leader = yield* cluster.awaitLeader()
     const notAString = 17 as unknown as string
-    for (const call of [
-      Effect.asVoid(cluster.methods(node.nodeId).Append({ text: notAString })),
-      Effect.asVoid(node.submit(append(notAString)))
-    ]) {
-      const { reason, outcome, message } = yield* Effect.flip(call)
-      assert.strictEqual(reason._tag, "InvalidCommand")
-      assert.strictEqual(outcome, "none")
-      assert.match(message, /Expected (a )?string/)
-    }
+    const { reason, outcome, message } = yield* Effect.flip(
+      cluster.methods(leader).Append({ text: notAString })
+    )
+    assert.strictEqual(reason._tag, "InvalidCommand")
+    assert.strictEqual(outcome, "none")
+    assert.match(message, /Expected (a )?string/)
     assert.deepStrictEqual(yield* cluster.read(journal), [])
   })
 )

@@ -49,7 +49,7 @@ lab(
       const before = lab.bytes()
       let last: LogIndex | undefined
       for (let i = 0; i < 10; i++) {
-        last = (yield* lab.submitAtLeader(leader, `${i}`.repeat(5000))).index
+        last = (yield* lab.startAtLeader(leader, `${i}`.repeat(5000))).index
         yield* Effect.sleep(1)
       }
       while (lab.nCommitted(last!).count < 3) yield* Effect.sleep(5)
@@ -67,7 +67,7 @@ lab("commands are committed with one of two followers disconnected, but not with
     yield* lab.one("103", { expectedServers: 2, retry: false })
 
     lab.disconnect(lab.after(leader, 2))
-    const { index } = yield* lab.submitAtLeader(leader, "104")
+    const { index } = yield* lab.startAtLeader(leader, "104")
     assert.strictEqual(lab.placeOf(index), 3)
     yield* Effect.sleep(2 * labElectionTimeoutMillis)
     assert.strictEqual(lab.nCommitted(index).count, 0)
@@ -88,7 +88,7 @@ lab(
 
       const second = yield* lab.checkOneLeader
       lab.disconnect(second)
-      const { index } = yield* lab.submitAtLeader(second, "104")
+      const { index } = yield* lab.startAtLeader(second, "104")
       yield* Effect.sleep(2 * labElectionTimeoutMillis)
       assert.strictEqual(lab.nCommitted(index).count, 0)
     })
@@ -121,13 +121,13 @@ lab(
       const leader = yield* lab.checkOneLeader
       const away = [1, 2, 3].map((steps) => lab.after(leader, steps))
       away.forEach(lab.disconnect)
-      const { index } = yield* lab.submitAtLeader(leader, "20")
+      const { index } = yield* lab.startAtLeader(leader, "20")
       yield* Effect.sleep(2 * labElectionTimeoutMillis)
       assert.strictEqual(lab.nCommitted(index).count, 0)
 
       // The three may have elected a leader without "20": then it is replaced, otherwise it remains.
       away.forEach(lab.connect)
-      yield* lab.submitAtLeader(yield* lab.checkOneLeader, "30")
+      yield* lab.startAtLeader(yield* lab.checkOneLeader, "30")
       yield* lab.one("1000", everywhere(lab))
       for (const server of lab.servers) {
         const commands = lab.commands(server).filter((command) => command !== "20")
@@ -140,7 +140,7 @@ lab("five concurrent proposals in one term are all committed", { size: 3 }, (lab
   Effect.gen(function* () {
     const leader = yield* lab.checkOneLeader
     const commands = ["100", "101", "102", "103", "104"]
-    const positions = yield* Effect.forEach(commands, (command) => lab.submitAtLeader(leader, command), {
+    const positions = yield* Effect.forEach(commands, (command) => lab.startAtLeader(leader, command), {
       concurrency: "unbounded"
     })
     assert.strictEqual(new Set(positions.map(({ term }) => term)).size, 1)
@@ -157,7 +157,7 @@ lab("a partitioned leader's uncommitted entries disappear when it rejoins", { si
     yield* lab.one("101", everywhere(lab))
     const first = yield* lab.checkOneLeader
     lab.disconnect(first)
-    for (const lost of ["102", "103", "104"]) yield* lab.submitAtLeader(first, lost)
+    for (const lost of ["102", "103", "104"]) yield* lab.startAtLeader(first, lost)
     yield* lab.one("203", { expectedServers: 2, retry: true })
 
     const second = yield* lab.checkOneLeader
@@ -174,9 +174,9 @@ lab("a partitioned leader's uncommitted entries disappear when it rejoins", { si
 
 lab("a leader quickly repairs logs with many conflicting entries", { size: 5 }, (lab) =>
   Effect.gen(function* () {
-    const submitFifty = (leader: NodeId) =>
+    const startFifty = (leader: NodeId) =>
       Effect.forEach(Array.from({ length: 50 }, lab.newCommand), (command) =>
-        lab.submitAtLeader(leader, command)
+        lab.startAtLeader(leader, command)
       )
     const agreeOnFifty = (expectedServers: number) =>
       Effect.forEach(Array.from({ length: 50 }, lab.newCommand), (command) =>
@@ -193,7 +193,7 @@ lab("a leader quickly repairs logs with many conflicting entries", { size: 5 }, 
       NodeId
     ]
     ;[third, fourth, fifth].forEach(lab.disconnect)
-    yield* submitFifty(first)
+    yield* startFifty(first)
     yield* Effect.sleep(labElectionTimeoutMillis / 2)
 
     // The other three agree on fifty entries of their own.
@@ -205,7 +205,7 @@ lab("a leader quickly repairs logs with many conflicting entries", { size: 5 }, 
     const leader = yield* lab.checkOneLeader
     const other = leader === third ? fourth : third
     lab.disconnect(other)
-    yield* submitFifty(leader)
+    yield* startFifty(leader)
     yield* Effect.sleep(labElectionTimeoutMillis / 2)
 
     // The first two come back with the one that was left out, and must be brought to its log.
@@ -224,20 +224,20 @@ for (const conflicts of [5, 500]) {
     { size: 3 },
     (lab) =>
       Effect.gen(function* () {
-        const submitMany = (leader: NodeId) =>
+        const startMany = (leader: NodeId) =>
           Effect.forEach(Array.from({ length: conflicts }, lab.newCommand), (command) =>
-            lab.submitAtLeader(leader, command)
+            lab.startAtLeader(leader, command)
           )
         yield* lab.one("first", everywhere(lab))
         const deposed = yield* lab.checkOneLeader
         lab.disconnect(deposed)
-        yield* submitMany(deposed)
+        yield* startMany(deposed)
         const second = yield* lab.checkOneLeader
-        yield* submitMany(second)
+        yield* startMany(second)
         yield* lab.one("second", { expectedServers: 2, retry: true })
         // The next leader begins to look at the end of its log, far behind the point where the two agree.
         yield* lab.crash(second)
-        yield* lab.start(second)
+        yield* lab.restart(second)
         yield* lab.one("third", { expectedServers: 2, retry: true })
 
         const rejections = () =>
@@ -260,7 +260,7 @@ lab("an election, ten entries and an idle second need few requests", { size: 3 }
 
     const beforeEntries = lab.rpcs()
     const positions = yield* Effect.forEach(Array.from({ length: 10 }, lab.newCommand), (command) =>
-      lab.submitAtLeader(leader, command)
+      lab.startAtLeader(leader, command)
     )
     while (positions.some(({ index }) => lab.nCommitted(index).count < 3)) yield* Effect.sleep(5)
     assert.isAtMost(lab.rpcs() - beforeEntries, 42)

@@ -24,12 +24,12 @@ const shortWhile = Effect.gen(function* () {
 })
 
 /** Sends a command to all servers. Returns the last one that accepted it as leader. */
-const submitEverywhere = (lab: Lab) =>
+const startEverywhere = (lab: Lab) =>
   Effect.gen(function* () {
     let leader: NodeId | undefined
     const command = lab.newCommand()
     for (const server of lab.servers) {
-      if ((yield* lab.submit(server, command)) !== undefined) leader = server
+      if ((yield* lab.start(server, command)) !== undefined) leader = server
     }
     return leader
   })
@@ -41,12 +41,12 @@ lab(
     Effect.gen(function* () {
       yield* lab.one(lab.newCommand(), { expectedServers: 1, retry: true })
       for (let round = 0; round < 1000; round++) {
-        const leader = yield* submitEverywhere(lab)
+        const leader = yield* startEverywhere(lab)
         yield* shortWhile
         if (leader !== undefined) yield* lab.crash(leader)
-        if (lab.servers.filter(lab.isUp).length < 3) yield* lab.start(yield* oneOf(lab.servers))
+        if (lab.servers.filter(lab.isUp).length < 3) yield* lab.restart(yield* oneOf(lab.servers))
       }
-      yield* Effect.forEach(lab.servers, lab.start)
+      yield* Effect.forEach(lab.servers, lab.restart)
       yield* lab.one("the end", everywhere(lab))
     })
 )
@@ -59,7 +59,7 @@ lab(
       yield* lab.one(lab.newCommand(), { expectedServers: 1, retry: true })
       for (let round = 0; round < 1000; round++) {
         if (round === 200) lab.cluster.network.configure(LinkFaults.longReordering)
-        const leader = yield* submitEverywhere(lab)
+        const leader = yield* startEverywhere(lab)
         yield* shortWhile
         if (leader !== undefined && (yield* happens(0.5))) lab.disconnect(leader)
         if (lab.servers.filter(lab.isConnected).length < 3) lab.connect(yield* oneOf(lab.servers))
@@ -74,7 +74,7 @@ const churnClient = (lab: Lab, seen: Array<string>) =>
   Effect.gen(function* () {
     const command = lab.newCommand()
     let position = undefined
-    for (const server of lab.servers) position = (yield* lab.submit(server, command)) ?? position
+    for (const server of lab.servers) position = (yield* lab.start(server, command)) ?? position
     if (position === undefined) return yield* Effect.sleep(79)
     // It may never commit, so do not wait for ever.
     for (const pauseMillis of [10, 20, 50, 100, 200]) {
@@ -96,7 +96,7 @@ const churn = (lab: Lab) =>
       if (yield* happens(0.2)) lab.disconnect(yield* oneOf(lab.servers))
       if (yield* happens(0.5)) {
         const server = yield* oneOf(lab.servers)
-        yield* lab.start(server)
+        yield* lab.restart(server)
         lab.connect(server)
       }
       if (yield* happens(0.2)) yield* lab.crash(yield* oneOf(lab.servers))
@@ -105,7 +105,7 @@ const churn = (lab: Lab) =>
     yield* Effect.sleep(labElectionTimeoutMillis)
     lab.cluster.network.configure(LinkFaults.reliable)
     for (const server of lab.servers) {
-      yield* lab.start(server)
+      yield* lab.restart(server)
       lab.connect(server)
     }
     yield* Fiber.interruptAll(clients)

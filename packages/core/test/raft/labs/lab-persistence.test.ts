@@ -10,30 +10,29 @@ import { lab, type Lab, labElectionTimeoutMillis } from "../../support/LabHarnes
 
 const everywhere = (lab: Lab) => ({ expectedServers: lab.servers.length, retry: true })
 
-const restart = (lab: Lab, server: NodeId) => Effect.andThen(lab.crash(server), lab.start(server))
-
 lab("no command is lost when all servers restart, then the leader and then a follower", { size: 3 }, (lab) =>
   Effect.gen(function* () {
     yield* lab.one("11", everywhere(lab))
     yield* Effect.forEach(lab.servers, lab.crash)
-    yield* Effect.forEach(lab.servers, lab.start)
+    yield* Effect.forEach(lab.servers, lab.restart)
     yield* lab.one("12", everywhere(lab))
 
     const first = yield* lab.checkOneLeader
-    yield* restart(lab, first)
+    yield* lab.crash(first)
+    yield* lab.restart(first)
     yield* lab.one("13", everywhere(lab))
 
     const second = yield* lab.checkOneLeader
     yield* lab.crash(second)
     yield* lab.one("14", { expectedServers: 2, retry: true })
-    yield* lab.start(second)
+    yield* lab.restart(second)
     // It replays what it had, and gets what it missed.
     while (lab.commands(second).length < 4) yield* Effect.sleep(20)
 
     const follower = lab.after(yield* lab.checkOneLeader, 1)
     yield* lab.crash(follower)
     yield* lab.one("15", { expectedServers: 2, retry: true })
-    yield* lab.start(follower)
+    yield* lab.restart(follower)
     yield* lab.one("16", everywhere(lab))
     for (const server of lab.servers) {
       assert.deepStrictEqual(lab.commands(server), ["11", "12", "13", "14", "15", "16"])
@@ -56,11 +55,11 @@ lab("no command is lost in rounds in which each server is down at some time", { 
       yield* lab.one(lab.newCommand(), { expectedServers: 3, retry: true })
       yield* Effect.forEach([leader, three, four], lab.crash)
 
-      yield* Effect.forEach([one, two], lab.start)
+      yield* Effect.forEach([one, two], lab.restart)
       yield* Effect.sleep(labElectionTimeoutMillis)
-      yield* lab.start(three)
+      yield* lab.restart(three)
       yield* lab.one(lab.newCommand(), { expectedServers: 3, retry: true })
-      yield* Effect.forEach([four, leader], lab.start)
+      yield* Effect.forEach([four, leader], lab.restart)
     }
     yield* lab.one(lab.newCommand(), everywhere(lab))
     for (const server of lab.servers) assert.strictEqual(lab.commands(server).length, 1 + 3 * scaled(5))
@@ -77,10 +76,10 @@ lab("no command is lost when a server is disconnected and then the other two cra
 
     yield* Effect.forEach([leader, one], lab.crash)
     lab.connect(two)
-    yield* lab.start(leader)
+    yield* lab.restart(leader)
     yield* lab.one("103", { expectedServers: 2, retry: true })
 
-    yield* lab.start(one)
+    yield* lab.restart(one)
     yield* lab.one("104", everywhere(lab))
     assert.deepStrictEqual(lab.commands(two), ["101", "102", "103", "104"])
   })

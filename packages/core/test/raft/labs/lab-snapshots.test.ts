@@ -1,6 +1,6 @@
 /**
- * A snapshot every ten entries, without trailing entries, so that a server that misses a few entries needs a snapshot.
- * Commands are about twenty bytes long, as in the labs.
+ * Snapshots: scenarios of the 6.5840 labs (part 3D). The service takes a snapshot every ten entries, and Raft keeps no trailing
+ * entries, so that a server that misses a few entries needs a snapshot. Commands are about twenty bytes long, as in the labs.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -14,7 +14,11 @@ import { lab, type Lab, next } from "../../support/LabHarness.ts"
 const interval = 10
 const maxLogBytes = 2000
 
-const config = { snapshotEveryEntries: interval, snapshotTrailingEntries: 0, snapshotChunkBytes: 100 }
+const snapshotting = {
+  size: 3,
+  snapshotEvery: { entries: interval },
+  config: { snapshotTrailingEntries: 0, snapshotChunkBytes: 100 }
+}
 
 const roundCount = scaled(30, 3)
 
@@ -29,31 +33,20 @@ const checkLogs = (lab: Lab) =>
   )
 
 /** Half to one and a half intervals of commands: sometimes enough for a snapshot, sometimes for two. */
-const submitSome = (lab: Lab, server: NodeId) =>
+const startSome = (lab: Lab, server: NodeId) =>
   Effect.gen(function* () {
     const count = yield* Random.nextIntBetween(interval / 2, interval + interval / 2)
-    for (let i = 0; i < count; i++) yield* lab.submit(server, lab.newCommand())
+    for (let i = 0; i < count; i++) yield* lab.start(server, lab.newCommand())
   })
 
-/** All machines have the same state, also those that were restored from snapshots. */
-const checkMachines = (lab: Lab) =>
+/** All services have the same state, also those that were restored from snapshots. */
+const checkStates = (lab: Lab) =>
   Effect.gen(function* () {
     const index = yield* lab.one(lab.newCommand(), everywhere)
-    const [first, ...others] = yield* Effect.forEach(lab.servers, lab.journal)
+    const [first, ...others] = lab.servers.map(lab.commands)
     assert.strictEqual(first?.length, lab.placeOf(index))
     for (const other of others) assert.deepStrictEqual(other, first)
   })
-
-/** How often a leader's snapshot replaced a follower's log. */
-const countInstalls = () => {
-  const counted = { installs: 0 }
-  const observe = () => ({
-    onTurn: ({ actions }: { readonly actions: ReadonlyArray<{ readonly _tag: string }> }) => {
-      counted.installs += actions.filter(({ _tag }) => _tag === "RestoreMachine").length
-    }
-  })
-  return { counted, observe }
-}
 
 /** Rounds in which one server is gone while the others take snapshots, and must then catch up. */
 const rounds = (
@@ -71,14 +64,14 @@ const rounds = (
       const [victim, sender] = isLeaderGone ? [leader, lab.after(leader, 1)] : [lab.after(leader, 1), leader]
       yield* options.leave(victim)
       yield* lab.one(lab.newCommand(), withoutOne)
-      yield* submitSome(lab, sender)
+      yield* startSome(lab, sender)
       yield* lab.one(lab.newCommand(), withoutOne)
       yield* checkLogs(lab)
       yield* options.comeBack(victim)
       yield* lab.one(lab.newCommand(), everywhere)
       leader = yield* lab.checkOneLeader
     }
-    yield* checkMachines(lab)
+    yield* checkStates(lab)
   })
 
 const disconnecting = (lab: Lab) =>
@@ -87,19 +80,19 @@ const disconnecting = (lab: Lab) =>
     comeBack: (server) => Effect.sync(() => lab.connect(server))
   })
 
-const crashing = (lab: Lab) => rounds(lab, { leave: lab.crash, comeBack: lab.start })
+const crashing = (lab: Lab) => rounds(lab, { leave: lab.crash, comeBack: lab.restart })
 
-lab("the stored log stays small with a snapshot every ten entries", { size: 3, config }, (lab) =>
+lab("the stored log stays small with a snapshot every ten entries", snapshotting, (lab) =>
   Effect.gen(function* () {
     yield* lab.one(lab.newCommand(), everywhere)
     const leader = yield* lab.checkOneLeader
     for (let round = 0; round < roundCount; round++) {
-      yield* submitSome(lab, leader)
+      yield* startSome(lab, leader)
       yield* lab.one(lab.newCommand(), everywhere)
       yield* checkLogs(lab)
     }
     for (const server of lab.servers) assert.isAbove(lab.cluster.state(server).log.base.index, roundCount * 5)
-    yield* checkMachines(lab)
+    yield* checkStates(lab)
   })
 )
 
@@ -111,28 +104,27 @@ for (const [kind, network] of [
     ["an isolated follower", disconnecting],
     ["a crashed follower", crashing]
   ] as const) {
-    const { counted, observe } = countInstalls()
     lab(
       `${what} catches up with a snapshot on a network that is ${kind}`,
-      { size: 3, config, network, observe },
+      { ...snapshotting, network },
       (lab) =>
         Effect.gen(function* () {
           yield* play(lab)
           // Without installed snapshots the test would show nothing.
-          assert.isAbove(counted.installs, roundCount / 6)
+          assert.isAbove(lab.installs(), roundCount / 6)
         })
     )
   }
 }
 
-lab("no index decreases when all servers crash", { size: 3, config }, (lab) =>
+lab("no index decreases when all servers crash", snapshotting, (lab) =>
   Effect.gen(function* () {
     yield* lab.one(lab.newCommand(), everywhere)
     for (let round = 0; round < 5; round++) {
-      yield* submitSome(lab, yield* lab.checkOneLeader)
+      yield* startSome(lab, yield* lab.checkOneLeader)
       const before = yield* lab.one(lab.newCommand(), everywhere)
       yield* Effect.forEach(lab.servers, lab.crash)
-      yield* Effect.forEach(lab.servers, lab.start)
+      yield* Effect.forEach(lab.servers, lab.restart)
       for (const server of lab.servers) {
         const { log, commitIndex, snapshot } = lab.cluster.state(server)
         assert.isAtLeast(log.lastIndex, before)
@@ -142,32 +134,29 @@ lab("no index decreases when all servers crash", { size: 3, config }, (lab) =>
       }
       assert.isAtLeast(yield* lab.one(lab.newCommand(), everywhere), next(before))
     }
-    yield* checkMachines(lab)
+    yield* checkStates(lab)
   })
 )
 
-lab(
-  "a snapshot survives two restarts of all servers with a small write in between",
-  { size: 3, config },
-  (lab) =>
-    Effect.gen(function* () {
-      const restartAll = Effect.andThen(
-        Effect.forEach(lab.servers, lab.crash),
-        Effect.forEach(lab.servers, lab.start)
-      )
-      yield* lab.one(lab.newCommand(), everywhere)
-      for (let count = 0; count < interval + 2; count++) yield* lab.one(lab.newCommand(), everywhere)
-      yield* restartAll
-      // One entry, which makes every server save, and save less than a snapshot's worth.
-      yield* lab.one(lab.newCommand(), everywhere)
-      yield* restartAll
-      yield* lab.one(lab.newCommand(), everywhere)
-      for (const server of lab.servers) {
-        assert.strictEqual((yield* lab.journal(server)).length, interval + 5)
-        assert.isAtLeast(lab.cluster.state(server).log.base.index, interval)
-      }
-      yield* checkMachines(lab)
-    })
+lab("a snapshot survives two restarts of all servers with a small write in between", snapshotting, (lab) =>
+  Effect.gen(function* () {
+    const restartAll = Effect.andThen(
+      Effect.forEach(lab.servers, lab.crash),
+      Effect.forEach(lab.servers, lab.restart)
+    )
+    yield* lab.one(lab.newCommand(), everywhere)
+    for (let count = 0; count < interval + 2; count++) yield* lab.one(lab.newCommand(), everywhere)
+    yield* restartAll
+    // One entry, which makes every server save, and save less than a snapshot's worth.
+    yield* lab.one(lab.newCommand(), everywhere)
+    yield* restartAll
+    yield* lab.one(lab.newCommand(), everywhere)
+    for (const server of lab.servers) {
+      assert.strictEqual(lab.commands(server).length, interval + 5)
+      assert.isAtLeast(lab.cluster.state(server).log.base.index, interval)
+    }
+    yield* checkStates(lab)
+  })
 )
 
 const limitBytes = 1000
@@ -177,7 +166,9 @@ lab(
   {
     size: 3,
     network: LinkFaults.unreliable,
-    config: { snapshotEveryBytes: limitBytes, snapshotTrailingBytes: limitBytes / 2, snapshotChunkBytes: 200 }
+    // The log has a header for each command, which the service does not count.
+    snapshotEvery: { bytes: limitBytes / 2 },
+    config: { snapshotTrailingBytes: limitBytes / 2, snapshotChunkBytes: 200 }
   },
   (lab) =>
     Effect.gen(function* () {
@@ -192,6 +183,6 @@ lab(
       // The log came close to the bound, and a window of entries stays before the snapshot.
       assert.isAbove(largest, limitBytes)
       for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) assert.isAbove(bytes, 0)
-      yield* checkMachines(lab)
+      yield* checkStates(lab)
     })
 )

@@ -12,7 +12,6 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
-import { append } from "../../../../../tests/support/fixtures/Journal.ts"
 
 /** What `message` confirms to `to` although `disk` does not have it. */
 const brokenPromise = (disk: RecoveredState, to: NodeId, message: RaftMessage): string | undefined => {
@@ -86,7 +85,9 @@ for (const [round, { what, config }] of sample([
         for (let step = 0; step < 60; step++) {
           for (const nodeId of cluster.nodeIds) yield* slowDown(cluster, nodeId)
           for (const nodeId of cluster.nodeIds)
-            yield* Effect.ignore(cluster.node(nodeId).submit(append(`${step}`)))
+            yield* Effect.forkChild(cluster.methods(nodeId).Append({ text: `${step}` }), {
+              startImmediately: true
+            })
           yield* cluster.advance(yield* Random.nextIntBetween(1, 400))
           const [victim] = (yield* Random.shuffle(cluster.nodeIds)) as [NodeId]
           const fault = yield* Random.nextIntBetween(0, 5)

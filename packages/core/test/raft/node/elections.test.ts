@@ -7,10 +7,16 @@ import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as TermModule from "../../../src/internal/raft/model/Term.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
+import type { ServiceCluster } from "@effect-raft/testing/internal/cluster/ServiceCluster"
 import type { MemoryNetwork } from "@effect-raft/testing/internal/network/MemoryNetwork"
-import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
+import {
+  clusterTest,
+  drainApplyCh,
+  type JournalCluster,
+  serviceClusterTest
+} from "../../../../../tests/support/ClusterTest.ts"
 import * as FakeNode from "../../support/FakeNode.ts"
-import { append } from "../../../../../tests/support/fixtures/Journal.ts"
+import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 
 const othersThan = (cluster: JournalCluster, node: NodeId) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== node) as [NodeId, NodeId]
@@ -216,13 +222,16 @@ clusterTest("clients of an isolated leader get an error after an election timeou
       within: "605 millis"
     })
     assert.strictEqual(error.reason._tag, "OutcomeUnknown")
-    const next = yield* Effect.flip(cluster.node(leader).submit(append("y")))
-    assert.strictEqual(next.reason._tag, "NotLeader")
+    // Unlike a method, the node's own `propose` does not wait for the next leader.
+    const next = yield* Effect.flip(
+      cluster.local(leader).running.propose({ kind: "Command", payload: encodeText("y") })
+    )
+    assert.strictEqual(next._tag, "NotLeader")
   })
 )
 
 /** A cluster of five in which the test chooses the leader: the node that is started before the others. */
-const electFirst = (cluster: JournalCluster, first: NodeId, ...others: ReadonlyArray<NodeId>) =>
+const electFirst = (cluster: ServiceCluster, first: NodeId, ...others: ReadonlyArray<NodeId>) =>
   Effect.gen(function* () {
     yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.kill(nodeId))
     // Messages in transit are lost.
@@ -238,12 +247,13 @@ const electFirst = (cluster: JournalCluster, first: NodeId, ...others: ReadonlyA
   })
 
 for (const successor of ["n1", "n5"] as const) {
-  clusterTest(
+  serviceClusterTest(
     `figure 8: an entry of an old term is not committed by counting replicas (then ${successor} leads)`,
     {
       size: 5,
       startDown: true,
       notifyLost: false,
+      app: drainApplyCh,
       // Slow enough to cut a link between two messages; one entry a message.
       network: {
         requestDelayMillis: [20, 20],
@@ -271,7 +281,7 @@ for (const successor of ["n1", "n5"] as const) {
           cluster.nodeIds.every((nodeId) => cluster.state(nodeId).commitIndex === 1)
         )
         cluster.network.partition([[s1, s2]])
-        const { index, term } = yield* cluster.node(s1).submit(append("x"))
+        const { index, term } = yield* cluster.local(s1).start(Uint8Array.of(1))
         yield* cluster.until("S2 has it", () => lastIndex(s2) === index)
 
         // (b) S5 is elected by S3 and S4, and has its own entry there, which reaches no other node.

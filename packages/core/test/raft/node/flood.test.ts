@@ -4,8 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import type { Event } from "../../../src/internal/raft/consensus/Event.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
-import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
-import { append, encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
+import { clusterTest, serviceClusterTest } from "../../../../../tests/support/ClusterTest.ts"
+import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 
 /** The events of all turns of each node. */
 const recordTurns = () => {
@@ -64,14 +64,14 @@ clusterTest(
 
 const busy = recordTurns()
 
-clusterTest(
+serviceClusterTest(
   "callers that repeat a refused request at once do not keep the event loop from sockets and timers",
   { size: 3, observe: busy.observe, trace: false },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const refused = Effect.flip(cluster.node(follower).submit(append("x")))
+      const refused = Effect.flip(cluster.local(follower).start(Uint8Array.of(1)))
       const caller = yield* Effect.forkChild(Effect.forever(refused, { disableYield: true }))
       busy.clear()
       const eventLoopTurns = 20

@@ -3,11 +3,10 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
-import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
+import { clusterTest, serviceClusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import type { JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
-import { append } from "../../../../../tests/support/fixtures/Journal.ts"
 
-const othersOf = (cluster: JournalCluster, leader: string) =>
+const othersOf = (cluster: Pick<JournalCluster, "nodeIds">, leader: string) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader)
 
 clusterTest(
@@ -82,16 +81,16 @@ clusterTest(
     })
 )
 
-clusterTest("a command that is submitted during a transfer fails with its target", { size: 3 }, (cluster) =>
+serviceClusterTest("start during a transfer fails with the target of the transfer", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const [dead] = othersOf(cluster, leader)
     yield* cluster.kill(dead!)
-    yield* Effect.forkChild(Effect.exit(cluster.node(leader).transferLeadership({ to: dead! })), {
+    yield* Effect.forkChild(Effect.exit(cluster.local(leader).transferLeadership({ to: dead! })), {
       startImmediately: true
     })
     yield* cluster.advance("20 millis")
-    const error = yield* Effect.flip(cluster.node(leader).submit(append("x")))
+    const error = yield* Effect.flip(cluster.local(leader).start(Uint8Array.of(1)))
     assert.deepInclude(error.reason, { _tag: "NotLeader", leader: dead! })
     assert.strictEqual(error.message, `This node is transferring its leadership to ${dead}`)
   })

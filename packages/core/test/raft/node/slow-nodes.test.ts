@@ -81,7 +81,7 @@ describe("pauses", () => {
       for (let round = 0; round < 3; round++) {
         nodes.nodeIds.forEach(nodes.freeze)
         const calls = yield* Effect.forEach(nodes.nodeIds, (id) =>
-          Effect.forkChild(nodes.machineNode(id).submit({ _tag: "Append", text: "x" }))
+          Effect.forkChild(nodes.methods(id).Append({ text: "x" }))
         )
         yield* nodes.advance(millis)
         yield* nodes.thaw(nodes.followers)

@@ -183,12 +183,12 @@ it.effect("no client or peer can propose an evaluated command", () =>
   })
 )
 
-it.effect("a submitted command returns the position at which it has taken effect", () =>
+it.effect("a command that an alarm overtakes returns the position at which it has taken effect", () =>
   Effect.gen(function* () {
     const { add, cluster, machine, node } = yield* start()
     const alarm = node.propose({ kind: "Alarm", machine: machine.id, payload: Uint8Array.of(0) })
     const [first, { index }] = yield* cluster.drive(
-      Effect.all([alarm, node.propose(add("a"), undefined, "Appended")], { concurrency: 2 })
+      Effect.all([alarm, node.propose(add("a"))], { concurrency: 2 })
     )
     expect([index - first.index, node.tookEffect(index)]).toEqual([2, true])
   })

@@ -170,8 +170,8 @@ scenario(
     for (const id of ["n2", "n1", "n4", "n3"]) expect(yield* deploy(id, on(2))).toBeUndefined()
     yield* cluster.drive(
       cluster
-        .local(yield* cluster.awaitLeader())
-        .running.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
+        .node(yield* cluster.awaitLeader())
+        .changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
     )
     for (const id of ["n3", "n4"]) expect(yield* cluster.at(id).Ask(rows)).toBe("0 1")
   }

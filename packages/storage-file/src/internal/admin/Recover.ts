@@ -10,7 +10,7 @@
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { StoredIdentity } from "@effect-raft/core/Identity"
-import { clusterIdOf, LogEntry, LogIndex, Membership, newStore } from "@effect-raft/core/unstable"
+import { clusterIdOf, findWriter, LogEntry, LogIndex, Membership, newStore } from "@effect-raft/core/unstable"
 import type { Term } from "@effect-raft/core/LogEntry"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -125,6 +125,14 @@ const planOf = Effect.fnUntraced(function* (
   owner: StoreOwner,
   { address, directory }: Settings
 ) {
+  // The node would have to take a snapshot in order to continue at a higher index, and only its service can do that.
+  if (findWriter(recovered) === "RaftService") {
+    return yield* refused(
+      directory,
+      "it has the log of a service on Raft.layer, which cannot be recovered in place. " +
+        "Start the service on it alone, read its state, and write that to a new cluster"
+    )
+  }
   const previous = membershipIn(recovered)
   const self = Membership.allMembers(previous ?? Membership.ofVoters({})).find(
     ({ id }) => id === owner.nodeId

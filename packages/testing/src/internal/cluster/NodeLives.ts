@@ -12,27 +12,27 @@ import * as Scheduler from "effect/Scheduler"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import type { StartError } from "@effect-raft/core/RaftNode"
-import { LocalNode, type Machine, type RaftOptions } from "@effect-raft/core/unstable"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as NodeApp from "./NodeApp.ts"
 
-export interface Options {
-  /** The state machines that a node has from its next start. */
-  readonly machinesOf: (nodeId: NodeId) => ReadonlyArray<Machine>
+/** A node that runs until the Scope closes. */
+export type Start<Handle> = Effect.Effect<Handle, StartError, RaftStorage | RaftTransport | Scope.Scope>
+
+export interface Options<Handle> {
   readonly nodeIds: ReadonlyArray<NodeId>
   /** Called at each start. */
-  readonly optionsOf: (nodeId: NodeId) => RaftOptions.Options
+  readonly startNode: (nodeId: NodeId) => Start<Handle>
   readonly environment: Layer.Layer<RaftTransport | RaftStorage>
   readonly seed: string
   readonly clockOf: (nodeId: NodeId) => Clock.Clock
   readonly schedulerOf?: ((nodeId: NodeId) => Scheduler.Scheduler) | undefined
-  /** The application of a node from its next start, if it has one. */
-  readonly appOf: (nodeId: NodeId) => Pick<NodeApp.Options, "classes" | "context" | "layer"> | undefined
+  /** The application of a node that has just started, if it has one. */
+  readonly appOf: (nodeId: NodeId, node: Handle) => Omit<NodeApp.Options, "clock" | "seed"> | undefined
 }
 
-export interface NodeLives {
+export interface NodeLives<Handle> {
   /** Does nothing if the node is running. Does not wait until the application is built. */
   readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
   /** Does nothing if the node is not running. A failure as `exit` kills the application. */
@@ -40,21 +40,21 @@ export interface NodeLives {
   readonly isRunning: (nodeId: NodeId) => boolean
   readonly isStarting: (nodeId: NodeId) => boolean
   /** The handle of the node's latest run, if there was one. */
-  readonly handleOf: (nodeId: NodeId) => LocalNode.LocalNode | undefined
+  readonly handleOf: (nodeId: NodeId) => Handle | undefined
   /** The application of a running node. */
   readonly runningApp: (nodeId: NodeId) => NodeApp.NodeApp | undefined
 }
 
-export const make = (options: Options): NodeLives => {
-  const { appOf, clockOf, environment, nodeIds, optionsOf, machinesOf, seed } = options
+export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
+  const { appOf, clockOf, environment, nodeIds, seed, startNode } = options
   const running = new Map<NodeId, Scope.Closeable>()
   const starting = new Set<NodeId>()
   const starts = new Map<NodeId, number>()
-  const handles = new Map<NodeId, LocalNode.LocalNode>()
+  const handles = new Map<NodeId, Handle>()
   const apps = new Map<NodeId, NodeApp.NodeApp>()
   const locks = new Map(nodeIds.map((nodeId) => [nodeId, Semaphore.makeUnsafe(1)]))
 
-  const Handle = Context.Service<LocalNode.LocalNode>("@effect-raft/testing/NodeLives/Handle")
+  const Started = Context.Service<Handle>("@effect-raft/testing/NodeLives/Handle")
 
   const withLock = <A, E>(nodeId: NodeId, change: Effect.Effect<A, E>) =>
     locks.get(nodeId)!.withPermit(change)
@@ -66,8 +66,7 @@ export const make = (options: Options): NodeLives => {
       const count = (starts.get(nodeId) ?? 0) + 1
       starts.set(nodeId, count)
       const nodeScope = yield* Scope.make()
-      const app = appOf(nodeId)
-      const node = Layer.effect(Handle, LocalNode.start(machinesOf(nodeId), optionsOf(nodeId)))
+      const node = Layer.effect(Started, startNode(nodeId))
       const context = yield* Layer.buildWithScope(
         Layer.fresh(Layer.provide(node, environment)),
         nodeScope
@@ -77,10 +76,11 @@ export const make = (options: Options): NodeLives => {
         Effect.updateService(Scheduler.Scheduler, (inherited) => options.schedulerOf?.(nodeId) ?? inherited),
         Effect.onError((cause) => Scope.close(nodeScope, Exit.failCause(cause)))
       )
-      const handle = Context.get(context, Handle)
+      const handle = Context.get(context, Started)
       handles.set(nodeId, handle)
+      const app = appOf(nodeId, handle)
       if (app !== undefined) {
-        const run = { node: handle, clock: clockOf(nodeId), seed: `${seed}/${nodeId}/${count}/app` }
+        const run = { clock: clockOf(nodeId), seed: `${seed}/${nodeId}/${count}/app` }
         apps.set(nodeId, yield* NodeApp.start({ ...app, ...run }))
       }
       running.set(nodeId, nodeScope)

@@ -28,8 +28,17 @@ export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
   }
 }
 
-/** The parts of a cluster that do not depend on its state machine. */
-export interface Nodes {
+/** The nodes of a cluster with state machines. */
+export interface Nodes extends AnyNodes<LocalNode.LocalNode> {
+  /** A state machine of a node's latest run. Default: the first. Throws if the run lacks it. */
+  readonly hosted: (
+    nodeId: NodeId,
+    name?: string
+  ) => Omit<MachineService, "methods"> & { readonly channel: LocalChannel.LocalChannel }
+}
+
+/** The parts of a cluster that do not depend on what it replicates. `Handle` is what the start of a node returns. */
+export interface AnyNodes<Handle> {
   readonly nodeIds: ReadonlyArray<NodeId>
   readonly network: MemoryNetwork.MemoryNetwork
   readonly disk: FaultyDisk
@@ -44,6 +53,8 @@ export interface Nodes {
   readonly awaitApps: Effect.Effect<void, unknown>
   /** The services of a running node and of its application; `undefined` while that is being built. */
   readonly app: (nodeId: NodeId) => Exit.Exit<Context.Context<never>, unknown> | undefined
+  /** Completes when the current run of a node's application ends. */
+  readonly appEnded: (nodeId: NodeId) => Effect.Effect<void>
   /** Stops a node in an orderly way. */
   readonly stop: (nodeId: NodeId) => Effect.Effect<void>
   /** Simulates a power failure: unsynced writes are lost, unless `fate` is "Kept". */
@@ -56,12 +67,7 @@ export interface Nodes {
   /** Like `isUp`, but its start has finished. */
   readonly isRunning: (nodeId: NodeId) => boolean
   /** A node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
-  readonly local: (nodeId: NodeId) => LocalNode.LocalNode
-  /** A state machine of that run. Default: the first. Throws if the run lacks it. */
-  readonly hosted: (
-    nodeId: NodeId,
-    name?: string
-  ) => Omit<MachineService, "methods"> & { readonly channel: LocalChannel.LocalChannel }
+  readonly local: (nodeId: NodeId) => Handle
   /** The state of a node after its last turn. */
   readonly state: (nodeId: NodeId) => NodeState.NodeState
 

@@ -8,6 +8,7 @@ import * as Membership from "@effect-raft/core/Membership"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import {
   defaultGroup,
+  LocalNode,
   LogIndex,
   type Machine,
   MemoryTransport,
@@ -80,10 +81,14 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
   }
 
   const lives = NodeLives.make({
-    machinesOf: () => (states === undefined ? machines : StatesOnDisk.machines(machines, states)),
+    startNode: () =>
+      LocalNode.start(states === undefined ? machines : StatesOnDisk.machines(machines, states), {
+        ...owner,
+        members,
+        config: plan.config
+      }),
     appOf: () => undefined,
     nodeIds: [nodeId],
-    optionsOf: () => ({ ...owner, members, config: plan.config }),
     environment: Layer.mergeAll(
       MemoryTransport.layer,
       Layer.succeed(RaftStorage, disk.storage),

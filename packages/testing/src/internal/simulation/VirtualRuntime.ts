@@ -17,7 +17,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import type * as Scheduler from "effect/Scheduler"
-import { Advance } from "../cluster/TestCluster.ts"
+import { Advance } from "../cluster/TestNodes.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
 import { Rng, hashText } from "../network/LinkFaults.ts"
 

@@ -12,7 +12,7 @@ import * as MachineId from "../../raft/model/MachineId.ts"
 import * as Signature from "../../raft/model/Signature.ts"
 import type { Section, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
-import { isUsed, type RecoveredState, type SnapshotStore } from "../../raft/ports/RaftStorage.ts"
+import { findWriter, type RecoveredState, type SnapshotStore } from "../../raft/ports/RaftStorage.ts"
 import type { DiskState } from "../database/DiskState.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import { toDeletedVersionError } from "../definition/Versions.ts"
@@ -21,14 +21,19 @@ import * as Restoration from "../replica/Restoration.ts"
 import { Replicas } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 
-export const hasData = (recovered: RecoveredState): boolean =>
-  recovered.snapshot !== undefined || isUsed(recovered)
+export const hasData = (recovered: RecoveredState): boolean => findWriter(recovered) !== undefined
 
-/** Returns an error if the store has data of a machine that `machines` lacks. */
+/** Returns an error if the store has data of a machine that `machines` lacks, or of the `Raft` service. */
 export const checkNames = (
   recovered: RecoveredState,
   machines: ReadonlyArray<Machine>
 ): InvalidOptions | undefined => {
+  if (findWriter(recovered) === "RaftService") {
+    const detail =
+      "it has the log of a service on Raft.layer, which no state machine can read. " +
+      "The data is intact. Use a different directory, or start that service on it"
+    return new InvalidOptions({ option: "directory", detail })
+  }
   const missing = Array.from(storedVersions(recovered).keys()).filter(
     (id) => !machines.some((machine) => machine.id === id)
   )

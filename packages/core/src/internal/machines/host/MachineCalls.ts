@@ -88,7 +88,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       appliedBeyond: applier.appliedBeyond,
       refuse: calls.refuse,
       describeBlockedLog: calls.describeBlockedLog,
-      submit: (entry) => submit(entry, "Applied", offerEvaluated)
+      submit: (entry) => submit(entry, offerEvaluated)
     }))
 
   /** A command of a state on disk goes to the evaluator, which submits what its handler has done. */
@@ -114,18 +114,14 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       )
         return call()
       const { firstVersion, id } = replica.machine
-      const creation = submit(
-        { kind: "Upgrade", machine: id, payload: toPayload(firstVersion) },
-        "Applied",
-        offer
-      )
+      const creation = submit({ kind: "Upgrade", machine: id, payload: toPayload(firstVersion) }, offer)
       // If the creation fails, the call is refused too.
       return Effect.flatMap(Effect.result(proposals.await(creation)), call)
     })
 
-  const propose: MachineCalls["propose"] = (entry, caller, until = "Applied") =>
+  const propose: MachineCalls["propose"] = (entry, caller) =>
     withSpan(
-      afterCreation(entry, () => proposals.await(submit(entry, until, offer))),
+      afterCreation(entry, () => proposals.await(submit(entry, offer))),
       entry,
       caller
     )
@@ -133,7 +129,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
   const proposeAll: MachineCalls["proposeAll"] = (entries, report) =>
     afterCreation(entries[0], () =>
       proposals.awaitEach(
-        entries.map((entry) => submit(entry, "Applied", offer)),
+        entries.map((entry) => submit(entry, offer)),
         report
       )
     )

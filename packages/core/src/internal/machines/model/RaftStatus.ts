@@ -2,13 +2,9 @@
  * The status of a node and its group, as the node knows it.
  */
 import * as Schema from "effect/Schema"
-import { ClusterId } from "../../raft/model/ClusterIdentity.ts"
-import { LogIndex } from "../../raft/model/LogIndex.ts"
-import { Membership } from "../../raft/model/Membership.ts"
-import { ClusterName, GroupId, NodeId } from "../../raft/model/NodeId.ts"
-import { Health, PeerStatuses, Refusals, Role } from "../../raft/model/NodeStatus.ts"
+import { NodeId } from "../../raft/model/NodeId.ts"
+import { NodeStatus } from "../../raft/model/NodeStatus.ts"
 import { Engine, Paused } from "../../raft/model/Snapshot.ts"
-import { Term } from "../../raft/model/Term.ts"
 
 /** A command or job in the schedule of a state machine. */
 export const ScheduledItem = Schema.Struct({
@@ -129,22 +125,9 @@ export const ArchiveStatus = Schema.Struct({
 })
 export type ArchiveStatus = typeof ArchiveStatus.Type
 
-/** The status of a node. */
+/** The status of a node, and of its state machines. */
 export const RaftStatus = Schema.Struct({
-  clusterName: ClusterName,
-  /** The id of the cluster; `null` while the node belongs to none. */
-  clusterId: Schema.NullOr(ClusterId),
-  /** The bootstrap members that have not answered yet, while the cluster is being created. */
-  missingBootstrapMembers: Schema.Array(NodeId),
-  /** Peers that are not connected because one of the two nodes refuses the other. */
-  refusals: Refusals,
-  groupId: GroupId,
-  nodeId: NodeId,
-  role: Role,
-  term: Term,
-  leader: Schema.NullOr(NodeId),
-  commitIndex: LogIndex,
-  appliedIndex: LogIndex,
+  ...NodeStatus.fields,
   /** The state machines in this node's list, as of the entries that it has applied. */
   machines: Schema.Array(MachineStatus),
   /**
@@ -160,15 +143,7 @@ export const RaftStatus = Schema.Struct({
       })
     )
   ),
-  lastIndex: LogIndex,
-  health: Health,
   /** Present if the node runs with an archive. */
-  archive: Schema.optionalKey(ArchiveStatus),
-  /** The latest membership in the log, which is in effect whether it is committed or not. */
-  membership: Membership,
-  /** On the leader: whether each other member is reachable. Empty on all other nodes, which send no heartbeats. */
-  peers: PeerStatuses,
-  /** The target of a leadership transfer, while this leader performs one. */
-  transferTo: Schema.NullOr(NodeId)
+  archive: Schema.optionalKey(ArchiveStatus)
 })
 export type RaftStatus = typeof RaftStatus.Type

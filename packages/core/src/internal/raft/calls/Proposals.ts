@@ -68,8 +68,7 @@ export interface ProposingNode<Reply = unknown> {
    */
   readonly propose: (
     entry: CheckedEntry,
-    caller?: Tracer.AnySpan,
-    until?: PendingProposal["until"]
+    caller?: Tracer.AnySpan
   ) => Effect.Effect<Applied<Reply>, RaftErrorReason>
 }
 
@@ -256,11 +255,14 @@ export class AppendedProposals implements TimedCalls {
       .forEach((appended) => this.failUnknown(appended, "it was not applied within the request timeout"))
   }
 
-  /** The node stops. */
+  /** The node stops. A caller of `start` still gets its position, because an error would say that its entry is not in the log. */
   failAll(): void {
-    this.byIndex
-      .takeWhile(() => true)
-      .forEach((appended) => this.failUnknown(appended, "the node stopped before the command was applied"))
+    for (const appended of this.byIndex.takeWhile(() => true)) {
+      const { index, proposal, turn } = appended
+      if (proposal.until === "Appended")
+        Deferred.doneUnsafe(proposal.outcome, Effect.succeed({ index, term: turn.term, reply: undefined }))
+      else this.failUnknown(appended, "the node stopped before the command was applied")
+    }
   }
 
   private failUnknown({ index, proposal, turn }: AppendedProposal, detail: string): void {

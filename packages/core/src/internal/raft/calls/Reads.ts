@@ -25,8 +25,8 @@ type Check = () => RaftErrorReason | undefined
 
 /** A node that can confirm reads. */
 export interface ReadingNode extends ObservedNode {
-  /** Waits until the applied state is recent enough for a linearizable read. */
-  readonly confirmRead: (options: Options) => Effect.Effect<void, RaftErrorReason>
+  /** Waits until the applied state is recent enough for a linearizable read, and returns the read index. */
+  readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, RaftErrorReason>
   /**
    * Calls `f`, which reads the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
    * the node has stopped, or with what `check` returns just before.
@@ -54,7 +54,11 @@ export const read = <A>(
   })
 
 /** Retries a read until the request timeout of its first attempt. */
-const confirmAtNextLeader = (node: ReadingNode, options: Options, beganMillis: number) => {
+export const confirmAtNextLeader = (
+  node: Omit<ReadingNode, "readApplied">,
+  options: Options,
+  beganMillis: number
+) => {
   const { requestTimeoutMillis } = node.state().config
   const attempt = () =>
     Effect.timeoutOrElse(node.confirmRead(options), {
@@ -67,8 +71,8 @@ const confirmAtNextLeader = (node: ReadingNode, options: Options, beganMillis: n
 interface PendingRead {
   readonly beganMillis: number
   readonly machine: MachineId | undefined
-  /** Succeeds when everything that the read must observe is applied. */
-  readonly confirmed: Deferred.Deferred<void, RaftErrorReason>
+  /** Succeeds with the read index. */
+  readonly confirmed: Deferred.Deferred<LogIndex, RaftErrorReason>
 }
 
 /** Reads that a quorum has confirmed, and that wait until the entry at `readIndex` is applied. */
@@ -77,20 +81,25 @@ interface ConfirmedReads {
   readonly readIds: ReadonlyArray<number>
 }
 
-const end = (read: PendingRead | undefined, outcome: Effect.Effect<void, RaftErrorReason>): void => {
+const end = (read: PendingRead | undefined, outcome: Effect.Effect<LogIndex, RaftErrorReason>): void => {
   if (read !== undefined) Deferred.doneUnsafe(read.confirmed, outcome)
 }
+
+/** With "Confirmed", a read does not wait for the applier, because the application waits for the read index itself. */
+export type ReadsWait = "Confirmed" | "Applied"
 
 export class PendingReads {
   private readonly byId = new PendingCalls<PendingRead>()
   private readonly timeoutMillis: number
+  private readonly until: ReadsWait
   private confirmed: Array<ConfirmedReads> = []
   /** The latest index that a quorum has confirmed for a read, whether or not it was applied in time. */
   lastReadIndex: LogIndex | undefined
   /** The applier sets it while an entry is postponed. */
   readableIndex: ReadableIndex | undefined
 
-  constructor(timeoutMillis: number) {
+  constructor(timeoutMillis: number, until: ReadsWait = "Applied") {
+    this.until = until
     this.timeoutMillis = timeoutMillis
   }
 
@@ -103,8 +112,8 @@ export class PendingReads {
     beganMillis: number,
     enqueue: (readId: number) => RaftErrorReason | undefined,
     machine?: MachineId
-  ): Effect.Effect<void, RaftErrorReason> {
-    const confirmed = Deferred.makeUnsafe<void, RaftErrorReason>()
+  ): Effect.Effect<LogIndex, RaftErrorReason> {
+    const confirmed = Deferred.makeUnsafe<LogIndex, RaftErrorReason>()
     const readId = this.byId.add({ beganMillis, confirmed, machine })
     const refusal = enqueue(readId)
     if (refusal !== undefined) this.fail([readId], refusal)
@@ -120,15 +129,18 @@ export class PendingReads {
   confirm(readIds: ReadonlyArray<number>, readIndex: LogIndex, appliedIndex: LogIndex): void {
     this.lastReadIndex = readIndex
     this.confirmed.push({ readIndex, readIds })
-    this.onApplied(appliedIndex)
+    this.onApplied(this.until === "Applied" ? appliedIndex : readIndex)
   }
 
   onApplied(appliedIndex: LogIndex): void {
     if (this.confirmed.length === 0) return
-    const isReady = ({ readIndex }: ConfirmedReads) => readIndex <= appliedIndex
-    const ready = this.confirmed.filter(isReady)
-    this.confirmed = this.confirmed.filter((reads) => !isReady(reads))
-    for (const { readIds } of ready) for (const readId of readIds) end(this.byId.take(readId), Effect.void)
+    const all = this.confirmed
+    this.confirmed = all.filter(({ readIndex }) => readIndex > appliedIndex)
+    for (const { readIds, readIndex } of all) {
+      if (readIndex > appliedIndex) continue
+      const outcome = Effect.succeed(readIndex)
+      for (const readId of readIds) end(this.byId.take(readId), outcome)
+    }
     if (this.readableIndex !== undefined) this.releaseUnaffected(this.readableIndex)
   }
 
@@ -137,7 +149,7 @@ export class PendingReads {
       for (const readId of readIds) {
         const machine = this.byId.get(readId)?.machine
         if (machine !== undefined && readIndex <= readableIndex(machine))
-          end(this.byId.take(readId), Effect.void)
+          end(this.byId.take(readId), Effect.succeed(readIndex))
       }
     this.forgetEnded()
   }

@@ -55,9 +55,21 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): Refusal | und
   )
 }
 
+/** A node of the `Raft` service has no state machines. Its entries and snapshots mean nothing to a node that has some. */
+const checkKinds = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+  const [bare, typed] = one.introduction.machines.length === 0 ? [one, other] : [other, one]
+  const names = typed.introduction.machines.map(({ name }) => name)
+  return names.length === 0
+    ? undefined
+    : refuse(
+        `node ${bare.nodeId} runs a service of its own on Raft.layer, but node ${typed.nodeId} runs the state machine ${names.join(", ")}. Start all members of a group with the same layer, or check their groupId and addresses`
+      )
+}
+
 /** The lists may differ while a machine is added or removed, but not when the cluster is created. */
 const checkMachines = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
   const [ours, theirs] = [one.introduction.machines, other.introduction.machines]
+  if (ours.length === 0 || theirs.length === 0) return checkKinds(one, other)
   const common = ours.flatMap((machine) =>
     theirs.filter(({ name }) => name === machine.name).map((same) => [machine, same] as const)
   )

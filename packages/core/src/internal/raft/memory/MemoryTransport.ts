@@ -8,6 +8,7 @@
  * With immediate delivery, the receiver's handler runs within `send`, and a reply that it sends at once arrives before
  * `send` returns.
  */
+import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import {
@@ -41,6 +42,8 @@ export interface MemoryPeer {
   isOpen: boolean
   /** The nodes to which it is connected. */
   readonly connected: Set<MemoryPeer>
+  /** Logs why this node refuses a peer, unless it has last refused that peer for the same reason. */
+  readonly logRefusal: (peer: NodeId, detail: string) => void
 }
 
 /** Delivers messages between nodes. */
@@ -75,8 +78,21 @@ export const connect = (one: MemoryPeer, other: MemoryPeer): boolean => {
   return false
 }
 
-const introduce = (one: MemoryPeer, to: MemoryPeer): HandshakeRefusal | undefined =>
-  to.handler.onIntroduced?.(one.nodeId, one.handler.introduce?.(to.nodeId) ?? "")
+const introduce = (one: MemoryPeer, to: MemoryPeer): HandshakeRefusal | undefined => {
+  const refusal = to.handler.onIntroduced?.(one.nodeId, one.handler.introduce?.(to.nodeId) ?? "")
+  if (refusal?.isTemporary === false) to.logRefusal(one.nodeId, refusal.detail)
+  return refusal
+}
+
+const makeRefusalLog = (nodeId: NodeId, context: Context.Context<never>): MemoryPeer["logRefusal"] => {
+  const logged = new Map<NodeId, string>()
+  return (peer, detail) => {
+    if (logged.get(peer) === detail) return
+    logged.set(peer, detail)
+    const warning = Effect.logWarning(`Refused a connection from ${peer}: ${detail}`)
+    Effect.runForkWith(context)(Effect.annotateLogs(warning, { nodeId }))
+  }
+}
 
 /** Reports the closed node to all nodes that were linked to it. */
 const reportPeerLost = (peer: MemoryPeer): void => {
@@ -121,11 +137,20 @@ export const makeWith = (delivery: Delivery): RaftTransport["Service"] => {
   }
 
   const openPeer = (options: EndpointOptions): Effect.Effect<MemoryPeer, TransportError> =>
-    Effect.suspend(() => {
+    Effect.contextWith((context: Context.Context<never>) => {
       const group = groupOf(options)
       if (group.nodes.has(options.nodeId)) return Effect.fail(idInUse(options.nodeId))
       const { nodeId, handler, peers } = options
-      const peer: MemoryPeer = { nodeId, group, handler, peers, isOpen: true, connected: new Set() }
+      const logRefusal = makeRefusalLog(nodeId, context)
+      const peer: MemoryPeer = {
+        nodeId,
+        group,
+        handler,
+        peers,
+        isOpen: true,
+        connected: new Set(),
+        logRefusal
+      }
       group.nodes.set(nodeId, peer)
       group.attributes.set(nodeId, options.attributes ?? {})
       delivery.opened(peer)

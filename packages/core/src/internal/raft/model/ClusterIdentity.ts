@@ -56,7 +56,7 @@ export const StoredIdentity = Schema.Struct({
   storeId: StoreId,
   /** `null` while the node belongs to no cluster. */
   cluster: Schema.NullOr(StoredCluster),
-  /** Each state machine with which the node has run, and the Schemas of its versions. */
+  /** Each state machine with which the node has run, and the Schemas of its versions. Empty for a node of the `Raft` service. */
   machines: Schema.optionalKey(
     Schema.Array(Schema.Struct({ name: Schema.String, signatures: Schema.Array(Schema.NullOr(Signature)) }))
   ),

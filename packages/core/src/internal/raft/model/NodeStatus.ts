@@ -1,9 +1,11 @@
-/** The role and the health of a Raft node. */
+/** The status of a Raft node, with its role and its health. */
 import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
-import type { Membership } from "./Membership.ts"
-import { NodeId } from "./NodeId.ts"
-import type { Term } from "./Term.ts"
+import { ClusterId } from "./ClusterIdentity.ts"
+import { LogIndex } from "./LogIndex.ts"
+import { Membership } from "./Membership.ts"
+import { ClusterName, GroupId, NodeId } from "./NodeId.ts"
+import { Term } from "./Term.ts"
 
 /**
  * The role of a node (paper, figure 4; thesis, section 9.6 for `PreCandidate`). `Shutdown`: the node is stopping or has
@@ -96,11 +98,11 @@ export const describeClock = ({ clockSkewSeconds, logAheadSeconds }: Health): st
 }
 
 /** Peers that are not connected because one of the two nodes refuses the other. */
-export const Refusals = Schema.Array(Schema.Struct({ nodeId: NodeId, reason: Schema.String }))
+const Refusals = Schema.Array(Schema.Struct({ nodeId: NodeId, reason: Schema.String }))
 export type Refusals = typeof Refusals.Type
 
 /** The other members, as a leader sees them. */
-export const PeerStatuses = Schema.Array(
+const PeerStatuses = Schema.Array(
   Schema.Struct({
     nodeId: NodeId,
     /** Whether it is connected to the leader, and has answered within the last election timeout. It may still lag behind. */
@@ -109,13 +111,37 @@ export const PeerStatuses = Schema.Array(
 )
 export type PeerStatuses = typeof PeerStatuses.Type
 
-/** The part of the status whose changes a node announces. */
-export interface AnnouncedStatus {
-  readonly role: Role
-  readonly term: Term
-  readonly leader: NodeId | null
+/**
+ * The status of a node and its group, as the node knows it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const NodeStatus = Schema.Struct({
+  clusterName: ClusterName,
+  /** The id of the cluster; `null` while the node belongs to none. */
+  clusterId: Schema.NullOr(ClusterId),
+  /** The bootstrap members that have not answered yet, while the cluster is being created. */
+  missingBootstrapMembers: Schema.Array(NodeId),
+  /** Peers that are not connected because one of the two nodes refuses the other. */
+  refusals: Refusals,
+  groupId: GroupId,
+  nodeId: NodeId,
+  role: Role,
+  term: Term,
+  leader: Schema.NullOr(NodeId),
+  commitIndex: LogIndex,
+  appliedIndex: LogIndex,
+  lastIndex: LogIndex,
+  health: Health,
   /** The latest membership in the log, which is in effect whether it is committed or not. */
-  readonly membership: Membership
+  membership: Membership,
+  /** On the leader: whether each other member is reachable. Empty on all other nodes, which send no heartbeats. */
+  peers: PeerStatuses,
   /** The target of a leadership transfer, while this leader performs one. */
-  readonly transferTo: NodeId | null
-}
+  transferTo: Schema.NullOr(NodeId)
+})
+export type NodeStatus = typeof NodeStatus.Type
+
+/** The part of the status whose changes a node announces. */
+export type AnnouncedStatus = Pick<NodeStatus, "leader" | "membership" | "role" | "term" | "transferTo">

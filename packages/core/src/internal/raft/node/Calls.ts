@@ -16,6 +16,7 @@ import type { ReadingNode } from "../calls/Reads.ts"
 import * as MessageCheck from "../consensus/MessageCheck.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
+import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import * as Refusals from "../trace/Refusals.ts"
@@ -29,15 +30,11 @@ import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
 export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead">, Pick<QueueingNode, "refuse"> {
-  /**
-   * Begins a proposal without waiting for it (`Start` in the labs). If the node takes proposals, it goes to `offer`, by
-   * default `offerByKind`.
-   */
-  readonly submit: (entry: CheckedEntry, until: PendingProposal["until"], offer?: Offer) => PendingProposal
-  /**
-   * Lets a command wait for room in the log. The kinds of entries that keep the system alive never wait, nor does a caller who
-   * was promised a position at once.
-   */
+  /** Begins a proposal without waiting for it. If the node takes proposals, it goes to `offer`, by default `offerByKind`. */
+  readonly submit: (entry: CheckedEntry, offer?: Offer) => PendingProposal
+  /** Appends an entry without a wait in front of the log, and ends as soon as it has its position (`Start` in the labs). */
+  readonly start: (entry: CheckedEntry) => Effect.Effect<EntryId, RaftErrorReason>
+  /** Lets a command wait for room in the log. The kinds of entries that keep the system alive never wait. */
   readonly offerByKind: Offer
   readonly admission: Pick<Admission, "describeBlockedLog" | "offerAtOnce" | "queue">
   readonly countRefusals: Refusals.CountRefusals
@@ -79,13 +76,12 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   )
   yield* supervisor.fork("admission", admission.run)
   const offerByKind: Offer = (proposal) =>
-    proposal.until === "Applied" &&
-    (proposal.kind === "Command" || proposal.kind === "Session" || proposal.kind === "Schedule")
+    proposal.kind === "Command" || proposal.kind === "Session" || proposal.kind === "Schedule"
       ? admission.offer(proposal)
       : admission.offerAtOnce(proposal)
   let isStopping = false
 
-  const submit: Calls["submit"] = (entry, until, offer = offerByKind) => {
+  const submit = (entry: CheckedEntry, offer = offerByKind, until: PendingProposal["until"] = "Applied") => {
     const { decoded, isRenewal, kind, machine = 0, onWait, payload } = entry
     const proposal: PendingProposal = {
       kind,
@@ -144,7 +140,8 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     admission,
     refuse,
     countRefusals,
-    propose: (entry, _, until = "Applied") => Effect.suspend(() => proposals.await(submit(entry, until))),
+    propose: (entry) => Effect.suspend(() => proposals.await(submit(entry))),
+    start: (entry) => Effect.suspend(() => proposals.await(submit(entry, admission.offerAtOnce, "Appended"))),
     confirmRead: ({ machine, mayUseLease }) =>
       Effect.suspend(() =>
         reads.run(nowMillis(), (readId) => enqueue({ _tag: "Read", readId, mayUseLease }), machine)

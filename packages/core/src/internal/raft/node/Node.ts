@@ -15,7 +15,7 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Monotonic from "../../../Monotonic.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { AppendedProposals } from "../calls/Proposals.ts"
-import { PendingReads } from "../calls/Reads.ts"
+import { PendingReads, type ReadsWait } from "../calls/Reads.ts"
 import type { Action, Persist } from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as Transition from "../consensus/Transition.ts"
@@ -44,6 +44,8 @@ export interface Options {
   /** The open store (the `Persister` of the labs), from `Recovery.openStore`. */
   readonly store: LogStore
   readonly prepared?: Recovery.Prepared | undefined
+  /** Default: "Applied". */
+  readonly readsWaitUntil?: ReadsWait
 }
 
 /** The rules that a node runs. Tests replace them with faulty ones, to check that the simulator finds the fault. */
@@ -92,7 +94,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const snapshotIndex = state.snapshot?.lastIndex ?? LogIndex.zero
   yield* Queue.offer(applyCh, { log: state.log, commitIndex: state.commitIndex, snapshotIndex })
   const applied = yield* SubscriptionRef.make(LogIndex.zero)
-  const reads = new PendingReads(config.requestTimeoutMillis)
+  const reads = new PendingReads(config.requestTimeoutMillis, options.readsWaitUntil)
   const pauses = new PauseDetector(config, nowMillis)
   const checked = yield* Latch.make(prepared?.needsCheck !== true)
 

@@ -2,6 +2,7 @@
  * Starts the fibers that take and receive a node's snapshots. Those that send them belong to the leader's role.
  */
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import type { Application } from "../Application.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
@@ -25,23 +26,9 @@ interface Parts {
   readonly snapshotter: Snapshotter.Snapshotter
 }
 
-export const start = Effect.fnUntraced(function* (
-  { applier, node, peers, snapshotter }: Parts,
-  application: Omit<Application, "apply">
-) {
-  const { mailbox, owner, store, supervisor } = node
-  const capture = () => {
-    const { configurations, log } = node.state()
-    const last = RaftLog.entryAt(log, applier.appliedIndex())
-    return application.snapshot(Snapshotter.makeMeta(owner.nodeId, node.randomNumber(), configurations, last))
-  }
-  const offerState = (consider: (state: Snapshotter.SnapshotSource) => void) => (): void => {
-    if (!node.checked.isOpen()) return
-    const { configurations, log } = node.state()
-    const index = applier.appliedIndex()
-    if (Snapshotter.hasMembershipAt(configurations, index))
-      consider({ log, index, snapshot: capture, ...application.snapshotHints?.() })
-  }
+export const start = Effect.fnUntraced(function* (parts: Parts, application: Omit<Application, "apply">) {
+  const { node, peers, snapshotter } = parts
+  const { mailbox, store, supervisor } = node
   const restorer = SnapshotRestorer.make(application.restore, store.snapshots)
   const receiver = yield* SnapshotReceiver.make({
     store: store.snapshots,
@@ -56,14 +43,10 @@ export const start = Effect.fnUntraced(function* (
     }
   })
 
-  const onApplied = offerState(snapshotter.consider)
-  const runIdle = Snapshotter.runIdle({ applier, snapshotter, onIdle: offerState(snapshotter.considerIdle) })
   yield* supervisor.fork("snapshotter", snapshotter.run)
-  // A snapshot may have become due while the state was not checked yet.
-  yield* supervisor.fork(
-    "idleSnapshots",
-    node.checked.whenOpen(Effect.andThen(Effect.sync(onApplied), runIdle))
-  )
+  const onApplied = application.snapshot
+    ? yield* takeWhenDue(parts, application.snapshot, application)
+    : constVoid
   yield* supervisor.fork("snapshotReceiver", Effect.scoped(receiver.run))
 
   const snapshots: Snapshots = {
@@ -78,4 +61,32 @@ export const start = Effect.fnUntraced(function* (
     }
   }
   return snapshots
+})
+
+/** Asks the application for snapshots. Returns the function to call after each batch of entries. */
+const takeWhenDue = Effect.fnUntraced(function* (
+  { applier, node, snapshotter }: Parts,
+  snapshot: NonNullable<Application["snapshot"]>,
+  { snapshotHints }: Pick<Application, "snapshotHints">
+) {
+  const capture = () => {
+    const { configurations, log } = node.state()
+    const last = RaftLog.entryAt(log, applier.appliedIndex())
+    return snapshot(Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last))
+  }
+  const offerState = (consider: (state: Snapshotter.SnapshotSource) => void) => (): void => {
+    if (!node.checked.isOpen()) return
+    const { configurations, log } = node.state()
+    const index = applier.appliedIndex()
+    if (Snapshotter.hasMembershipAt(configurations, index))
+      consider({ log, index, snapshot: capture, ...snapshotHints?.() })
+  }
+  const onApplied = offerState(snapshotter.consider)
+  const runIdle = Snapshotter.runIdle({ applier, snapshotter, onIdle: offerState(snapshotter.considerIdle) })
+  // A snapshot may have become due while the state was not checked yet.
+  yield* node.supervisor.fork(
+    "idleSnapshots",
+    node.checked.whenOpen(Effect.andThen(Effect.sync(onApplied), runIdle))
+  )
+  return onApplied
 })

@@ -372,6 +372,14 @@ export const isUsed = ({
 }: Pick<StoredState, "base" | "hardState"> & { readonly blocks: ReadonlyArray<EntryBlock> }): boolean =>
   hardState.currentTerm > 0 || base.index > 0 || blocks.length > 0
 
+/** What has written the data of a store: a node with state machines, or one of the `Raft` service. `undefined` without data. */
+export const findWriter = (
+  recovered: Omit<RecoveredState, "notes">
+): "Machines" | "RaftService" | undefined => {
+  if (recovered.snapshot === undefined && !isUsed(recovered)) return undefined
+  return recovered.identity?.machines?.length === 0 ? "RaftService" : "Machines"
+}
+
 /**
  * Index of the last entry, or of the base if there is none.
  *

@@ -69,6 +69,11 @@ export interface Snapshotter {
   readonly consider: (state: SnapshotSource) => void
   /** Like `consider`, with the lower threshold for a state that has not changed for a while. */
   readonly considerIdle: (state: SnapshotSource) => void
+  /**
+   * Writes a snapshot that the application has handed in, and repeats that until it succeeds, because Raft cannot ask for another. It
+   * replaces one that still waits.
+   */
+  readonly save: (snapshot: MachineSnapshot) => void
   /** Whether a snapshot is being written, or the pause after a failed one has not ended. */
   readonly isBusy: () => boolean
   /** A leader's snapshot was installed, so the next own snapshot is counted from its end. */
@@ -90,7 +95,7 @@ export const make = (options: {
 }): Effect.Effect<Snapshotter> =>
   Effect.gen(function* () {
     const { config, store } = options
-    const inbox = yield* Queue.dropping<CapturedSnapshot>(1)
+    const inbox = yield* Queue.sliding<CapturedSnapshot & { readonly isHandedIn?: boolean }>(1)
     const failures = FailedSnapshots.make("Take")
     let lastIndex = options.lastIndex
     /** The size of the newest snapshot. */
@@ -141,7 +146,12 @@ export const make = (options: {
     )
 
     const takeNext = Queue.take(inbox).pipe(
-      Effect.flatMap((taken) => Effect.catch(write(taken), failures.onFailure)),
+      Effect.flatMap((taken) =>
+        Effect.catch(write(taken), (error) => {
+          if (taken.isHandedIn === true && Queue.sizeUnsafe(inbox) === 0) Queue.offerUnsafe(inbox, taken)
+          return failures.onFailure(error)
+        })
+      ),
       Effect.map(() => {
         isBusy = false
       })
@@ -150,6 +160,7 @@ export const make = (options: {
     return {
       consider: (state) => consider(state, bytesUntilDue(config, stateBytes(state))),
       considerIdle: (state) => consider(state, bytesUntilDueWhenIdle(config, stateBytes(state))),
+      save: (snapshot) => void Queue.offerUnsafe(inbox, { ...snapshot, isHandedIn: true }),
       isBusy: () => isBusy,
       startAfter: (index) => {
         lastIndex = LogIndex.max(lastIndex, index)

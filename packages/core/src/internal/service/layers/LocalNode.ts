@@ -2,7 +2,6 @@
  * Starts a node in this process.
  */
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
 import {
   type ClientListener,
   RaftClientListener,
@@ -10,7 +9,6 @@ import {
 } from "../ports/RaftClientTransport.ts"
 import * as LocalChannel from "../server/LocalChannel.ts"
 import * as RaftOptions from "./RaftOptions.ts"
-import * as TransferOnShutdown from "../node/TransferOnShutdown.ts"
 import * as Wiring from "../node/Wiring.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
@@ -50,7 +48,7 @@ export const start = Effect.fnUntraced(function* (
   const clientService = ClientService.make(running, streams)
   yield* listener.serve(clientService)
   // Finalizers run in reverse order, so here the node still works and its clients are still connected.
-  yield* Effect.addFinalizer((exit) => (Exit.hasDies(exit) ? Effect.void : TransferOnShutdown.run(running)))
+  yield* Effect.addFinalizer(running.transferOnShutdown)
   const node: LocalNode = {
     running,
     channels: new Map(

@@ -14,20 +14,16 @@ import * as Option from "effect/Option"
 import * as References from "effect/References"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Backup from "../../../Backup.ts"
-import { invalidCommand, tryEager } from "../../machines/sessions/Channel.ts"
 import * as Sender from "../../machines/model/Sender.ts"
-import { fromReason, InvalidArgument, NotLeader, type RaftError } from "../../../RaftError.ts"
+import { fromReason, InvalidArgument, NotLeader } from "../../../RaftError.ts"
 import type { MachineNode, RaftNode } from "../../../RaftNode.ts"
-import * as LogSummary from "../../raft/trace/LogSummary.ts"
 import { validate } from "./Parameters.ts"
 import type { Tagged } from "../../machines/model/Handler.ts"
 import type { RaftStatus } from "../../machines/model/RaftStatus.ts"
-import type { AnnouncedStatus } from "../../raft/model/NodeStatus.ts"
+import type { NodeStatus } from "../../raft/model/NodeStatus.ts"
 import * as CommittedCommands from "../../machines/replica/CommittedCommands.ts"
-import * as Node from "../../raft/node/Node.ts"
-import type { RunningNode, MachineService } from "../node/RunningNode.ts"
+import type { MachineService } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
 import type { LocalNode } from "./LocalNode.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
@@ -42,14 +38,6 @@ import * as Versions from "../../machines/definition/Versions.ts"
 import * as MigrationHistory from "../../machines/database/MigrationHistory.ts"
 import * as ReplicaStatus from "../../machines/replica/ReplicaStatus.ts"
 import { readAs } from "./AuthorizedChannel.ts"
-
-/** A reader that is slow misses changes, but never the latest one. */
-const statusChanges = (node: RunningNode): Stream.Stream<AnnouncedStatus, RaftError> =>
-  SubscriptionRef.changes(node.status).pipe(
-    Stream.takeUntil(({ role }) => role === "Shutdown"),
-    Stream.buffer({ capacity: 1, strategy: "sliding" }),
-    Stream.onEnd(Effect.suspend(() => (node.stopped()?._tag === "ShuttingDown" ? Effect.void : node.failure)))
-  )
 
 const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
 
@@ -66,7 +54,7 @@ export const toRaftNode = (
   services: ReadonlyArray<MachineService> = [],
   context: Context.Context<never> = Context.empty()
 ): RaftNode["Service"] => {
-  const { config, owner } = node
+  const { administration, config, owner } = node
   const all = node.replicas.listed
   const present = () => all.filter((replica) => replica.lifecycle() !== "Removed")
   /** Two removals at once would each count on the other machine to remain. */
@@ -76,20 +64,11 @@ export const toRaftNode = (
     const observer = node.archive.observer()
     return observer && { archive: observer.status() }
   }
-  const toStatus = (announced: AnnouncedStatus): RaftStatus => ({
-    ...announced,
-    ...owner,
-    clusterId: node.clusterId(),
-    missingBootstrapMembers: node.missingBootstrapMembers(),
-    refusals: node.refusals(),
-    peers: announced.role === "Leader" ? node.reachability.describePeers() : [],
+  const withMachines = (status: NodeStatus): RaftStatus => ({
+    ...status,
     ...node.releases.status(),
     ...archiveStatus(),
-    commitIndex: node.state().commitIndex,
-    appliedIndex: node.appliedIndex(),
-    machines: all.map((replica) => ReplicaStatus.describe(node, replica)),
-    lastIndex: node.state().log.lastIndex,
-    health: node.health.current()
+    machines: all.map((replica) => ReplicaStatus.describe(node, replica))
   })
   const attributesOf = (nodeId: string) => (nodeId === owner.nodeId ? attributes : node.attributesOf(nodeId))
   const confirmRead = Effect.mapError(Reads.read(node, constVoid, { mayUseLease: false }), fromReason)
@@ -112,17 +91,15 @@ export const toRaftNode = (
   }
 
   return {
-    nodeId: owner.nodeId,
-    groupId: owner.groupId,
+    ...administration,
     machineNames: Array.from(channels.keys()),
     config: {
       electionTimeout: Duration.millis(config.electionTimeoutMillis),
       requestTimeout: Duration.millis(config.requestTimeoutMillis),
       maxCommandBytes: config.maxCommandBytes
     },
-    status: Effect.sync(() => toStatus(Node.statusOf(node.state(), node.stopped() !== undefined))),
-    statusChanges: Stream.map(statusChanges(node), toStatus),
-    log: Effect.sync(() => LogSummary.of(node.state())),
+    status: Effect.map(administration.status, withMachines),
+    statusChanges: Stream.map(administration.statusChanges, withMachines),
     attributesOf,
     clientAddressOf: (nodeId) => attributesOf(nodeId)[ClientService.clientAttribute],
     missingBytesOf: (nodeId) => {
@@ -159,14 +136,6 @@ export const toRaftNode = (
           yield* readAs(machine, channels.get(machine.name)!.local(), caller)(constVoid, options)
     }),
     authenticateWith: (authenticate) => listener.authenticateWith?.(authenticate),
-    changeMembership: (change) =>
-      Effect.flatMapEager(validate("changeMembership", { change }), (valid) =>
-        Effect.mapError(node.changeMembership(valid.change), fromReason)
-      ),
-    transferLeadership: (options) =>
-      Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
-        Effect.mapError(node.transferLeadership(valid.options?.to ?? null), fromReason)
-      ),
     ...ScheduleOperations.make(node, findReplica, confirmLeadership),
     removeMachine: Effect.fnUntraced(function* (given) {
       const found = yield* findReplica(
@@ -215,7 +184,6 @@ export const toRaftNode = (
       return { header, bytes: Stream.provide(Backup.encode(header, chunks), digest) }
     }),
     outdated: node.untilOutdated,
-    failure: node.failure,
     clientService,
     "~archive": node.archive,
     "~logging": pickLogging(context),
@@ -229,25 +197,11 @@ export const toMachineNode = (
 ): MachineNode<unknown, Tagged> => {
   const local = channels.get(machine.name)!.local()
   const replica = node.replicas.get(machine.id)!
-  const submit = (payload: Uint8Array) => {
-    const checked = node.check({ kind: "Command", machine: machine.id, payload })
-    return Effect.mapBoth(
-      "_tag" in checked ? Effect.fail(checked) : node.propose(checked, undefined, "Appended"),
-      { onFailure: fromReason, onSuccess: ({ index, term }) => ({ index, term }) }
-    )
-  }
   return {
     status: Effect.sync(() => ReplicaStatus.describe(node, replica)),
     read: (f, options) =>
       Effect.flatMapEager(validate("read", { f, options }), (valid) =>
         local.read((applied) => f(Versions.stateOf(machine, applied.current)), valid.options)
-      ),
-    submit: (command) =>
-      Effect.flatMap(validate("submit", { command }), () =>
-        Effect.flatMapEager(
-          tryEager(() => machine.command.encode(command), invalidCommand),
-          submit
-        )
       ),
     committed: (options) =>
       Stream.unwrap(

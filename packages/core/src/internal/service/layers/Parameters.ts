@@ -1,19 +1,13 @@
 /**
- * The Schemas of the parameters of all public methods, in their order. Types do not protect a node from JavaScript, from a
- * cast, or from a gateway that passes on what it has received, and a turn of the actor trusts the values in its mailbox. So
- * each method validates its arguments first. The fuzzer derives its calls from these Schemas.
- *
- * The payloads of commands and queries have the Schemas of their state machine.
+ * The Schemas of the parameters of the public methods of nodes and state machines; see `raft/layer/Arguments.ts`. The payloads of
+ * commands and queries have the Schemas of their state machine.
  */
-import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import { maxIdBytes } from "../../../Caller.ts"
 import { CertificateRole } from "../../../CertificateRole.ts"
-import { fromReason, InvalidArgument, messageOf, type RaftError } from "../../../RaftError.ts"
+import * as Arguments from "../../raft/layer/Arguments.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
-import { MembershipChange } from "../../raft/model/Membership.ts"
-import { NodeId } from "../../raft/model/NodeId.ts"
 import { ScheduledItem } from "../../machines/model/RaftStatus.ts"
 import { expectedKey, keyPattern } from "../../machines/model/IdempotencyKey.ts"
 
@@ -55,12 +49,10 @@ const itemId = Schema.Struct({ id: Schema.String.check(Schema.isMaxLength(100)) 
 
 export const parameters = {
   // RaftNode and MachineNode
+  ...Arguments.administration,
   read: Schema.Struct({ f: Callback, ...query.fields }),
   requireOperator: Schema.Struct({ caller: Caller, ...query.fields }),
-  submit: Schema.Struct({ command: Schema.ObjectKeyword }),
   committed: Schema.Struct({ options: Schema.Struct({ from: LogIndex }) }),
-  changeMembership: Schema.Struct({ change: MembershipChange }),
-  transferLeadership: Schema.Struct({ options: options({ to: Schema.optional(NodeId) }) }),
   scheduled: Schema.Struct({
     options: options({
       ...scheduleSelector,
@@ -82,15 +74,4 @@ export const parameters = {
   stream: Schema.Struct({ payload: Callback, options: options({ isMiss: Schema.optional(Callback) }) })
 }
 
-type Kind = keyof typeof parameters
-type Arguments<K extends Kind> = (typeof parameters)[K]["Type"]
-
-/** Returns a copy of the arguments, so that the caller cannot change them after the check. `method` is for the message. */
-export const validate = <K extends Kind>(
-  kind: K,
-  given: Record<keyof Arguments<K>, unknown>,
-  method: string = kind
-): Effect.Effect<Arguments<K>, RaftError> =>
-  Effect.mapErrorEager(Schema.decodeUnknownEffect(parameters[kind])(given), (error) =>
-    fromReason(new InvalidArgument({ method, detail: messageOf(error).replaceAll(/\s*\n\s*/g, " ") }))
-  )
+export const validate = Arguments.makeValidate(parameters)

@@ -1,33 +1,23 @@
 /**
- * The options of a node and their validation. Everything is validated before the node opens its storage or transport.
+ * The options of a node with state machines, in addition to those of Raft (`raft/layer/NodeOptions.ts`).
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { InvalidOptions } from "../../../RaftConfig.ts"
-import { decodeOption, toNumbers } from "../../util/Options.ts"
 import { messageOf } from "../../../RaftError.ts"
 import type * as RaftNode from "../../../RaftNode.ts"
-import { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
-import { type Membership, none, ofVoters } from "../../raft/model/Membership.ts"
-import { ClusterName, GroupId, NodeId } from "../../raft/model/NodeId.ts"
+import * as NodeOptions from "../../raft/layer/NodeOptions.ts"
 import type * as Host from "../../machines/host/Host.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
 
 /** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
 export interface Options extends Omit<RaftNode.Options, "config"> {
-  readonly config?: (typeof ResolvedConfig)["~type.make.in"]
+  readonly config?: NodeOptions.NumericConfig
 }
 
 /** The Schema of each option. `config` has its own, `ResolvedConfig`. */
 export const schemas = {
-  nodeId: NodeId,
-  members: Schema.optional(Schema.Record(Schema.String, Schema.String)),
-  address: Schema.optional(Schema.String),
-  join: Schema.optional(Schema.Boolean),
-  clusterName: Schema.optional(ClusterName),
-  groupId: Schema.optional(GroupId),
-  preferredLeader: Schema.optional(NodeId),
-  config: Schema.optional(Schema.ObjectKeyword),
+  ...NodeOptions.schemas,
   attributes: Schema.optional(Schema.Record(Schema.String, Schema.String)),
   release: Schema.optional(
     Schema.String.check(Schema.isPattern(/^[ -~]{1,64}$/, { expected: "1 to 64 printable ASCII characters" }))
@@ -74,17 +64,12 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
 const maxMachines = 32
 
 /** The settings that are options in `RaftConfig`. */
-export const configNames: ReadonlyArray<keyof typeof ResolvedConfig.fields> = [
-  "electionTimeoutMillis",
-  "heartbeatIntervalMillis",
+export const configNames: NodeOptions.ConfigNames = [
+  ...NodeOptions.configNames,
   "leaseReads",
   "maxClockDriftPercent",
-  "maxUncommittedBytes",
-  "maxCommandBytes",
   "snapshotEveryEntries",
   "snapshotEveryBytes",
-  "snapshotTrailingEntries",
-  "requestTimeoutMillis",
   "sessionTimeoutMillis",
   "consistencyCheckIntervalMillis",
   "maxMachineVersion",
@@ -94,52 +79,14 @@ export const configNames: ReadonlyArray<keyof typeof ResolvedConfig.fields> = [
 ]
 
 /** Converts the `config` of a node to numbers. */
-export const toConfig = (config: RaftNode.Options["config"]) =>
-  Effect.andThen(decodeOption("config", schemas.config, config), toNumbers(config ?? {}, configNames))
+export const toConfig = (config: RaftNode.Options["config"]) => NodeOptions.toConfig(config, configNames)
 
 /** Validates all options before anything is started. */
-export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked, InvalidOptions> =>
-  Effect.gen(function* () {
-    for (const [option, schema] of Object.entries(schemas))
-      yield* decodeOption<unknown>(option, schema, options[option as keyof Options])
-    const { nodeId } = options
-    const config = yield* Effect.mapError(
-      ResolvedConfig.makeEffect({ ...(isOnDisk && defaultsOnDisk), ...options.config }),
-      (issue) =>
-        new InvalidOptions({ option: "config", detail: publicNames(new Schema.SchemaError(issue).message) })
-    )
-    const addresses = new Map(Object.entries(options.members ?? {}))
-    return {
-      nodeId,
-      clusterName: options.clusterName ?? "effect-raft",
-      groupId: options.groupId ?? "default",
-      preferredLeader: options.preferredLeader,
-      membership: yield* toBootstrapMembership(options, nodeId),
-      addresses,
-      address: options.address ?? addresses.get(nodeId) ?? null,
-      config,
-      acceptHistory: options.acceptHistory,
-      release: options.release,
-      attributes: options.attributes ?? {}
-    }
-  })
-
-const publicNames = (message: string): string => message.replaceAll("Millis", "")
-
-/** The initial membership of a new cluster; empty for a node that joins an existing one. */
-const toBootstrapMembership = (options: Options, nodeId: NodeId): Effect.Effect<Membership, InvalidOptions> =>
-  Effect.gen(function* () {
-    const members = options.members ?? {}
-    const names = Object.keys(members)
-    const invalid = (detail: string) => new InvalidOptions({ option: "members", detail })
-    if (options.join === true && names.length > 0)
-      return yield* invalid(
-        "a node that joins a cluster (join: true) gets its members from the leader; leave them out"
-      )
-    if (options.join === true) return none
-    if (names.length === 0)
-      return yield* invalid("list the members of a new cluster, or set join: true to join an existing one")
-    for (const name of names) yield* decodeOption("members", NodeId, name)
-    if (!names.includes(nodeId)) return yield* invalid(`${nodeId} is not one of them (${names.join(", ")})`)
-    return ofVoters(members)
-  })
+export const check = Effect.fnUntraced(function* (
+  options: Options,
+  isOnDisk: boolean = false
+): Effect.fn.Return<Checked, InvalidOptions> {
+  const { acceptHistory, attributes = {}, release } = options
+  const checked = yield* NodeOptions.check(options, schemas, isOnDisk ? defaultsOnDisk : {})
+  return { ...checked, acceptHistory, release, attributes }
+})

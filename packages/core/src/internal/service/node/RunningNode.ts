@@ -2,10 +2,12 @@
  * The interface of a running node for the modules that implement calls: `calls/`, `server/` and `LocalNode`.
  */
 import type * as Effect from "effect/Effect"
+import type * as Exit from "effect/Exit"
 import type * as Scope from "effect/Scope"
 import type * as SubscriptionRef from "effect/SubscriptionRef"
 import type { RaftError, RaftErrorReason } from "../../../RaftError.ts"
-import type { AdminCalls } from "../../raft/calls/AdminCalls.ts"
+import type { Administration } from "../../raft/layer/Administration.ts"
+import type { Waiting } from "../../raft/layer/NodeMetrics.ts"
 import type { AppendedProposals, ForwardingNode } from "../../raft/calls/Proposals.ts"
 import type { ReadingNode, Options as ReadOptions } from "../../raft/calls/Reads.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -36,34 +38,23 @@ import type { Subscribe } from "../../machines/model/Handler.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
 import type { AfterCatchUp } from "../../machines/live/FirstAnswers.ts"
 
-/** The number of calls that wait. */
-export interface Waiting {
-  /** Commands that wait in front of this leader's log. */
-  readonly queued: number
-  /** Proposals in this leader's log that are not applied yet. */
-  readonly proposals: number
-  readonly reads: number
-  /** Commands that were forwarded to the leader. */
-  readonly forwarded: number
-}
-
 export interface RunningNode
   extends
     ForwardingNode<Reply>,
     ReadingNode,
-    Pick<AdminCalls, "changeMembership" | "transferLeadership">,
     Pick<Applier, "appliedIndex" | "restoredIndex">,
     Pick<MachineApplier, "tookEffect">,
     Pick<Calls, "countRefusals" | "hasHandedOver">,
     Pick<MachineCalls, "check" | "proposeAll">,
     Pick<Host, "config" | "owner" | "replicas" | "wallMillis">,
-    Pick<Handshakes, "clusterId" | "missingBootstrapMembers" | "refusals">,
+    Pick<Handshakes, "clusterId">,
     Pick<Endpoint, "attributesOf">,
     Pick<Supervisor, "ended" | "failure" | "fork" | "runFork"> {
   readonly admission: Admission
   readonly reachability: Reachability
-  /** The node is about to stop: from now on it ignores a leader that asks it to take over. */
-  readonly declineLeadership: () => void
+  readonly administration: Administration
+  /** The finalizer with which a leader hands over before it stops. */
+  readonly transferOnShutdown: (exit: Exit.Exit<unknown, unknown>) => Effect.Effect<void>
   /** See `LogStore.isVolatile`. */
   readonly isVolatile: boolean
   readonly archive: ArchiveSource

@@ -21,7 +21,6 @@
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
-import * as MutableRef from "effect/MutableRef"
 import * as Scope from "effect/Scope"
 import { fromReason } from "../../../RaftError.ts"
 import type { StartError } from "../../../RaftNode.ts"
@@ -46,7 +45,10 @@ import * as Attempts from "../../machines/schedule/Attempts.ts"
 import * as Scheduler from "../../machines/schedule/Scheduler.ts"
 import * as ArchiveSource from "../../machines/host/ArchiveSource.ts"
 import * as Migrator from "../../machines/host/Migrator.ts"
-import * as NodeMetrics from "./NodeMetrics.ts"
+import * as Administration from "../../raft/layer/Administration.ts"
+import * as TransferOnShutdown from "../../raft/layer/TransferOnShutdown.ts"
+import * as MachineMetrics from "./MachineMetrics.ts"
+import * as NodeMetrics from "../../raft/layer/NodeMetrics.ts"
 import * as Raft from "../../raft/Raft.ts"
 import * as RaftHandle from "../../raft/RaftHandle.ts"
 import type { RunningNode } from "./RunningNode.ts"
@@ -60,9 +62,10 @@ export const make = (
     options,
     Effect.gen(function* () {
       const supervisor = yield* Supervisor.make(options.nodeId)
-      const { metrics, running } = yield* Scope.provide(start(options, supervisor), supervisor.scope)
+      const { metrics, raft, running } = yield* Scope.provide(start(options, supervisor), supervisor.scope)
       // The metrics live in the caller's Scope, so that they also show a node that has failed.
-      yield* NodeMetrics.register(running, metrics)
+      yield* NodeMetrics.register(raft, metrics)
+      yield* MachineMetrics.register(running)
       return running
     })
   )
@@ -114,7 +117,8 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     replicas,
     admission,
     reachability: peers.reachability,
-    declineLeadership: () => void MutableRef.set(raft.node.isStopping, true),
+    administration: Administration.make(raft, applier.appliedIndex),
+    transferOnShutdown: (exit) => TransferOnShutdown.run(raft, exit),
     isVolatile: raft.node.store.isVolatile === true,
     releases,
     migrationGate,
@@ -158,8 +162,6 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     health: raft.node.health,
     untilOutdated,
     clusterId: peers.handshakes.clusterId,
-    missingBootstrapMembers: peers.handshakes.missingBootstrapMembers,
-    refusals: peers.handshakes.refusals,
     attributesOf: peers.endpoint.attributesOf,
     propose: calls.propose,
     proposeAll: calls.proposeAll,
@@ -167,14 +169,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     check: calls.check,
     forward: calls.forward,
     confirmRead: raft.calls.confirmRead,
-    changeMembership: raft.calls.admin.changeMembership,
-    transferLeadership: raft.calls.admin.transferLeadership,
-    waiting: () => ({
-      queued: calls.queued(),
-      proposals: raft.node.proposals.size,
-      reads: raft.node.reads.size,
-      forwarded: raft.calls.forwarder.size()
-    }),
+    waiting: () => NodeMetrics.countWaiting(raft, calls.queued()),
     readApplied: makeReadApplied(slices.run),
     backup: Effect.suspend(() =>
       node.checked.isOpen()
@@ -245,10 +240,9 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     reason._tag === "HistoryChanged" ? Effect.fail(reason) : Effect.void
   )
   const metrics = {
-    proposals: raft.node.proposals,
-    connected: peers.connected,
+    appliedIndex: applier.appliedIndex,
     snapshotBytes: snapshots.sizeBytes,
-    initialTerm: raft.node.recovered.term
+    queued: calls.queued
   }
-  return { running, metrics }
+  return { raft, running, metrics }
 })

@@ -1,0 +1,95 @@
+/** The part of a node's public interface that does not depend on what it replicates: its status, its members and its leader. */
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import { fromReason, type RaftError } from "../../../RaftError.ts"
+import type { LogIndex } from "../model/LogIndex.ts"
+import type { Membership, MembershipChange } from "../model/Membership.ts"
+import type { AnnouncedStatus, NodeStatus } from "../model/NodeStatus.ts"
+import * as Node from "../node/Node.ts"
+import type { Raft } from "../Raft.ts"
+import * as LogSummary from "../trace/LogSummary.ts"
+import { validate } from "./Arguments.ts"
+
+/**
+ * The status of a node, and what operators do with it. `Raft` and `RaftNode` have it in common.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Administration<Status = NodeStatus> {
+  readonly nodeId: string
+  readonly groupId: string
+
+  /** The current status. */
+  readonly status: Effect.Effect<Status>
+
+  /**
+   * The status now, after every change of role, term, leader or membership, when a leadership transfer begins or
+   * ends, and on the leader when one of its `peers` becomes reachable or unreachable. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
+   * ends, or fails like `failure`.
+   */
+  readonly statusChanges: Stream.Stream<Status, RaftError>
+
+  /** The range and the terms of this node's log. */
+  readonly log: Effect.Effect<LogSummary.LogSummary>
+
+  /**
+   * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new one
+   * when it is committed. Fails with `NotLeader` on other nodes, with `MembershipRejected` if nothing was changed, and with
+   * `OutcomeUnknown` if the leader steps down or the request times out first; then `status` shows the membership.
+   *
+   * Interruption ends only the wait: the change may still complete.
+   */
+  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
+
+  /**
+   * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
+   * 3.10). Commands wait meanwhile, for at most an election timeout; after that the call fails with `TransferFailed`.
+   * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
+   */
+  readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
+
+  /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
+  readonly failure: Effect.Effect<never, RaftError>
+}
+
+export const make = ({ calls, node, peers }: Raft, appliedIndex: () => LogIndex): Administration => {
+  const { owner, state } = node
+  const { failure, stopped } = node.supervisor
+  const toStatus = (announced: AnnouncedStatus): NodeStatus => ({
+    ...announced,
+    ...owner,
+    clusterId: peers.handshakes.clusterId(),
+    missingBootstrapMembers: peers.handshakes.missingBootstrapMembers(),
+    refusals: peers.handshakes.refusals(),
+    peers: announced.role === "Leader" ? peers.reachability.describePeers() : [],
+    commitIndex: state().commitIndex,
+    appliedIndex: appliedIndex(),
+    lastIndex: state().log.lastIndex,
+    health: node.health.current()
+  })
+
+  return {
+    nodeId: owner.nodeId,
+    groupId: owner.groupId,
+    status: Effect.sync(() => toStatus(Node.statusOf(state(), stopped() !== undefined))),
+    statusChanges: SubscriptionRef.changes(node.status).pipe(
+      Stream.takeUntil(({ role }) => role === "Shutdown"),
+      // A reader that is slow misses changes, but never the latest one.
+      Stream.buffer({ capacity: 1, strategy: "sliding" }),
+      Stream.onEnd(Effect.suspend(() => (stopped()?._tag === "ShuttingDown" ? Effect.void : failure))),
+      Stream.map(toStatus)
+    ),
+    log: Effect.sync(() => LogSummary.of(state())),
+    changeMembership: (change) =>
+      Effect.flatMapEager(validate("changeMembership", { change }), (valid) =>
+        Effect.mapError(calls.admin.changeMembership(valid.change), fromReason)
+      ),
+    transferLeadership: (options) =>
+      Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
+        Effect.mapError(calls.admin.transferLeadership(valid.options?.to ?? null), fromReason)
+      ),
+    failure
+  }
+}

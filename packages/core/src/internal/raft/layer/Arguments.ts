@@ -1,0 +1,40 @@
+/**
+ * Validates the arguments of public methods. Types do not protect a node from JavaScript, from a cast, or from a gateway that
+ * passes on what it has received, and a turn of the actor trusts the values in its mailbox. So each method has a Schema for its
+ * parameters, in their order. The fuzzer derives its calls from these Schemas.
+ */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { fromReason, InvalidArgument, messageOf, type RaftError } from "../../../RaftError.ts"
+import { LogIndex } from "../model/LogIndex.ts"
+import { MembershipChange } from "../model/Membership.ts"
+import { NodeId } from "../model/NodeId.ts"
+
+/** The methods that both kinds of nodes have. */
+export const administration = {
+  changeMembership: Schema.Struct({ change: MembershipChange }),
+  transferLeadership: Schema.Struct({
+    options: Schema.UndefinedOr(Schema.Struct({ to: Schema.optional(NodeId) }))
+  })
+}
+
+/** The function returns a copy of the arguments, so that the caller cannot change them after the check. `method` is for the message. */
+export const makeValidate =
+  <Methods extends Record<string, Schema.ConstraintDecoder<object>>>(methods: Methods) =>
+  <Name extends keyof Methods & string>(
+    name: Name,
+    given: Record<keyof Methods[Name]["Type"], unknown>,
+    method: string = name
+  ): Effect.Effect<Methods[Name]["Type"], RaftError> =>
+    Effect.mapErrorEager(Schema.decodeUnknownEffect(methods[name]!)(given), (error) =>
+      fromReason(new InvalidArgument({ method, detail: messageOf(error).replaceAll(/\s*\n\s*/g, " ") }))
+    )
+
+/** The methods of the `Raft` service. */
+export const parameters = {
+  ...administration,
+  start: Schema.Struct({ command: Schema.Uint8Array }),
+  snapshot: Schema.Struct({ index: LogIndex, snapshot: Schema.Uint8Array })
+}
+
+export const validate = makeValidate(parameters)

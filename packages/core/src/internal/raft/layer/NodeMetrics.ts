@@ -1,0 +1,137 @@
+/**
+ * Registers the metrics that are read from a running node when they are exported.
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Metric from "effect/Metric"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import * as NodeState from "../consensus/NodeState.ts"
+import * as Unapplied from "../consensus/Unapplied.ts"
+import type { LogIndex } from "../model/LogIndex.ts"
+import type { GroupId, NodeId } from "../model/NodeId.ts"
+import { type AnnouncedStatus, Role } from "../model/NodeStatus.ts"
+import type { Node } from "../node/Node.ts"
+import * as PeerDirectory from "../peers/PeerDirectory.ts"
+import type { Raft } from "../Raft.ts"
+import type { Durations } from "../trace/Durations.ts"
+import * as RaftMetrics from "../trace/RaftMetrics.ts"
+
+/** Adds the attributes of a node to all metrics that `effect` records. */
+export const withAttributes = <A, E, R>(
+  node: { readonly groupId: GroupId; readonly nodeId: NodeId },
+  effect: Effect.Effect<A, E, R>
+): Effect.Effect<A, E, R> =>
+  Effect.updateService(effect, Metric.CurrentMetricAttributes, (attributes) => ({
+    ...attributes,
+    node: node.nodeId,
+    group: node.groupId
+  }))
+
+/** Counts elections and changes of the leader until the Scope closes. */
+const countElections = Effect.fnUntraced(function* (node: Node) {
+  const counts = { started: 0, leaderChanges: 0 }
+  let lastTerm = node.recovered.term
+  let lastLeader: NodeId | null = null
+  const count = ({ leader, role, term }: AnnouncedStatus): void => {
+    // The only voter of a group becomes the leader in the turn in which it starts the election.
+    if (term > lastTerm && (role === "Candidate" || role === "Leader")) counts.started += 1
+    if (leader !== null && lastLeader !== null && leader !== lastLeader) counts.leaderChanges += 1
+    lastTerm = term
+    lastLeader = leader ?? lastLeader
+  }
+  yield* node.supervisor.fork(
+    "electionCounts",
+    Stream.runForEach(SubscriptionRef.changes(node.status), (status) => Effect.sync(() => count(status)))
+  )
+  return counts
+})
+
+/** Registers metrics whose values are read when they are exported. They are removed when the Scope closes. */
+export const makeRegistry = Effect.gen(function* () {
+  const context = yield* Effect.context()
+  const registrations: Array<{ readonly remove: () => void }> = []
+  yield* Effect.addFinalizer(() => Effect.sync(() => registrations.forEach((each) => each.remove())))
+  const add = <State>(metric: Metric.Metric<number, State>, get: () => State): void =>
+    void registrations.push(
+      Metric.registerUnsafe(metric, context, { get, update: constVoid, modify: constVoid })
+    )
+  return {
+    gauge: (metric: Metric.Gauge<number>, read: () => number) => add(metric, () => ({ value: read() })),
+    counter: (metric: Metric.Counter<number>, read: () => number) =>
+      add(metric, () => ({ count: read(), incremental: true })),
+    histogram: (metric: Metric.Histogram<number>, durations: Durations) =>
+      add(metric, () => durations.state())
+  }
+})
+
+/** The number of calls that wait. */
+export interface Waiting {
+  /** Commands that wait in front of this leader's log. */
+  readonly queued: number
+  /** Proposals in this leader's log that are not applied yet. */
+  readonly proposals: number
+  readonly reads: number
+  /** Commands that were forwarded to the leader. */
+  readonly forwarded: number
+}
+
+export const countWaiting = ({ calls, node }: Raft, queued: number): Waiting => ({
+  queued,
+  proposals: node.proposals.size,
+  reads: node.reads.size,
+  forwarded: calls.forwarder.size()
+})
+
+/** The figures that depend on the application. */
+export interface Sources {
+  readonly appliedIndex: () => LogIndex
+  /** The size of the newest snapshot. */
+  readonly snapshotBytes: () => number
+  /** The number of commands that wait in front of the log. */
+  readonly queued: () => number
+}
+
+/** Registers the metrics of Raft. Run it in a Scope that outlives the node, so that they also show a node that has failed. */
+export const register = Effect.fnUntraced(function* (
+  raft: Raft,
+  { appliedIndex, queued, snapshotBytes }: Sources
+) {
+  const { node, peers } = raft
+  const { health, nowMillis, proposals, state, supervisor } = node
+  const elections = yield* countElections(node)
+  const { counter, gauge, histogram } = yield* makeRegistry
+  const isRunning = () => supervisor.stopped() === undefined
+  const role = () => (isRunning() ? state().role._tag : "Shutdown")
+  const oldestSeconds = () => {
+    const oldestMillis = proposals.oldestMillis()
+    return oldestMillis === undefined ? 0 : (nowMillis() - oldestMillis) / 1000
+  }
+  const lagMillis = () => health.current().lagMillis ?? nowMillis() - state().startMillis
+
+  for (const literal of Role.literals)
+    gauge(Metric.withAttributes(RaftMetrics.role, { role: literal }), () => (role() === literal ? 1 : 0))
+  gauge(RaftMetrics.term, () => state().currentTerm)
+  gauge(RaftMetrics.hasLeader, () => (isRunning() && NodeState.leaderOf(state()) !== null ? 1 : 0))
+  gauge(RaftMetrics.lastIndex, () => state().log.lastIndex)
+  gauge(RaftMetrics.commitIndex, () => state().commitIndex)
+  gauge(RaftMetrics.appliedIndex, appliedIndex)
+  gauge(RaftMetrics.unappliedBytes, () => Unapplied.bytes(state(), appliedIndex()))
+  gauge(RaftMetrics.healthy, () => (isRunning() && health.current().state === "Healthy" ? 1 : 0))
+  gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000)
+  gauge(RaftMetrics.oldestUnflushedSeconds, () => health.current().unflushedMillis / 1000)
+  counter(RaftMetrics.pausedSeconds, () => health.pausedMillis() / 1000)
+  gauge(RaftMetrics.clockSkewSeconds, () => health.current().clockSkewSeconds)
+  gauge(RaftMetrics.logAheadSeconds, () => health.current().logAheadSeconds)
+  gauge(RaftMetrics.peers, () => PeerDirectory.peers(state()).size)
+  gauge(RaftMetrics.connectedPeers, () => peers.connected.size)
+  counter(RaftMetrics.elections, () => elections.started)
+  counter(RaftMetrics.leaderChanges, () => elections.leaderChanges)
+  for (const outcome of ["applied", "none", "unknown"] as const)
+    counter(Metric.withAttributes(RaftMetrics.proposals, { outcome }), () => proposals.outcomes[outcome])
+  for (const kind of ["queued", "proposals", "reads", "forwarded"] as const)
+    gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => countWaiting(raft, queued())[kind])
+  histogram(RaftMetrics.proposalSeconds, proposals.durations)
+  gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds)
+  gauge(RaftMetrics.snapshotBytes, snapshotBytes)
+})

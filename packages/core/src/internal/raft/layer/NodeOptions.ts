@@ -1,0 +1,146 @@
+/**
+ * The options of a node and their validation. Everything is validated before the node opens its storage or transport.
+ */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { InvalidOptions, type RaftConfig } from "../../../RaftConfig.ts"
+import { decodeOption, toNumbers } from "../../util/Options.ts"
+import { type Membership, none, ofVoters } from "../model/Membership.ts"
+import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import { ResolvedConfig } from "../model/ResolvedConfig.ts"
+
+/**
+ * The place of a node in its cluster.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** 1 to 64 letters, digits, dots, dashes or underscores. One of `members`, unless the node joins a cluster. */
+  readonly nodeId: string
+  /**
+   * The first voters of a new cluster, with the addresses at which their peers reach them. Must be the same on every
+   * node. Once the cluster exists, its log determines the members, and this option only their current addresses.
+   */
+  readonly members?: Readonly<Record<string, string>> | undefined
+  /** The current address of this node for its peers. Default: from `members`, or else from the log. */
+  readonly address?: string | undefined
+  /**
+   * Instead of `members`: the node waits until the leader of a cluster to which it was added sends it the log. Until
+   * then it serves no requests and starts no elections.
+   */
+  readonly join?: boolean | undefined
+  /** Nodes with different cluster names refuse each other. Default: "effect-raft". */
+  readonly clusterName?: string | undefined
+  /** The name of the Raft group, if a process runs several. Must be the same on every node. Default: "default". */
+  readonly groupId?: string | undefined
+  /**
+   * The id of the voter that should lead this group. Give every member the same value. Another leader transfers its
+   * leadership to it (thesis, section 3.10) when it has kept up with the log for five election timeouts; repeated
+   * attempts wait longer. After an explicit transfer the new leader stays, until the preferred one has been disconnected
+   * or has fallen behind. Default: none, and a leader stays until it fails.
+   */
+  readonly preferredLeader?: string | undefined
+  /** Timeouts and limits. The other settings of `RaftConfig` concern state machines. */
+  readonly config?: Config | undefined
+}
+
+/**
+ * The timeouts and limits of a node without state machines.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export type Config = Pick<
+  RaftConfig,
+  | "electionTimeout"
+  | "heartbeatInterval"
+  | "maxCommandBytes"
+  | "maxUncommittedBytes"
+  | "requestTimeout"
+  | "snapshotTrailingEntries"
+>
+
+export type NumericConfig = (typeof ResolvedConfig)["~type.make.in"]
+export type ConfigNames = ReadonlyArray<keyof typeof ResolvedConfig.fields>
+
+/** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
+export interface NumericOptions extends Omit<Options, "config"> {
+  readonly config?: NumericConfig
+}
+
+/** The Schema of each option. `config` has its own, `ResolvedConfig`. */
+export const schemas = {
+  nodeId: NodeId,
+  members: Schema.optional(Schema.Record(Schema.String, Schema.String)),
+  address: Schema.optional(Schema.String),
+  join: Schema.optional(Schema.Boolean),
+  clusterName: Schema.optional(ClusterName),
+  groupId: Schema.optional(GroupId),
+  preferredLeader: Schema.optional(NodeId),
+  config: Schema.optional(Schema.ObjectKeyword)
+} satisfies Record<keyof Options, Schema.Top>
+
+/** The settings that are options in {@link Config}. */
+export const configNames: ConfigNames = [
+  "electionTimeoutMillis",
+  "heartbeatIntervalMillis",
+  "maxUncommittedBytes",
+  "maxCommandBytes",
+  "snapshotTrailingEntries",
+  "requestTimeoutMillis"
+]
+
+/** Converts the `config` of a node to numbers. Fails for a setting that is not one of `names`. */
+export const toConfig = (config: object | undefined, names: ConfigNames) =>
+  Effect.andThen(decodeOption("config", schemas.config, config), toNumbers(config ?? {}, names))
+
+/** Validates the options that have a Schema in `known`, and fills in the defaults. */
+export const check = Effect.fnUntraced(function* (
+  options: NumericOptions,
+  known: Record<string, Schema.ConstraintDecoder<unknown>> = schemas,
+  defaults: NumericConfig = {}
+) {
+  for (const [option, schema] of Object.entries(known))
+    yield* decodeOption(option, schema, options[option as keyof Options])
+  const { nodeId } = options
+  const config = yield* Effect.mapError(
+    ResolvedConfig.makeEffect({ ...defaults, ...options.config }),
+    (issue) =>
+      new InvalidOptions({ option: "config", detail: publicNames(new Schema.SchemaError(issue).message) })
+  )
+  const addresses = new Map(Object.entries(options.members ?? {}))
+  return {
+    nodeId,
+    clusterName: options.clusterName ?? "effect-raft",
+    groupId: options.groupId ?? "default",
+    preferredLeader: options.preferredLeader,
+    membership: yield* toBootstrapMembership(options, nodeId),
+    addresses,
+    address: options.address ?? addresses.get(nodeId) ?? null,
+    config
+  }
+})
+
+const publicNames = (message: string): string => message.replaceAll("Millis", "")
+
+/** The initial membership of a new cluster; empty for a node that joins an existing one. */
+const toBootstrapMembership = (
+  options: NumericOptions,
+  nodeId: NodeId
+): Effect.Effect<Membership, InvalidOptions> =>
+  Effect.gen(function* () {
+    const members = options.members ?? {}
+    const names = Object.keys(members)
+    const invalid = (detail: string) => new InvalidOptions({ option: "members", detail })
+    if (options.join === true && names.length > 0)
+      return yield* invalid(
+        "a node that joins a cluster (join: true) gets its members from the leader; leave them out"
+      )
+    if (options.join === true) return none
+    if (names.length === 0)
+      return yield* invalid("list the members of a new cluster, or set join: true to join an existing one")
+    for (const name of names) yield* decodeOption("members", NodeId, name)
+    if (!names.includes(nodeId)) return yield* invalid(`${nodeId} is not one of them (${names.join(", ")})`)
+    return ofVoters(members)
+  })

@@ -1,0 +1,139 @@
+/**
+ * The public `Raft` service: a node of this floor alone, whose application is a queue that the user reads (see ApplyChannel).
+ */
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import { InvalidOptions } from "../../../RaftConfig.ts"
+import { CommandTooLarge, fromReason, InvalidArgument, type RaftErrorReason } from "../../../RaftError.ts"
+import * as Reads from "../calls/Reads.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import * as Recovery from "../node/Recovery.ts"
+import * as Supervisor from "../node/Supervisor.ts"
+import { findWriter, type StoreOwner } from "../ports/RaftStorage.ts"
+import * as Raft from "../Raft.ts"
+import * as Snapshotter from "../snapshots/Snapshotter.ts"
+import * as Administration from "./Administration.ts"
+import * as ApplyChannel from "./ApplyChannel.ts"
+import { validate } from "./Arguments.ts"
+import * as NodeMetrics from "./NodeMetrics.ts"
+import * as NodeOptions from "./NodeOptions.ts"
+import * as TransferOnShutdown from "./TransferOnShutdown.ts"
+
+/** Starts a node, which runs until the Scope closes or the node fails. */
+export const make = Effect.fnUntraced(function* (given: NodeOptions.NumericOptions) {
+  const options = yield* NodeOptions.check(given)
+  const run = Effect.gen(function* () {
+    const supervisor = yield* Supervisor.make(options.nodeId)
+    const stored = yield* Scope.provide(openStore(options), supervisor.scope)
+    const raft = yield* Raft.make(
+      { ...options, ...stored, machines: [], readsWaitUntil: "Confirmed" },
+      supervisor
+    )
+    const channel = yield* ApplyChannel.make
+    yield* Raft.start(raft, channel.application)
+    // The applier's own index includes the messages of its batch that the service has not taken yet.
+    const appliedIndex = () => SubscriptionRef.getUnsafe(raft.node.applied)
+    yield* NodeMetrics.register(raft, {
+      appliedIndex,
+      snapshotBytes: raft.snapshotter.sizeBytes,
+      queued: () => 0
+    })
+    yield* Effect.addFinalizer((exit) => TransferOnShutdown.run(raft, exit))
+
+    return {
+      ...Administration.make(raft, appliedIndex),
+      start: makeStart(raft),
+      applyCh: Queue.asDequeue(channel.queue),
+      snapshot: makeSnapshot(raft, channel.deliveredIndex),
+      readIndex: makeReadIndex(raft)
+    }
+  })
+  return yield* NodeMetrics.withAttributes(options, run)
+})
+
+const openStore = Effect.fnUntraced(function* ({ clusterName, groupId, nodeId }: StoreOwner) {
+  const store = yield* Recovery.openStore({ clusterName, groupId, nodeId })
+  const { identity, snapshot } = store.recovered
+  if (findWriter(store.recovered) === "Machines") {
+    const names = (identity?.machines ?? snapshot?.machines ?? []).map(({ name }) => name)
+    const detail =
+      `it has data of state machines (${names.join(", ")}), which a service on Raft.layer cannot read. ` +
+      "The data is intact. Use a different directory, or start a node with those machines on it"
+    return yield* new InvalidOptions({ option: "directory", detail })
+  }
+  const prepared: Recovery.Prepared = {
+    snapshot,
+    committed: 0,
+    identity: { machines: [] },
+    needsCheck: false
+  }
+  return { store, prepared }
+})
+
+const makeStart =
+  ({ calls, node }: Raft.Raft) =>
+  (given: Uint8Array) =>
+    Effect.flatMapEager(validate("start", { command: given }), ({ command }) => {
+      const maxBytes = node.config.maxCommandBytes
+      if (command.byteLength > maxBytes)
+        return Effect.fail(fromReason(new CommandTooLarge({ bytes: command.byteLength, maxBytes })))
+      // The copy lets the caller reuse its buffer.
+      return Effect.mapBoth(calls.start({ kind: "Command", payload: new Uint8Array(command) }), {
+        onFailure: fromReason,
+        onSuccess: ({ index, term }) => ({ index, term })
+      })
+    })
+
+const makeSnapshot = ({ node, snapshotter }: Raft.Raft, deliveredIndex: () => number) => {
+  /** The index of the last snapshot that was handed in, which may not be durable yet. */
+  let savedIndex = LogIndex.zero
+
+  const save = (index: LogIndex.LogIndex, chunks: ReadonlyArray<Uint8Array>): RaftErrorReason | undefined => {
+    const { configurations, log, snapshot } = node.state()
+    if (index <= Math.max(savedIndex, snapshot?.lastIndex ?? 0)) return undefined
+    if (index > deliveredIndex()) {
+      const detail = `applyCh has not delivered index ${index} yet. Pass the index of the last message that the service has applied`
+      return new InvalidArgument({ method: "snapshot", detail })
+    }
+    // A node that has joined knows the members only from its first configuration entry on. A later snapshot will do.
+    if (!Snapshotter.hasMembershipAt(configurations, index)) return undefined
+    savedIndex = index
+    const last = RaftLog.entryAt(log, index)
+    const meta = Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last)
+    snapshotter.save({ meta, chunks })
+    return undefined
+  }
+
+  return (index: number, snapshot: Uint8Array) =>
+    Effect.flatMapEager(validate("snapshot", { index, snapshot }), (valid) => {
+      // The copy lets the service change its state while the snapshot is written.
+      const chunks = copyInChunks(valid.snapshot)
+      return Effect.suspend(() => {
+        const reason = node.supervisor.stopped() ?? save(valid.index, chunks)
+        return reason === undefined ? Effect.void : Effect.fail(fromReason(reason))
+      })
+    })
+}
+
+const copyInChunks = (bytes: Uint8Array): ReadonlyArray<Uint8Array> => {
+  const { chunkBytes } = ApplyChannel
+  return Array.from(
+    { length: Math.ceil(bytes.byteLength / chunkBytes) },
+    (_, at) => new Uint8Array(bytes.subarray(at * chunkBytes, (at + 1) * chunkBytes))
+  )
+}
+
+const makeReadIndex = ({ calls, node, statusWatch }: Raft.Raft) => {
+  const reading = {
+    state: node.state,
+    nowMillis: node.nowMillis,
+    stopped: node.supervisor.stopped,
+    nextStatus: statusWatch.next,
+    confirmRead: calls.confirmRead
+  }
+  const confirm = () => Reads.confirmAtNextLeader(reading, { mayUseLease: false }, node.nowMillis())
+  return Effect.mapError(Effect.suspend(confirm), fromReason)
+}

@@ -1,0 +1,58 @@
+/**
+ * A leader that is being stopped transfers its leadership first, so that the other nodes do not wait for an election timeout (thesis,
+ * section 3.10).
+ *
+ * The successor may be stopping too, as when a whole cluster is closed. If it has not begun its election, it declines, and the leader
+ * tries the next one. If it has, it finishes that election and then hands over itself. So the nodes that remain have a leader for as
+ * long as they are a quorum, and no step waits for a timer.
+ */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as MutableRef from "effect/MutableRef"
+import * as LeadershipTransfer from "../consensus/LeadershipTransfer.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import type { Raft } from "../Raft.ts"
+
+/**
+ * The finalizer of a node. Takes at most one election timeout, and ends as soon as no quorum is connected. A Scope that closes
+ * with a defect stops the node like a crash.
+ */
+export const run = (raft: Raft, exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> =>
+  Exit.hasDies(exit)
+    ? Effect.void
+    : handOver(raft).pipe(
+        Effect.raceFirst(raft.peers.reachability.unavailable),
+        Effect.timeoutOption(raft.node.config.electionTimeoutMillis),
+        Effect.asVoid
+      )
+
+const handOver = Effect.fnUntraced(function* (raft: Raft) {
+  const { isStopping, state, supervisor } = raft.node
+  // From now on, this node ignores a leader that asks it to take over.
+  MutableRef.set(isStopping, true)
+  // An election, a first commit, a transfer that was under way, and an attempt for each successor.
+  const maxSteps = 3 + NodeState.otherVoters(state()).length
+  for (let steps = 0; steps < maxSteps; steps++) {
+    const step = supervisor.stopped() === undefined ? nextStep(raft) : undefined
+    if (step === undefined) return
+    // The state says what is left to do, also after a failure.
+    yield* Effect.ignore(step)
+  }
+})
+
+/** `undefined` if this node has no leadership to hand over, or no successor. */
+const nextStep = ({ calls, node, statusWatch }: Raft): Effect.Effect<unknown, unknown> | undefined => {
+  const state = node.state()
+  const { config, role } = state
+  const awaitChange = () => statusWatch.next(node.nowMillis() + config.electionTimeoutMillis)
+  if (role._tag === "Candidate" && role.leadershipTransfer) return awaitChange()
+  if (role._tag !== "Leader" || NodeState.otherVoters(state).length === 0) return undefined
+  if (role.transfer !== undefined) return awaitChange()
+  // A new leader learns from the first replies which voters could succeed it.
+  if (state.commitIndex < role.termStartIndex) return calls.confirmRead({ mayUseLease: false })
+  // The choice of a successor depends only on the monotonic clock.
+  const readings = { nowMillis: node.nowMillis(), wallMillis: 0, jitter: 0 }
+  return LeadershipTransfer.bestSuccessor(state, readings) === undefined
+    ? undefined
+    : calls.admin.transferLeadership(null)
+}

@@ -1,0 +1,138 @@
+/** The programs of docs/tutorials/build-a-service-on-raft.md as processes, and what a bundle of them contains. */
+import { join } from "node:path"
+import { gzipSync } from "node:zlib"
+import { Linearizability } from "@effect-raft/testing"
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import { build } from "rolldown"
+import { Kv } from "../../docs/snippets/KvInShort.ts"
+import { makeClerk } from "../../examples/kv-on-raft/Clerk.ts"
+import { type Server, TryAgain } from "../../examples/kv-on-raft/KvServer.ts"
+import { recordOperation } from "../../examples/kv-on-raft/RandomFaults.ts"
+import * as Command from "../support/Command.ts"
+import * as Examples from "../support/Examples.ts"
+import * as Http from "../support/Http.ts"
+import * as Shell from "../support/Shell.ts"
+
+const files = ["KvServer", "Clerk", "log", "main", "node"].map((name) => `examples/kv-on-raft/${name}.ts`)
+
+const serverAt = (url: string): Server => {
+  const post = (path: string, body: object) =>
+    Http.request("POST", `${url}${path}`, JSON.stringify(body)).pipe(
+      Effect.mapError(({ message }) => new TryAgain({ message })),
+      Effect.flatMap(({ status, text }) => {
+        assert.oneOf(status, [200, 503], text)
+        return status === 200
+          ? Effect.succeed(JSON.parse(text) as string | null)
+          : new TryAgain({ message: text })
+      })
+    )
+  return { get: (key) => post("/get", { key }), write: (write) => Effect.asVoid(post("/write", write)) }
+}
+
+Command.scenario("the steps of the tutorial print what it says", () =>
+  Effect.gen(function* () {
+    const { paste, start, url } = yield* Shell.open(files)
+    const [log, main] = [yield* start("log.ts"), yield* start("main.ts")]
+    assert.deepEqual([yield* log.ended, yield* main.ended], [0, 0])
+    assert.match(log.stdout(), /started { index: 2[^]*n3 Internal { index: 1.*\nn3 Command { index: 2/)
+    assert.include(main.stdout(), "hello, world")
+
+    const nodes = yield* Effect.forEach([1, 2, 3], (n) => start("node.ts", `${n}`))
+    yield* Effect.forEach(nodes, (node) => node.waitForOutput(/Listening/))
+    // A Get is answered as soon as there is a leader.
+    yield* makeClerk("first", [serverAt(url(1))]).get("greeting")
+    const tutorial = yield* Shell.page("docs/tutorials/build-a-service-on-raft.md")
+    const { output } = yield* paste(tutorial.next())
+    assert.match(output, /^"OK" from port \d+\n"hello"$/)
+  })
+)
+
+Command.scenario(
+  "three processes with TCP and files stay linearizable through kill -9 of each, and of all",
+  () =>
+    Effect.gen(function* () {
+      const examples = yield* Examples.install(files)
+      const start = (n: number) =>
+        Effect.tap(examples.start("node.ts", `${n}`), (node) => node.waitForOutput(/Listening/))
+      const kill = (node: Command.Running) => Effect.suspend(() => (node.kill("SIGKILL"), node.ended))
+      const nodes = yield* Effect.forEach([1, 2, 3], start, { concurrency: 3 })
+      const servers = [1, 2, 3].map((n) => serverAt(examples.url(n)))
+      yield* makeClerk("first", servers).put("early", "before all snapshots")
+
+      const recorder = yield* Linearizability.makeRecorder<
+        Linearizability.KvInput,
+        Linearizability.KvOutput
+      >()
+      let count = 0
+      const clients = yield* Effect.forEach([0, 1, 2], (client) => {
+        const clerk = makeClerk(`client ${client}`, servers)
+        const operation = Effect.suspend(() => recordOperation(recorder, client, clerk, `[${count++}]`))
+        return Effect.forkChild(Effect.forever(operation))
+      })
+      /** Enough writes for a snapshot on each running node. */
+      const awaitProgress = Effect.suspend(() => {
+        const target = count + 250
+        return Command.until(Effect.sync(() => count >= target))
+      })
+      for (const at of [0, 1, 2]) {
+        yield* Effect.andThen(awaitProgress, kill(nodes[at]!))
+        yield* awaitProgress
+        nodes[at] = yield* start(at + 1)
+      }
+      yield* Effect.forEach(nodes, kill, { concurrency: 3 })
+      yield* Effect.forEach([1, 2, 3], start, { concurrency: 3 })
+      yield* awaitProgress
+      yield* Fiber.interruptAll(clients)
+
+      const history = yield* recorder.operations
+      const verdict = Linearizability.check(Linearizability.KvModel, history)
+      assert.strictEqual(
+        verdict._tag,
+        "Linearizable",
+        Linearizability.render(Linearizability.KvModel, verdict)
+      )
+      assert.isAbove(history.filter(({ outcome }) => outcome._tag === "Ok").length, 1700)
+      for (const server of servers)
+        assert.strictEqual(yield* makeClerk("last", [server]).get("early"), "before all snapshots")
+      const inspected = yield* Command.run(["inspect", join(examples.directory, "data/n1")])
+      assert.match(inspected.stdout, /\.snapshot .*all checksums correct/)
+    })
+)
+
+it.effect("the state machine at the end of the tutorial is the same service", () =>
+  Effect.gen(function* () {
+    const { Append, Get, Put } = yield* Kv
+    assert.isNull(yield* Get({ key: "greeting" }))
+    yield* Put({ key: "greeting", value: "hello" })
+    yield* Append({ key: "greeting", value: ", world" })
+    assert.strictEqual(yield* Get({ key: "greeting" }), "hello, world")
+  }).pipe(Effect.provide(Kv.layerMemory))
+)
+
+/** The modules of the core in a minified bundle, and its size with Effect. */
+const bundle = async (file: string) => {
+  const input = join(Command.root, file)
+  const { output } = await build({ input, platform: "node", write: false, output: { minify: true } })
+  const chunks = output.filter((each) => each.type === "chunk")
+  const code = chunks.map((chunk) => chunk.code).join("")
+  process.stdout.write(
+    `${file}: ${Math.round(code.length / 1000)} kB, ${Math.round(gzipSync(code).length / 1000)} kB with gzip\n`
+  )
+  return chunks
+    .flatMap((chunk) => Object.entries(chunk.modules))
+    .flatMap(([id, { renderedLength }]) =>
+      renderedLength > 0 ? (/core.src.internal.(.*)/.exec(id)?.[1] ?? []) : []
+    )
+}
+
+it("a bundle of the example has nothing from machines/ or service/, unlike one of the counter", async () => {
+  const isAboveRaft = (module: string) => /^(machines|service)\b/.test(module)
+  for (const program of ["main", "node"]) {
+    const modules = await bundle(`examples/kv-on-raft/${program}.ts`)
+    assert.isTrue(modules.some((module) => module.endsWith("Election.ts")))
+    assert.deepEqual(modules.filter(isAboveRaft), [])
+  }
+  assert.isNotEmpty((await bundle("docs/snippets/readme-counter.ts")).filter(isAboveRaft))
+})
