@@ -1,7 +1,7 @@
 /** A key-value service on Raft, as in the labs of MIT 6.824. Each node runs one server. */
 import { Raft } from "@effect-raft/core/Raft"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import { Context, Effect, Layer, Queue, Schema, Stream, SubscriptionRef } from "effect"
+import { Context, Deferred, Effect, Layer, Queue, Schema, Stream, SubscriptionRef } from "effect"
 
 /** A client numbers its writes, and sends the next one only when it is done with the previous one. */
 export const Write = Schema.Struct({
@@ -23,7 +23,13 @@ export interface Server {
   readonly write: (write: Write) => Effect.Effect<void, RaftError | TryAgain>
 }
 
-export class KvServer extends Context.Service<KvServer, Server>()("example/KvServer") {}
+export class KvServer extends Context.Service<
+  KvServer,
+  Server & {
+    /** Fails when the server has stopped for good, with the node's error or with a defect of our own. */
+    readonly failure: Effect.Effect<never, RaftError>
+  }
+>()("example/KvServer") {}
 
 const State = Schema.Struct({
   values: Schema.ReadonlyMap(Schema.String, Schema.String),
@@ -75,14 +81,20 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
       snapshotIndex = message.index
     }
   })
-  // The loop ends with a RaftError when the node stops. A defect is a bug of ours, which must not go unnoticed.
-  yield* applyNext.pipe(Effect.forever, Effect.tapDefect(Effect.logFatal), Effect.forkScoped)
+  // A forked fiber fails silently, so we pass on why the loop has ended.
+  const stopped = yield* Deferred.make<never, RaftError>()
+  yield* Effect.forever(applyNext).pipe(
+    Effect.catchCause((cause) => Deferred.failCause(stopped, cause)),
+    Effect.forkScoped
+  )
+  const failure = Deferred.await(stopped)
 
   /** A node that is cut off applies nothing, so the wait needs a timeout. */
   const awaitApplied = (index: number) =>
     SubscriptionRef.changes(lastApplied).pipe(
       Stream.takeUntil((applied) => applied >= index),
       Stream.runDrain,
+      Effect.raceFirst(failure),
       Effect.timeoutOrElse({
         duration: "1 second",
         orElse: () => new TryAgain({ message: `Index ${index} was not applied in time` })
@@ -101,7 +113,7 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
     return values.get(key) ?? null
   })
 
-  return { get, write }
+  return { get, write, failure }
 })
 
 /** The server of one node. It needs `Raft`. */

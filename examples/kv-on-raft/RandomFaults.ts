@@ -1,7 +1,7 @@
 /** Three clerks use the service while the network and the nodes fail. The result says whether their history is linearizable. */
 import type { Raft } from "@effect-raft/core/Raft"
 import { Faults, Linearizability, RaftTest } from "@effect-raft/testing"
-import { Effect, Fiber, type Layer, Random } from "effect"
+import { Effect, type Layer, Random } from "effect"
 import { makeClerk } from "./Clerk.ts"
 import { KvServer, type Server } from "./KvServer.ts"
 
@@ -67,11 +67,12 @@ export const runWithFaults = (service: Layer.Layer<KvServer, never, Raft>, seed:
     const config = { snapshotTrailingEntries: 0 }
     const cluster = yield* RaftTest.makeService(service, { seed, config, network: Faults.unreliable })
     const recorder = yield* Linearizability.makeRecorder<KvInput, KvOutput>()
-    const clients = yield* Effect.forEach([0, 1, 2], (client) =>
-      Effect.forkChild(runClient(cluster, recorder, client))
-    )
-    for (let faults = 0; faults < 4; faults++) yield* injectFault(cluster)
-    yield* Fiber.interruptAll(clients)
+    const clients = [0, 1, 2].map((client) => runClient(cluster, recorder, client))
+    // The clients run until the faults are over, unless a server dies with a defect.
+    yield* Effect.raceAllFirst([Effect.replicateEffect(injectFault(cluster), 4), ...clients])
+    // A service that answers nobody is linearizable too, so check that it still works.
+    const servers = cluster.nodeIds.map((nodeId) => serverAt(cluster, nodeId))
+    yield* cluster.drive(makeClerk("last", servers).put("last", "write"))
 
     const history = yield* recorder.operations
     return { history, trace: cluster.trace, verdict: Linearizability.check(Linearizability.KvModel, history) }

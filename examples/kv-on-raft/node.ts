@@ -49,14 +49,10 @@ const routes = Layer.merge(
 
 const node = HttpRouter.serve(routes, { disableLogger: true }).pipe(
   Layer.provide(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: 7100 + n })),
-  Layer.provide(layer({ snapshotEveryEntries: 100 })),
-  Layer.provideMerge(raft)
+  Layer.provideMerge(layer({ snapshotEveryEntries: 100 })),
+  Layer.provide(raft)
 )
 
-// A node whose disk has failed stays stopped. The process then exits, so that it can be restarted.
-NodeRuntime.runMain(
-  Effect.provide(
-    Raft.Raft.use((raft) => raft.failure),
-    node
-  )
-)
+// After a failure of the disk or of the apply loop, the process exits, so that it can be restarted.
+const untilFailure = KvServer.use((server) => server.failure)
+NodeRuntime.runMain(Effect.provide(untilFailure, node))

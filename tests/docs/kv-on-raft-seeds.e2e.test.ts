@@ -3,7 +3,9 @@ import { readFileSync } from "node:fs"
 import { registerHooks } from "node:module"
 import { Linearizability } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
+import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as TestClock from "effect/testing/TestClock"
 import * as KvServer from "../../examples/kv-on-raft/KvServer.ts"
 import { runWithFaults } from "../../examples/kv-on-raft/RandomFaults.ts"
@@ -11,15 +13,15 @@ import { scaled } from "../../tools/vitest/Scale.ts"
 
 const source = new URL("../../examples/kv-on-raft/KvServer.ts", import.meta.url)
 
-/** Loads the server without one of its lines. */
-const loadWithout = async (line: string): Promise<typeof KvServer> => {
+/** Loads the server with a piece of its text replaced. */
+const loadChanged = async (line: string, replacement: string): Promise<typeof KvServer> => {
   const text = readFileSync(source, "utf8")
   assert.include(text, line)
-  const url = `${source.href}?without=${encodeURIComponent(line)}`
+  const url = `${source.href}?changed=${encodeURIComponent(line)}`
   const hooks = registerHooks({
     load: (loaded, context, next) =>
       loaded === url
-        ? { format: "module-typescript", source: text.replace(line, ""), shortCircuit: true }
+        ? { format: "module-typescript", source: text.replace(line, replacement), shortCircuit: true }
         : next(loaded, context)
   })
   return (import(url) as Promise<typeof KvServer>).finally(() => hooks.deregister())
@@ -64,10 +66,19 @@ it.effect.each([
   "the checker refuses a server %s",
   ([, line]) =>
     Effect.gen(function* () {
-      const server = yield* Effect.promise(() => loadWithout(line))
+      const server = yield* Effect.promise(() => loadChanged(line, ""))
       let seed = 1
       while (seed <= 200 && (yield* run(server, seed)).verdict._tag !== "NotLinearizable") seed++
       assert.isAtMost(seed, 200, "no seed has found the bug")
     }),
   600_000
+)
+
+it.effect("a run fails with the defect of a server whose apply loop throws", () =>
+  Effect.gen(function* () {
+    const server = yield* Effect.promise(() => loadChanged("values.set(", 'throw Error("a bug of ours"); ('))
+    const exit = yield* Effect.exit(run(server, 1))
+    assert(Exit.isFailure(exit))
+    assert.include(Cause.pretty(exit.cause), "a bug of ours")
+  })
 )

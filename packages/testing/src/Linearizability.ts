@@ -14,6 +14,7 @@ export {
   KvModel,
   type KvOperation,
   type KvOutput,
+  type KvState,
   MalformedLine
 } from "./internal/linearizability/KvModel.ts"
 export { check, render, type Verdict } from "./internal/linearizability/Linearizability.ts"

@@ -40,15 +40,17 @@ const read = ({ applyCh }: Raft.Raft["Service"], count: number) =>
 
 it.effect(
   "three nodes elect a leader, replicate and close without a timer, and a leader that stops hands over",
-  () =>
+  withLog((lines) =>
     Effect.gen(function* () {
       const { leader, others } = yield* startThree
       yield* leader.start(bytes("a"))
       assert.deepEqual(yield* read(others[0]!, 2), ["1", "2 a"])
       yield* leader.stop
+      assert.include(lines.join(), "it has transferred its leadership")
       assert.strictEqual(yield* others[0]!.readIndex, 3)
       assert.strictEqual((yield* Stream.runCollect(leader.statusChanges))[0]?.role, "Shutdown")
     }).pipe(Effect.scoped, inMemory)
+  )
 )
 
 it.effect("status, members, leadership and metrics have the names that typed nodes use", () =>

@@ -46,6 +46,7 @@ export interface ClusterOptions {
  * @since 0.1.0
  */
 export interface ClusterControl<E = never> {
+  /** The ids of all nodes: the first members, and then the `spares`. */
   readonly nodeIds: ReadonlyArray<string>
 
   /** Starts a stopped node with the contents of its disk. If a majority runs, it waits until `app` is built, and fails with its error. */

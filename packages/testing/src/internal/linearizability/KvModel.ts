@@ -50,7 +50,12 @@ export type KvOperation = Operation<KvInput, KvOutput>
 /** An existing value that no operation of the history can distinguish from others of its kind. */
 const Unseen: unique symbol = Symbol("Unseen")
 
-/** The value of one key; `null` if there is none. */
+/**
+ * The value of one key; `null` if there is none.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type KvState = string | null | typeof Unseen
 
 /**
