@@ -33,7 +33,7 @@ const serverAt = (url: string): Server => {
 
 Command.scenario("the steps of the tutorial print what it says", () =>
   Effect.gen(function* () {
-    const { paste, start, url } = yield* Shell.open(files)
+    const { directory, paste, start, url } = yield* Shell.open(files)
     const [log, main] = [yield* start("log.ts"), yield* start("main.ts")]
     assert.deepEqual([yield* log.ended, yield* main.ended], [0, 0])
     assert.match(log.stdout(), /started { index: 2[^]*n3 Internal { index: 1.*\nn3 Command { index: 2/)
@@ -46,6 +46,16 @@ Command.scenario("the steps of the tutorial print what it says", () =>
     const tutorial = yield* Shell.page("docs/tutorials/build-a-service-on-raft.md")
     const { output } = yield* paste(tutorial.next())
     assert.match(output, /^"OK" from port \d+\n"hello"$/)
+
+    // A majority is lost for good. The greeting is in the last batch of the log, which no node has stored as committed.
+    yield* Shell.kill(nodes)
+    const survivor = join(directory, "data/n1")
+    const { stdout } = yield* Command.run(["recover", "--directory", survivor, "--force"])
+    assert.include(stdout, "start your service on this directory")
+    yield* (yield* start("node.ts", "1")).waitForOutput(/Listening/)
+    const clerk = makeClerk("second", [serverAt(url(1))])
+    yield* clerk.append("greeting", " again")
+    assert.strictEqual(yield* clerk.get("greeting"), "hello again")
   })
 )
 

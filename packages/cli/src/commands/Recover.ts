@@ -67,23 +67,31 @@ const warnings = [
   "copy this directory before you start the node"
 ]
 
-const textOf = (
-  { continuesAfter, previous, owner, index, lastIndex, lastTerm, membership, term }: FileAdmin.Recovery,
-  directory: string,
-  dryRun: boolean
-): string => {
+const nextForService = [
+  "next:     start your service on this directory",
+  "          then add new nodes, with new names and empty directories, with `changeMembership`"
+]
+
+const textOf = (recovery: FileAdmin.Recovery, directory: string, dryRun: boolean): string => {
+  const { continuesAfter, hasMachines, previous, owner, index, lastIndex, lastTerm, membership, term } =
+    recovery
   const [self] = membership.voters
   const before = previous === undefined ? "not in the log" : MembersText.of(previous)
-  return [
-    dryRun ? "dry run: nothing was written" : `done: recorded in the entry at index ${index} of term ${term}`,
-    `node:     ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
-    `log:      up to index ${lastIndex} of term ${lastTerm}; all of it ${dryRun ? "would be" : "is"} committed`,
-    `          revisions and fencing tokens ${dryRun ? "would continue" : "continue"} after ${continuesAfter}`,
-    `members:  before: ${before}`,
-    `          ${dryRun ? "would be" : "now"}: ${owner.nodeId}=${self?.address ?? ""} alone`,
+  const nextWithMachines = [
     `next:     start your application on this directory, or for the key-value store:`,
     `          effect-raft serve --cluster-name ${owner.clusterName} --node-id ${owner.nodeId} --directory ${directory} ` +
       `--listen ${self?.address ?? "HOST:PORT"} --http HOST:PORT --member ${owner.nodeId}=${self?.address ?? "HOST:PORT"}`,
     "          then add new nodes, with new names and empty directories: `effect-raft member add`"
+  ]
+  return [
+    dryRun ? "dry run: nothing was written" : `done: recorded in the entry at index ${index} of term ${term}`,
+    `node:     ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
+    `log:      up to index ${lastIndex} of term ${lastTerm}; all of it ${dryRun ? "would be" : "is"} committed`,
+    hasMachines
+      ? `          revisions and fencing tokens ${dryRun ? "would continue" : "continue"} after ${continuesAfter}`
+      : "          later indexes may repeat those of the lost cluster, but with a higher term",
+    `members:  before: ${before}`,
+    `          ${dryRun ? "would be" : "now"}: ${owner.nodeId}=${self?.address ?? ""} alone`,
+    ...(hasMachines ? nextWithMachines : nextForService)
   ].join("\n")
 }

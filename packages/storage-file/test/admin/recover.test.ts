@@ -239,17 +239,6 @@ describe("recovery is refused", () => {
     })
   )
 
-  it.effect("for the log of a service on Raft.layer, which could not continue at a higher index", () =>
-    Effect.gen(function* () {
-      const files = yield* survivor()
-      yield* withStore(files.layer, (store) =>
-        store.saveIdentity({ ...store.recovered.identity!, machines: [] })
-      )
-      assert.match(yield* refusal(files), /the log of a service on Raft\.layer.*nothing was changed/)
-      assert.strictEqual((yield* logOf(files))?.lastIndex, 5)
-    })
-  )
-
   it.effect("for a node that was removed from the cluster", () =>
     Effect.gen(function* () {
       const files = yield* survivor(Membership.ofVoters({ n2: "127.0.0.1:7002" }))

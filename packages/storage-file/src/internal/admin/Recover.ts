@@ -57,7 +57,12 @@ export interface Recovery {
   /** The index of the new membership. */
   readonly index: LogIndex.LogIndex
   readonly term: Term
-  /** Later entries have indexes after this one, which is above all that the lost cluster has issued. */
+  /** `false` for a node of a service on `Raft.layer`. */
+  readonly hasMachines: boolean
+  /**
+   * Later entries have indexes after this one, which is above all that the lost cluster has issued. Without state machines it is
+   * just `index`, because a log can skip indexes only with a snapshot, which the service alone can take.
+   */
   readonly continuesAfter: LogIndex.LogIndex
 }
 
@@ -125,14 +130,6 @@ const planOf = Effect.fnUntraced(function* (
   owner: StoreOwner,
   { address, directory }: Settings
 ) {
-  // The node would have to take a snapshot in order to continue at a higher index, and only its service can do that.
-  if (findWriter(recovered) === "RaftService") {
-    return yield* refused(
-      directory,
-      "it has the log of a service on Raft.layer, which cannot be recovered in place. " +
-        "Start the service on it alone, read its state, and write that to a new cluster"
-    )
-  }
   const previous = membershipIn(recovered)
   const self = Membership.allMembers(previous ?? Membership.ofVoters({})).find(
     ({ id }) => id === owner.nodeId
@@ -158,7 +155,8 @@ const planOf = Effect.fnUntraced(function* (
     )
   }
   const index = LogIndex.plus(lastIndex, 1)
-  const continuesAfter = Continuation.indexAfter(index, yield* Clock.currentTimeMillis)
+  const aboveLostCluster = Continuation.indexAfter(index, yield* Clock.currentTimeMillis)
+  const hasMachines = findWriter(recovered) !== "RaftService"
   const plan: Recovery = {
     owner,
     lastIndex,
@@ -170,8 +168,9 @@ const planOf = Effect.fnUntraced(function* (
       learners: []
     },
     index,
-    term: Continuation.termAt(continuesAfter, hardState.currentTerm),
-    continuesAfter
+    term: Continuation.termAt(aboveLostCluster, hardState.currentTerm),
+    hasMachines,
+    continuesAfter: hasMachines ? aboveLostCluster : index
   }
   return plan
 })

@@ -45,7 +45,8 @@ export interface Administration<Status = NodeStatus> {
 
   /**
    * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
-   * 3.10). Commands wait meanwhile, for at most an election timeout; after that the call fails with `TransferFailed`.
+   * 3.10). Meanwhile the methods of state machines wait, and `start` fails with `NotLeader`. After an election timeout the call fails with
+   * `TransferFailed`.
    * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
    */
   readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>

@@ -90,7 +90,7 @@ const warnIfMembersDiffer = (configured: Membership, state: NodeState.NodeState)
     ? Effect.void
     : Effect.logWarning(
         `This node was started with the members ${named.join(", ")}, but its cluster has the members ${current.join(", ") || "(unknown)"}. ` +
-          "The list is ignored. To change the cluster, add or remove members (effect-raft member add, member remove)"
+          "The list is ignored. To change the cluster, add or remove members (effect-raft member add and member remove, or changeMembership)"
       )
 }
 

@@ -49,7 +49,7 @@ export const make = (nowMillis: () => number): CatchUpLog => {
 const describeFull = (leader: NodeId, limitBytes: number): string =>
   `This node has asked ${leader} to send no more entries for now, because the committed entries that it has not applied have ` +
   `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with a migration ` +
-  "or a snapshot. If a majority needs this node, commands wait for it. If this lasts, check its CPU and its disk"
+  "or a snapshot, or its service does not read applyCh. If a majority needs this node, commands wait for it. If this lasts, check its CPU and its disk"
 
 const describeRejection = (
   leader: NodeId,
