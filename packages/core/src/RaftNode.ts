@@ -276,7 +276,10 @@ export class RaftNode extends Context.Service<
  * @category models
  * @since 0.1.0
  */
-export interface MachineNode<State, Command> {
+export interface MachineNode<State, Command, Methods = unknown> {
+  /** What `yield* Counter` returns, but always for this node, also where another layer provides `Counter` as a client of another cluster. */
+  readonly methods: Methods
+
   /** Its version and its schedule, as of the entries that this node has applied. */
   readonly status: Effect.Effect<MachineStatus>
 

@@ -125,7 +125,7 @@ export interface Class<
     options?: MachineLayers.JobsOptions
   ) => Layer.Layer<never, InvalidOptions, RaftNode.Of<Self> | JobServices<Handlers[keyof Handlers]>>
   /** This machine in the node of this process. A remote client has none. */
-  readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.MachineNode<State, Command>>
+  readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.MachineNode<State, Command, Methods>>
   /** @internal For `@effect-raft/testing`; not covered by semantic versioning. */
   readonly internals: MachineLayers.Internals<Methods>
   /** Only for {@link StateOf} and {@link CommandOf}; absent at run time. */

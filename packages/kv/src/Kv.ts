@@ -145,8 +145,7 @@ const enforceQuota = Effect.fnUntraced(function* (bytes: number) {
     const detail = "only a node can set the quota; provide NodeRaft.layer(KvMachine, …), or omit the option"
     return yield* new InvalidOptions({ option: "quotaBytes", detail })
   }
-  const methods = yield* KvMachine
-  const task = Leadership.layer("quota", () => Quota.enforce(node.machine, methods, bytes))
+  const task = Leadership.layer("quota", () => Quota.enforce(node.machine, bytes))
   yield* Effect.provideService(Layer.build(task), RaftNode, node.raft)
 })
 

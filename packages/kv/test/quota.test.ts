@@ -53,6 +53,21 @@ it.effect("all nodes refuse the same writes whatever their settings are, also af
   })
 )
 
+it.effect("a node sets the quota of its own cluster, also if its store is a client of another one", () =>
+  Effect.gen(function* () {
+    const own = yield* TestCluster.make(KvMachine, { size: 1, seed: "own" })
+    const other = yield* TestCluster.make(KvMachine, { size: 1, seed: "other" })
+    const client = Layer.succeed(KvMachine, other.methods(yield* other.awaitLeader()))
+    const node = Fixture.layerOn(own, yield* own.awaitLeader())
+    yield* Layer.build(
+      Kv.layerWith({ quotaBytes: mebibyte }).pipe(Layer.provide(client), Layer.provide(node))
+    )
+    yield* own.advance("200 millis")
+    const quotas = yield* Effect.forEach([own, other], ({ read }) => read((view) => view.usage().quotaBytes))
+    assert.deepStrictEqual(quotas, [mebibyte, 2048 * mebibyte])
+  })
+)
+
 it.effect("each node warns once at 80% and at 95% of the quota, and when no key fits", () => {
   const lines: Array<string> = []
   return Effect.gen(function* () {

@@ -90,7 +90,7 @@ export interface Cluster<M extends Machines, A = never, E = never> extends Contr
   readonly machineNode: <One extends Each<M>>(
     machine: One,
     nodeId: string
-  ) => MachineNode<StateOf<One>, CommandOf<One>>
+  ) => MachineNode<StateOf<One>, CommandOf<One>, One["Service"]>
   /** The state that a running node has now, which may be stale. */
   readonly stateOf: <One extends Each<M>>(machine: One, nodeId: string) => StateOf<One>
   /** The services of `app` in a running node, and those that it was built with, for `Effect.provide`. Use them with `drive`. */

@@ -19,17 +19,16 @@ const everySecond = Schedule.spaced("1 second")
 
 const usageOf = (node: Node) => node.read((state) => state.usage(), { consistency: "stale" })
 
-/** Keeps the quota of the cluster at `bytes`. Run it on the leader. */
-export const enforce = (
-  node: Node,
-  { SetQuota }: KvMachine["Service"],
-  bytes: number
-): Effect.Effect<unknown> =>
+/**
+ * Keeps the quota of the cluster at `bytes`. Run it on the leader. It uses the node, because the `KvMachine` of the context
+ * may be a client of another cluster.
+ */
+export const enforce = (node: (typeof KvMachine.Node)["Service"], bytes: number): Effect.Effect<unknown> =>
   Effect.gen(function* () {
     const { quotaBytes } = yield* usageOf(node)
     if (quotaBytes === bytes) return
     // Setting a quota twice does no harm, so it needs no session.
-    yield* SetQuota({ bytes }, { exactlyOnce: false })
+    yield* node.methods.SetQuota({ bytes }, { exactlyOnce: false })
     yield* Effect.logInfo(
       `Changed the quota of the store from ${inMebibytes(quotaBytes)} to ${inMebibytes(bytes)}`
     )

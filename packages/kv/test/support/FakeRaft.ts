@@ -166,7 +166,8 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const attributesOf = (id: string): Record<string, string> =>
     id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}
 
-  const node: RaftNode.RaftNode["Service"] & Omit<RaftNode.MachineNode<KvState, KvCommand>, "status"> = {
+  const node: RaftNode.RaftNode["Service"] &
+    Omit<RaftNode.MachineNode<KvState, KvCommand>, "methods" | "status"> = {
     nodeId,
     groupId: defaultGroup,
     machineNames: [machine.name],

@@ -39,9 +39,11 @@ export interface ClusterMethods<State, Command, Methods> {
   /** The methods through one node as an application has them, with a session that is closed with the Scope. */
   readonly connect: (nodeId: NodeId) => Effect.Effect<Methods, never, Scope.Scope>
   /** The services `RaftNode` and `Bank.Node` of a node's latest run. Its calls do not advance the time. */
-  readonly node: (nodeId: NodeId) => RaftNode["Service"] & Omit<MachineNode<State, Command>, "status">
+  readonly node: (
+    nodeId: NodeId
+  ) => RaftNode["Service"] & Omit<MachineNode<State, Command, Methods>, "status">
   /** `Bank.Node` alone, with its own `status`. */
-  readonly machineNode: (nodeId: NodeId) => MachineNode<State, Command>
+  readonly machineNode: (nodeId: NodeId) => MachineNode<State, Command, Methods>
   /** Reads at `at`, or at any running node, and advances the time until the read ends. */
   readonly read: <A>(f: (state: State) => A, at?: NodeId) => Effect.Effect<A, RaftError | NotReached>
   /** The state that one node has now. */
@@ -95,7 +97,11 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   for (const nodeId of nodeIds) each.set(nodeId, yield* open(() => nodeId, false))
   const channel = (nodeId: NodeId) => each.get(nodeId)!.channel
   const machineNode = (nodeId: NodeId) =>
-    NodeServices.toMachineNode(machine, cluster.local(nodeId)) as unknown as MachineNode<State, Command>
+    NodeServices.toMachineNode(
+      machine,
+      each.get(nodeId)!.methods,
+      cluster.local(nodeId)
+    ) as unknown as MachineNode<State, Command, Methods>
 
   return {
     client: client.driven,

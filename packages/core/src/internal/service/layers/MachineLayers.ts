@@ -87,7 +87,7 @@ export const toContext = Effect.fnUntraced(function* (
     })
     context = context.pipe(
       Context.add(each, methods),
-      Context.add(each.Node, NodeServices.toMachineNode(machine, node))
+      Context.add(each.Node, NodeServices.toMachineNode(machine, methods, node))
     )
   }
   const raftNode = NodeServices.toRaftNode(node, services, yield* Effect.context())

@@ -193,11 +193,13 @@ export const toRaftNode = (
 
 export const toMachineNode = (
   machine: Machine,
+  methods: unknown,
   { channels, running: node }: LocalNode
 ): MachineNode<unknown, Tagged> => {
   const local = channels.get(machine.name)!.local()
   const replica = node.replicas.get(machine.id)!
   return {
+    methods,
     status: Effect.sync(() => ReplicaStatus.describe(node, replica)),
     read: (f, options) =>
       Effect.flatMapEager(validate("read", { f, options }), (valid) =>
