@@ -1,6 +1,6 @@
 /** Queries with slow statements: with files they continue in a child process, and without files in place. */
 import { Caller, RaftNode } from "@effect-raft/core"
-import { describe, expect, it, onTestFinished } from "@effect/vitest"
+import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -203,9 +203,10 @@ it.live("a child that was killed is replaced, and without one a query runs under
     process.kill(first, "SIGKILL")
     expect((yield* ledger.Report()).money).toBe(money)
 
-    const { execPath } = process
-    onTestFinished(() => void (process.execPath = execPath))
-    process.execPath = `${execPath}-removed`
+    const spawn = vi.spyOn(process.getBuiltinModule("node:child_process"), "spawn").mockImplementation(() => {
+      throw new Error("too many processes")
+    })
+    onTestFinished(() => spawn.mockRestore())
     process.kill(yield* awaitChild(first), "SIGKILL")
     expect(yield* messageOf(ledger.Report())).toContain("cannot start its child process")
     expect(yield* ledger.Read({ texts: [`${scan} WHERE id <= 9000`] })).toContain("900000")

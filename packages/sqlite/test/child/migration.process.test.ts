@@ -221,8 +221,8 @@ it.live("a disk that refuses the child's writes is a fault of the node, and no f
   Effect.gen(function* () {
     const { deploy } = yield* start("n1")
     const { spawn } = childProcess
-    spyOnSpawn().mockImplementationOnce((program, values, options) =>
-      spawn("/bin/sh", ["-c", 'ulimit -f 2000; exec "$@"', "sh", program, ...values], options)
+    spyOnSpawn().mockImplementationOnce((_, values, options) =>
+      spawn("/bin/sh", ["-c", 'ulimit -f 2000; exec "$@"', "sh", process.execPath, ...values], options)
     )
     const script = `CREATE TABLE covers AS SELECT zeroblob(500) FROM books; ${dropPages}`
     const { message } = yield* Effect.flip((yield* deploy("n1", script)).node.failure)

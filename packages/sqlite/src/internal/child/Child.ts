@@ -6,6 +6,7 @@ import { messageOf } from "@effect-raft/core/RaftError"
 import * as Data from "effect/Data"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
 import type { Calls, Reply } from "./main.ts"
 import * as Program from "./Program.ts"
 
@@ -25,34 +26,55 @@ export interface Child {
     ...request: Parameters<Calls[Name]>
   ) => Effect.Effect<ReturnType<Calls[Name]>, CallFailed | ChildEnded>
   readonly isRunning: () => boolean
+  /** The CPU time that the process had used when it last reported. It is 0 until the first call has ended. */
+  readonly cpuMillis: () => number
+  /** Brings `cpuMillis` up to date, also during a call. It waits for as long as the process gets no CPU time. */
+  readonly updateCpuMillis: Effect.Effect<void>
 }
 
 /** The program is too long for a command line on Windows, so it comes as the first message. */
-const bootstrap = 'process.once("message", (url) => import(url))'
+const bootstrap = 'process.once("message", ([url]) => import(url))'
 
 /** What Node itself may need. The child gets neither the application's secrets nor its `NODE_OPTIONS`. */
 const inherited = /^(LD_LIBRARY_PATH|DYLD_\w+|WINE\w*)$/
+
+/** On Linux this is the running binary, even if a release or a package manager has replaced or deleted its file. */
+const findBinary = (): string =>
+  process.getBuiltinModule("node:fs").existsSync("/proc/self/exe") ? "/proc/self/exe" : process.execPath
+
+/** SIGUSR1 would open a debugger. The last argument is for the operator who lists the processes. */
+const args = ["--no-warnings", "--disable-sigusr1", "-e", bootstrap, "effect-raft-sql"]
 
 const spawn = () => {
   if (process.getBuiltinModule("node:sea").isSea())
     throw new Error("a single executable application cannot run another program")
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => inherited.test(name)))
-  // The last argument is for the operator who lists the processes.
-  return process
-    .getBuiltinModule("node:child_process")
-    .spawn(process.execPath, ["--no-warnings", "-e", bootstrap, "effect-raft-sql"], {
-      stdio: ["pipe", "ignore", "pipe", "ipc"],
-      serialization: "advanced",
-      env: { ...env, ELECTRON_RUN_AS_NODE: "1" },
-      windowsHide: true
-    })
+  return process.getBuiltinModule("node:child_process").spawn(findBinary(), args, {
+    argv0: process.execPath,
+    // A release may have deleted this process's working directory.
+    cwd: process.getBuiltinModule("node:path").parse(process.execPath).root,
+    stdio: ["pipe", "pipe", "pipe", "ipc"],
+    serialization: "advanced",
+    env: { ...env, ELECTRON_RUN_AS_NODE: "1" },
+    windowsHide: true
+  })
 }
 
-/** The process is killed when the Scope closes. It also ends when its parent does. */
-export const start = Effect.fnUntraced(function* (priority: "Low" | "Normal") {
+/** The process is killed when the Scope closes. It also ends when its parent does. Paths in its calls must be absolute. */
+export const start = Effect.gen(function* () {
   const ended = yield* Deferred.make<never, ChildEnded>()
   let reply = yield* Deferred.make<Reply, ChildEnded>()
-  let stderr = ""
+  let cpuReported = yield* Deferred.make<void>()
+  let [lastId, cpuMillis, stderr] = [0, 0, ""]
+  const receive = (message: unknown): void => {
+    if (!Predicate.hasProperty(message, "id") || message.id !== lastId) return
+    cpuMillis = (message as Reply).cpuMillis
+    Deferred.doneUnsafe(reply, Effect.succeed(message as Reply))
+  }
+  const receiveCpuMillis = (lines: Buffer): void => {
+    cpuMillis = Math.max(cpuMillis, Number.parseFloat(lines.toString()) || 0)
+    Deferred.doneUnsafe(cpuReported, Effect.void)
+  }
   const end = (message: string): void => {
     const failure = Effect.fail(new ChildEnded({ message }))
     Deferred.doneUnsafe(ended, failure)
@@ -61,7 +83,9 @@ export const start = Effect.fnUntraced(function* (priority: "Low" | "Normal") {
   const open = () => {
     const started = spawn()
     started.stderr?.on("data", (text: Buffer) => (stderr = (stderr + text.toString()).slice(-2000)))
-    started.on("message", (message: Reply) => Deferred.doneUnsafe(reply, Effect.succeed(message)))
+    started.stdout?.on("data", receiveCpuMillis)
+    started.stdin?.on("error", () => started.kill("SIGKILL"))
+    started.on("message", receive)
     // A process that exists may still hold its files, so only "close" ends it.
     started.on("error", ({ message }) => (started.pid === undefined ? end(message) : started.kill("SIGKILL")))
     return started.on("close", (code, signal) => {
@@ -80,34 +104,34 @@ export const start = Effect.fnUntraced(function* (priority: "Low" | "Normal") {
   )
   if (started.pid === undefined) return yield* Deferred.await(ended)
 
-  const send = (message: string | object) =>
+  const send = (name: string, request?: unknown) =>
     Effect.suspend(() => {
       if (Deferred.isDoneUnsafe(ended)) return Deferred.await(ended)
       reply = Deferred.makeUnsafe()
-      started.send(message)
+      started.send([name, request, ++lastId])
       return Deferred.await(reply)
     }).pipe(Effect.onInterrupt(() => kill(started)))
 
   const hello = yield* send(Program.url)
-  // A package manager may have replaced the binary since this process started.
+  // Except on Linux, a package manager may have replaced the binary since this process started.
   if (!("value" in hello) || hello.value !== process.versions["sqlite"])
     return yield* new ChildEnded({
       message: `${process.execPath} now has a different version of SQLite; restart the node`
     })
-  const os = process.getBuiltinModule("node:os")
-  if (priority === "Low")
-    yield* Effect.try(() => os.setPriority(started.pid!, Math.min(19, os.getPriority() + 10))).pipe(
-      Effect.catch(({ cause }) =>
-        Effect.logDebug(`The child process keeps its priority: ${messageOf(cause)}`)
-      )
-    )
 
   const child: Child = {
     call: (name, ...request) =>
-      Effect.flatMap(send([name, ...request]), (answer) =>
+      Effect.flatMap(send(name, request[0]), (answer) =>
         "error" in answer ? Effect.fail(new CallFailed(answer.error)) : Effect.succeed(answer.value as never)
       ),
-    isRunning: () => !Deferred.isDoneUnsafe(ended)
+    isRunning: () => !Deferred.isDoneUnsafe(ended),
+    cpuMillis: () => cpuMillis,
+    updateCpuMillis: Effect.suspend(() => {
+      if (Deferred.isDoneUnsafe(ended)) return Effect.void
+      cpuReported = Deferred.makeUnsafe()
+      started.stdin?.write("?")
+      return Deferred.await(cpuReported)
+    })
   }
   return child
 })

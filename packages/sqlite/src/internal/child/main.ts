@@ -17,27 +17,46 @@ const calls = {
 
 export type Calls = typeof calls
 
-export type Reply =
+type Outcome =
   | { readonly value: unknown }
   | { readonly error: { readonly message: string; readonly errcode: number | undefined } }
 
-// The parent never writes to the standard input, so the read ends only when the parent does. A thread waits for that, because
-// this one may be inside a statement that takes hours.
+/** `id` is that of the request. The first request is the one that has loaded this program. */
+export type Reply = Outcome & { readonly id: number; readonly cpuMillis: number }
+
+// A second thread reads the standard input, because this one may be inside a statement that takes hours. A byte asks for the
+// CPU time of this process, and the input ends only when the parent does.
 const { Worker } = process.getBuiltinModule("node:worker_threads")
-const watchParent = `try { process.getBuiltinModule("node:fs").readSync(0, new Uint8Array(1)) } finally { process.kill(process.pid, "SIGKILL") }`
+const watchParent = `
+  const fs = process.getBuiltinModule("node:fs")
+  try {
+    while (fs.readSync(0, new Uint8Array(1)) > 0) {
+      const { system, user } = process.cpuUsage()
+      fs.writeSync(1, (system + user) / 1000 + "\\n")
+    }
+  } finally {
+    process.kill(process.pid, "SIGKILL")
+  }`
 const watcher = new Worker(watchParent, { eval: true, execArgv: [] })
 
-// A terminal or systemd signals the whole group. The parent may still need this process while it drains.
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {})
+// A terminal or systemd signals the whole group. The parent may still need this process while it drains or reloads.
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1", "SIGUSR2"]) process.on(signal, () => {})
 
-const reply = (message: Reply) => process.send!(message)
+// Otherwise `top` would call it "exe", after the link through which it was started.
+if (process.platform === "linux") process.title = "effect-raft-sql"
 
-process.on("message", ([name, request]: [keyof Calls, never]) => {
+const reply = (id: number, outcome: Outcome) => {
+  const { system, user } = process.cpuUsage()
+  // The start counts for the first call, which has had to wait for it.
+  process.send!({ ...outcome, id, cpuMillis: id === 1 ? 0 : (system + user) / 1000 } satisfies Reply)
+}
+
+process.on("message", ([name, request, id]: [keyof Calls, never, number]) => {
   try {
-    reply({ value: calls[name](request) })
+    reply(id, { value: calls[name](request) })
   } catch (cause) {
     const { errcode, message } = cause as { errcode?: number; message: string }
-    reply({ error: { message, errcode } })
+    reply(id, { error: { message, errcode } })
   }
 })
-watcher.once("online", () => reply({ value: process.versions["sqlite"] }))
+watcher.once("online", () => reply(1, { value: process.versions["sqlite"] }))

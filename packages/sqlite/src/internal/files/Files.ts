@@ -24,7 +24,8 @@ import * as Position from "./Position.ts"
 import * as SlowQueries from "./SlowQueries.ts"
 
 export const onDisk = (limits: Generation.WalLimits = Generation.defaultLimits): OnDisk<Database> => ({
-  open: (directory) => open(directory, limits)
+  // The child process has a different working directory.
+  open: (directory) => open(process.getBuiltinModule("node:path").resolve(directory), limits)
 })
 
 export const nameOf = (generation: number) => `state.${generation}.db`

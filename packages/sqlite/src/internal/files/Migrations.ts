@@ -27,8 +27,7 @@ const openInPlace = Effect.fnUntraced(function* (path: string) {
 
 /** Whatever happens to the child is a fault of this node. It is never the outcome of the migration, which all nodes must share. */
 const openInChild = Effect.fnUntraced(function* (path: string) {
-  // All writes wait for it, so it must not yield to reads.
-  const child = yield* Child.start("Normal")
+  const child = yield* Child.start
   const toFault = (error: Child.CallFailed | Child.ChildEnded) =>
     error._tag === "CallFailed"
       ? toStorageError("migrate", path)(error)

@@ -72,7 +72,7 @@ export const make = Effect.fnUntraced(function* (
 ) {
   const clock = yield* Clock.Clock
   const nowMillis = () => Monotonic.millisOf(clock)
-  const shared = yield* RcRef.make({ acquire: Child.start("Low"), idleTimeToLive: childIdleMillis })
+  const shared = yield* RcRef.make({ acquire: Child.start, idleTimeToLive: childIdleMillis })
   const queue = yield* ChildQueue.make
   const trying = yield* Semaphore.make(1)
   let restUntilMillis = -Infinity

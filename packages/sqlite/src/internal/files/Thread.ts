@@ -2,10 +2,11 @@
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
 import * as Semaphore from "effect/Semaphore"
 import type { SQLInputValue, SQLOutputValue } from "node:sqlite"
 import * as Disk from "./Disk.ts"
-import { toStorageError } from "./FileErrors.ts"
+import { messageOf, toStorageError } from "./FileErrors.ts"
 
 /** Text and not a module, so that it works wherever a bundler puts this package. */
 const program = `
@@ -45,13 +46,23 @@ const program = `
     },
     close: () => db?.close()
   }
-  parentPort.on("message", async ([name, ...values]) => {
+  parentPort.on("message", async ([id, name, ...values]) => {
     try {
-      parentPort.postMessage({ value: await calls[name](...values) })
+      parentPort.postMessage({ id, value: await calls[name](...values) })
     } catch ({ message, code, errcode }) {
-      parentPort.postMessage({ error: { message, code, errcode } })
+      parentPort.postMessage({ id, error: { message, code, errcode } })
     }
   })`
+
+/** With `eval`, Node would need the working directory to name the program. */
+const programUrl = new URL(`data:text/javascript,${encodeURIComponent(program)}`)
+
+/**
+ * A thread loads nothing from the application's folder, which a release may have replaced: without `env` it would run the preloads
+ * in `NODE_OPTIONS`. Node also asks for the working directory when a thread starts, and fails if that has been deleted, unless
+ * the loader of `--require` has asked first. So a built-in module is preloaded.
+ */
+const surroundings = { env: {}, execArgv: ["--require", "node:fs"] }
 
 type Reply = { readonly value?: unknown; readonly error?: unknown }
 type Row = Readonly<Record<string, SQLOutputValue>>
@@ -78,15 +89,24 @@ export const open = Effect.fnUntraced(function* (path: string) {
   const turn = yield* Semaphore.make(1)
   const ended = yield* Deferred.make<Reply>()
   let reply = ended
-  const end = (error: unknown) => {
+  let lastId = 0
+  // Node and instrumentation post messages too. As a reply, one of them would look like a missing row, and so like damage.
+  const receive = (message: unknown) => {
+    if (Predicate.hasProperty(message, "id") && message.id === lastId)
+      Deferred.doneUnsafe(reply, Effect.succeed(message as Reply))
+  }
+  // Only the text is kept, because a failure of the thread itself says nothing about the database.
+  const end = (cause: unknown) => {
+    const error = new Error(`a worker thread has failed: ${messageOf(cause)}`)
     for (const waiting of [reply, ended]) Deferred.doneUnsafe(waiting, Effect.succeed({ error }))
   }
   // The listeners are added in the same step, because an error without a listener would end the process.
   const start = () =>
-    new Worker(program, { eval: true, workerData: { path, interrupted }, execArgv: [] })
-      .on("message", (message: Reply) => Deferred.doneUnsafe(reply, Effect.succeed(message)))
+    new Worker(programUrl, { workerData: { path, interrupted }, ...surroundings })
+      .on("message", receive)
+      .on("messageerror", end)
       .on("error", end)
-      .on("exit", () => end(new Error("the thread has exited")))
+      .on("exit", () => end("it has exited"))
   const worker = yield* Effect.acquireRelease(
     Effect.try({ try: start, catch: toStorageError("starting a thread", path) }),
     (started) => Effect.promise(() => started.terminate())
@@ -98,7 +118,7 @@ export const open = Effect.fnUntraced(function* (path: string) {
       const replied = Deferred.await((reply = Deferred.makeUnsafe()))
       Atomics.store(interrupted, 0, 0)
       // oxlint-disable-next-line unicorn/require-post-message-target-origin -- not a window
-      worker.postMessage(request)
+      worker.postMessage([++lastId, ...request])
       return Effect.onInterrupt(restore(replied), () => {
         Atomics.store(interrupted, 0, 1)
         return replied
