@@ -83,7 +83,14 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
     expect(inspected.outputLines.join("\n")).toContain("n1")
 
     // A majority is lost for good.
-    yield* InProcess.run(["recover", "--directory", NodePath.join(data, "n1"), "--force"])
+    yield* InProcess.run([
+      "recover",
+      "--directory",
+      NodePath.join(data, "n1"),
+      "--force",
+      "--remove=n2",
+      "--remove=n3"
+    ])
     const survivor = yield* start(1)
     yield* untilReady(1)
     expect(yield* increment(1)).toBe(106)

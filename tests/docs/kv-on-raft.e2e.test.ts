@@ -50,7 +50,14 @@ Command.scenario("the steps of the tutorial print what it says", () =>
     // A majority is lost for good. The greeting is in the last batch of the log, which no node has stored as committed.
     yield* Shell.kill(nodes)
     const survivor = join(directory, "data/n1")
-    const { stdout } = yield* Command.run(["recover", "--directory", survivor, "--force"])
+    const { stdout } = yield* Command.run([
+      "recover",
+      "--directory",
+      survivor,
+      "--force",
+      "--remove=n2",
+      "--remove=n3"
+    ])
     assert.include(stdout, "start your service on this directory")
     yield* (yield* start("node.ts", "1")).waitForOutput(/Listening/)
     const clerk = makeClerk("second", [serverAt(url(1))])

@@ -226,7 +226,7 @@ scenario(
       yield* kill([1])
       const voters = [2, 3, 4].map((n) => `n${n}=${address(n)}`)
       yield* until(Effect.isSuccess(Http.request("GET", `${url(4)}/readyz`)))
-      yield* command("member", "replace", ...voters, "--endpoint", `${url(2)},${url(3)}`)
+      yield* command("member", "replace", ...voters, "--remove", "n1", "--endpoint", `${url(2)},${url(3)}`)
       yield* Http.awaitReady(url(4))
       const status = yield* command("status", "--endpoint", url(4))
       const metrics = (yield* Http.request("GET", `${url(4)}/metrics`)).text

@@ -162,7 +162,7 @@ const drawOrder = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault => {
     changing({ _tag: "Promote", nodeId }),
     changing({ _tag: "Demote", nodeId }),
     changing({ _tag: "Remove", nodeId }),
-    changing({ _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.5)) })
+    changing({ _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.5)), mayRemove: nodes })
   ])
 }
 

@@ -243,7 +243,8 @@ export class ScriptedCluster {
   }
 
   replaceVoters(node: SimulatedNode, names: ReadonlyArray<string>): void {
-    const change = { _tag: "ReplaceVoters", voters: names.map(Build.id) } as const
+    const mayRemove = node.state.membership.voters.map(({ id }) => id)
+    const change = { _tag: "ReplaceVoters", voters: names.map(Build.id), mayRemove } as const
     node.handle({ _tag: "MembershipRequested", requestId: 1, change })
   }
 

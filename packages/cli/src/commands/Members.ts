@@ -10,8 +10,9 @@ import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as EndpointFlags from "../flags/EndpointFlags.ts"
-import { CommandFailed, fail, outcomeUnknown, unavailable } from "../ExitCode.ts"
+import { CommandFailed, fail, misuse, outcomeUnknown, unavailable } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
+import * as RemoveFlag from "../flags/RemoveFlag.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
@@ -213,6 +214,26 @@ const move = Command.make("move", { ...nodes, place }, ({ place, ...nodes }) =>
   Command.withShortDescription("Change a member's address")
 )
 
+/** The voters that are not among the new `voters`. Fails if --remove names a member that would stay. */
+const findLeaving = Effect.fnUntraced(function* (
+  nodes: Nodes,
+  voters: ReadonlyArray<string>,
+  named: ReadonlyArray<string>
+) {
+  const listed = named.find((id) => voters.includes(id))
+  if (listed !== undefined)
+    return yield* misuse(
+      `${listed} is both in the list of voters and named with --remove; leave out one of the two`
+    )
+  const { members } = yield* Operator.leaderStatus(nodes)
+  const learner = members.find(({ id, membership }) => membership === "learner" && named.includes(id))
+  if (learner !== undefined)
+    return yield* misuse(
+      `${learner.id} is a learner, and this command removes only voters; use \`effect-raft member remove ${learner.id}\``
+    )
+  return members.filter(({ id, membership }) => membership !== "learner" && !voters.includes(id))
+})
+
 const replace = Command.make(
   "replace",
   {
@@ -221,18 +242,27 @@ const replace = Command.make(
       Argument.withDescription("All voters after the change; each as in `effect-raft member add`"),
       Argument.variadic({ min: 1 }),
       Argument.mapTryCatch((texts) => texts.map(Flags.memberPlace), messageOf)
-    )
+    ),
+    named: RemoveFlag.flag
   },
-  Effect.fnUntraced(function* ({ places, ...nodes }) {
+  Effect.fnUntraced(function* ({ named, places, ...nodes }) {
     const voters = places.map(({ nodeId }) => nodeId)
-    const replaced = change(nodes, { _tag: "ReplaceVoters", voters }, ["LearnerLags", "QuorumUnreachable"])
+    const leaving = yield* findLeaving(nodes, voters, named)
+    yield* RemoveFlag.confirm(leaving, named)
+    // The members may change before the leader gets the request. It then refuses to remove any that were not shown.
+    const mayRemove = leaving.map(({ id }) => Flags.nodeName(id))
+    const replaced = change(nodes, { _tag: "ReplaceVoters", voters, mayRemove }, [
+      "LearnerLags",
+      "QuorumUnreachable"
+    ])
     yield* withLearners(nodes, places, false, replaced)
     yield* Console.log(`${voters.join(", ")} are the voters`)
   })
 ).pipe(
   Command.withDescription(
     "Replace one or more voters in one step, with joint consensus. The listed nodes are the voters afterwards, and all " +
-      "other voters leave the cluster. New nodes get the log as learners first. " +
+      "other voters leave the cluster: the command shows them first, and you confirm them or name them with --remove. " +
+      "New nodes get the log as learners first. " +
       codesHelp
   ),
   Command.withShortDescription("Replace voters in one step")

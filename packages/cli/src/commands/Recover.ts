@@ -1,4 +1,5 @@
 /** `effect-raft recover`: continues with one remaining node after a majority of the voters was lost for good. */
+import * as Membership from "@effect-raft/core/Membership"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -9,6 +10,7 @@ import * as Flag from "effect/cli/Flag"
 import * as Host from "effect/net/Host"
 import { fail } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
+import * as RemoveFlag from "../flags/RemoveFlag.ts"
 import * as MembersText from "../output/MembersText.ts"
 
 const flags = {
@@ -24,20 +26,29 @@ const flags = {
     Flag.withDescription("Show what would be done, and change nothing"),
     Flag.withDefault(false)
   ),
-  force: Flag.Boolean("force").pipe(Flag.withDescription("Do it"), Flag.withDefault(false))
+  force: Flag.Boolean("force").pipe(Flag.withDescription("Do it"), Flag.withDefault(false)),
+  named: RemoveFlag.flag
 }
 
 export const recover = Command.make(
   "recover",
   flags,
-  Effect.fnUntraced(function* ({ address, directory, dryRun }) {
-    const recovery = yield* FileAdmin.recover({
-      directory,
-      dryRun,
-      address: Option.getOrUndefined(address)
-    }).pipe(Effect.mapError((error) => fail(error.message)))
+  Effect.fnUntraced(function* ({ address, directory, dryRun, named }) {
+    const run = (dryRun: boolean) =>
+      FileAdmin.recover({ directory, dryRun, address: Option.getOrUndefined(address) }).pipe(
+        Effect.mapError((error) => fail(error.message))
+      )
+    const planned = yield* run(true)
     yield* Effect.forEach(warnings, (warning) => Console.error(`WARNING: ${warning}`), { discard: true })
-    yield* Console.log(textOf(recovery, directory, dryRun))
+    if (dryRun) return yield* Console.log(textOf(planned, directory, true))
+    yield* RemoveFlag.confirm(othersOf(planned), named)
+    // The directory is not locked while the operator thinks, so its node may have run.
+    if (namesOf(yield* run(true)) !== namesOf(planned))
+      return yield* fail(
+        "Nothing was changed, because the members have changed meanwhile. Run the command again"
+      )
+    const recovery = yield* run(false)
+    yield* Console.log(textOf(recovery, directory, false))
   })
 ).pipe(
   Command.validate(({ dryRun, force }) =>
@@ -55,10 +66,19 @@ export const recover = Command.make(
       "cluster, to which you can add nodes. Acknowledged writes may be lost, and writes that were not acknowledged may take " +
       "effect. Compare the remaining nodes with `effect-raft inspect` first: take the one with the highest last term, and " +
       "if several have that term, the one with the longest log. Revisions and fencing tokens continue above all that the lost cluster has issued. " +
-      "Exit codes: 0 done; 1 the directory is in use or cannot be used; 2 wrong usage."
+      "It shows the members that it removes, and you confirm them or name them with --remove. " +
+      "Exit codes: 0 done; 1 the directory is in use or cannot be used, or you have declined; 2 wrong usage."
   ),
   Command.withShortDescription("Continue with one node after a majority was lost")
 )
+
+const othersOf = ({ owner, previous }: FileAdmin.Recovery) =>
+  previous === undefined ? [] : Membership.allMembers(previous).filter(({ id }) => id !== owner.nodeId)
+
+const namesOf = (recovery: FileAdmin.Recovery): string =>
+  othersOf(recovery)
+    .map(({ id }) => id)
+    .join()
 
 const warnings = [
   "acknowledged writes that are not in this log are lost",

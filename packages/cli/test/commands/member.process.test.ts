@@ -6,6 +6,7 @@ import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
+import { atTerminal } from "../support/AtTerminal.ts"
 
 /** The flags of a node that joins a cluster: those of its place, without `--member`. */
 const joining = ({ flags }: Serving.Place) => {
@@ -51,11 +52,26 @@ describe("effect-raft member", () => {
         const addedAgain = yield* cli("member", "add", at("n3"), "--timeout", "1000")
         expect(addedAgain.code).toBe(1)
         expect(addedAgain.outputLines.join()).toContain("`effect-raft member promote n3` makes it a voter")
+        const keptLearner = yield* cli("member", "replace", at("n1"), at("n2"), "--remove", "n3")
+        expect([keptLearner.code, keptLearner.errorLines.join()]).toEqual([
+          2,
+          expect.stringContaining("n3 is a learner")
+        ])
         yield* Http.awaitReplicating(places[2]!.url)
         const promoted = yield* cli("member", "promote", "n3")
         expect([promoted.code, promoted.errorLines]).toEqual([0, []])
 
-        const replaced = yield* cli("member", "replace", at("n2"), at("n3"), at("n4"))
+        const replace = ["member", "replace", at("n2"), at("n3"), at("n4")]
+        const unnamed = yield* cli(...replace)
+        expect([unnamed.code, unnamed.outputLines, unnamed.errorLines]).toEqual([
+          2,
+          [`This removes n1 (127.0.0.1:${first!.peerPort}) from the cluster`],
+          [expect.stringMatching(/Nothing was changed.* repeat the command with --remove n1$/)]
+        ])
+        expect((yield* cli(...replace, "--remove", "n1", "--remove", "n2")).code).toBe(2)
+        expect(rowsOf(yield* cli("member", "list")).map(([id]) => id)).toEqual(["n1", "n2", "n3"])
+
+        const replaced = yield* cli(...replace, "--remove", "n1")
         expect([replaced.code, replaced.errorLines]).toEqual([0, []])
         const after = rowsOf(yield* cli("member", "list"))
         expect(after.map(([id, role]) => [id, role])).toEqual([
@@ -70,6 +86,37 @@ describe("effect-raft member", () => {
         const gone = yield* cli("member", "remove", "n4")
         expect(gone.code).toBe(1)
         expect(gone.errorLines.join()).toMatch(/n4 is not a member/)
+      })
+  )
+
+  scenario(
+    "at a terminal removes only the voters that were confirmed, even if another is added meanwhile",
+    () =>
+      Effect.gen(function* () {
+        const places = yield* Serving.places(3)
+        yield* Effect.forEach(places, (place) => InProcess.serve(place), { concurrency: 3 })
+        const endpoint = ["--endpoint", places.map(({ url }) => url).join(",")]
+        const member = (...args: ReadonlyArray<string>) => InProcess.run(["member", ...args, ...endpoint])
+        const voters = Effect.map(member("list"), (ended) =>
+          rowsOf(ended).flatMap(([id, role]) => (role === "voter" ? [id] : []))
+        )
+        const keepFirst = (answer: Effect.Effect<string>) =>
+          atTerminal(["member", "replace", `n1=127.0.0.1:${places[0]!.peerPort}`, ...endpoint], answer)
+        yield* Effect.forEach(places, ({ url }) => Http.awaitReady(url))
+        yield* member("demote", "n3")
+
+        for (const key of ["n", "return"]) expect((yield* keepFirst(Effect.succeed(key))).code).toBe(1)
+        expect(yield* voters).toEqual(["n1", "n2"])
+
+        // A new learner is promoted only once it has answered the leader.
+        const promote = until(Effect.map(member("promote", "n3"), ({ code }) => code === 0))
+        const raced = yield* keepFirst(Effect.as(promote, "y"))
+        expect([raced.code, raced.errors]).toEqual([1, expect.stringContaining("it would also remove n3")])
+        expect(yield* voters).toEqual(["n1", "n2", "n3"])
+
+        const confirmed = yield* keepFirst(Effect.succeed("y"))
+        expect([confirmed.code, confirmed.shown]).toEqual([0, expect.stringContaining("Remove n2, n3?")])
+        expect(yield* voters).toEqual(["n1"])
       })
   )
 

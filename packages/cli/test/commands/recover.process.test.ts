@@ -6,6 +6,8 @@ import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
+const others = ["--remove", "n2", "--remove", "n3"]
+
 describe("effect-raft recover", () => {
   scenario("makes the survivor a cluster of one node with every entry of its log", () =>
     Effect.gen(function* () {
@@ -21,7 +23,7 @@ describe("effect-raft recover", () => {
       const recover = (...args: ReadonlyArray<string>) =>
         InProcess.run(["recover", "--directory", survivor!.directory, ...args])
       const address = ["--address", `127.0.0.1:${survivor!.peerPort}`]
-      const busy = yield* recover("--force", ...address)
+      const busy = yield* recover("--force", ...others, ...address)
       expect(busy.code).toBe(1)
       expect(busy.errorLines.join()).toMatch(/is in use by .*stop that node first/)
 
@@ -31,7 +33,13 @@ describe("effect-raft recover", () => {
       expect(told.outputLines.join("\n")).toMatch(
         /^dry run: nothing was written\n.*node: +n1 of cluster effect-raft/s
       )
-      const done = yield* recover("--force", ...address)
+      const unnamed = yield* recover("--force", "--remove", "n2", ...address)
+      expect([unnamed.code, unnamed.errorLines.at(-1)]).toEqual([
+        2,
+        expect.stringMatching(/removal of n3 is not confirmed.* --remove n2 --remove n3$/)
+      ])
+      const done = yield* recover("--force", ...others, ...address)
+      expect(done.outputLines[0]).toMatch(/^This removes n2 \(.*\), n3 \(.*\) from the cluster$/)
       expect(done.code).toBe(0)
       expect(done.errorLines.join("\n")).toMatch(
         /WARNING: acknowledged writes that are not in this log are lost/
@@ -66,7 +74,13 @@ describe("effect-raft recover", () => {
         const { term } = yield* statusAt(other)
         yield* Effect.forEach(nodes.slice(1), ({ stop }) => stop, { concurrency: 2 })
 
-        const done = yield* InProcess.run(["recover", "--directory", survivor.directory, "--force"])
+        const done = yield* InProcess.run([
+          "recover",
+          "--directory",
+          survivor.directory,
+          "--force",
+          ...others
+        ])
         expect(done.outputLines.join("\n")).toMatch(/fencing tokens continue after \d+/)
         const alone = { ...survivor, flags: survivor.flags.slice(0, survivor.flags.indexOf("--member") + 2) }
         for (let starts = 0; starts < 2; starts++) {

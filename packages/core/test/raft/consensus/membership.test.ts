@@ -55,6 +55,14 @@ describe("an impossible change is refused with the reason", () => {
     [replace(), { _tag: "NoVoterLeft" }],
     [replace("n1", "n9"), { _tag: "NotAMember", nodeId: "n9" }],
     [replace("n1", "n4", "n1"), { _tag: "NamedTwice", nodeId: "n1" }],
+    [
+      { _tag: "ReplaceVoters", voters: [Build.id("n1"), Build.id("n4")] },
+      { _tag: "RemovalNotNamed", nodeIds: ["n2", "n3"] }
+    ],
+    [
+      { _tag: "ReplaceVoters", voters: [Build.id("n1")], mayRemove: [Build.id("n2")] },
+      { _tag: "RemovalNotNamed", nodeIds: ["n3"] }
+    ],
     [replace("n3", "n2", "n1"), { _tag: "NothingToChange" }],
     [move("n9", "memory:m9"), { _tag: "NotAMember", nodeId: "n9" }],
     [move("n2", "memory:n2"), { _tag: "NothingToChange" }],

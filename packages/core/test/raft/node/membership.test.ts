@@ -84,7 +84,11 @@ clusterTest(
       const fresh = [id("n4"), id("n5"), id("n6")]
       yield* cluster.at().Append({ text: "before" })
       for (const spare of fresh) yield* join(cluster, spare)
-      const after = yield* change(cluster, { _tag: "ReplaceVoters", voters: fresh })
+      const after = yield* change(cluster, {
+        _tag: "ReplaceVoters",
+        voters: fresh,
+        mayRemove: cluster.nodeIds
+      })
       assert.deepStrictEqual([after._tag, votersOf(after), after.learners], ["Simple", fresh, []])
       yield* cluster.awaitLeader({ among: fresh })
       for (const gone of cluster.nodeIds.slice(0, 3)) yield* cluster.stop(gone)
@@ -185,7 +189,11 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const wanted = [...fresh, ...cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== leader)]
       const asked = yield* Effect.forkChild(
-        Effect.result(cluster.node(leader).changeMembership({ _tag: "ReplaceVoters", voters: wanted })),
+        Effect.result(
+          cluster
+            .node(leader)
+            .changeMembership({ _tag: "ReplaceVoters", voters: wanted, mayRemove: cluster.nodeIds })
+        ),
         { startImmediately: true }
       )
       // All nodes have the entry, and the leader crashes before their answers arrive.
@@ -241,7 +249,7 @@ clusterTest(
       const previous = cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== away)
       yield* cluster.stop(away)
       for (const spare of [n4, n5]) yield* join(cluster, spare)
-      yield* change(cluster, { _tag: "ReplaceVoters", voters: [away, n4, n5] })
+      yield* change(cluster, { _tag: "ReplaceVoters", voters: [away, n4, n5], mayRemove: cluster.nodeIds })
       yield* cluster.awaitLeader({ among: [n4, n5] })
       for (const gone of previous) yield* cluster.stop(gone)
       yield* cluster.start(away)

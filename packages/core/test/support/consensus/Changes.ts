@@ -12,9 +12,11 @@ export const add = (name: string, autoPromote?: boolean): MembershipChange => ({
 export const promote = (name: string): MembershipChange => ({ _tag: "Promote", nodeId: Build.id(name) })
 export const demote = (name: string): MembershipChange => ({ _tag: "Demote", nodeId: Build.id(name) })
 export const remove = (name: string): MembershipChange => ({ _tag: "Remove", nodeId: Build.id(name) })
+/** May remove any of the first nine nodes. */
 export const replace = (...names: ReadonlyArray<string>): MembershipChange => ({
   _tag: "ReplaceVoters",
-  voters: names.map(Build.id)
+  voters: names.map(Build.id),
+  mayRemove: Array.from({ length: 9 }, (_, at) => Build.id(`n${at + 1}`))
 })
 export const move = (name: string, address: string): MembershipChange => ({
   _tag: "Move",

@@ -329,7 +329,7 @@ const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange =>
     { _tag: "Promote", nodeId },
     { _tag: "Demote", nodeId },
     { _tag: "Remove", nodeId },
-    { _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.6)) },
+    { _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.6)), mayRemove: nodes },
     { _tag: "Move", nodeId, address: `${address}/elsewhere` }
   ])
 }

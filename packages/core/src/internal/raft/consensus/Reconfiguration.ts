@@ -238,7 +238,7 @@ const applyChange = (now: Simple, change: MembershipChange): Next => {
     case "Remove":
       return remove(now, change.nodeId)
     case "ReplaceVoters":
-      return replaceVoters(now, change.voters)
+      return replaceVoters(now, change.voters, change.mayRemove ?? [])
     case "Move":
       return move(now, { id: change.nodeId, address: change.address })
   }
@@ -280,7 +280,7 @@ const remove = (now: Simple, nodeId: NodeId): Next => {
     : { ...now, voters, learners: without(now.learners, nodeId) }
 }
 
-const replaceVoters = (now: Simple, named: ReadonlyArray<NodeId>): Next => {
+const replaceVoters = (now: Simple, named: ReadonlyArray<NodeId>, mayRemove: ReadonlyArray<NodeId>): Next => {
   if (named.length === 0) return { _tag: "NoVoterLeft" }
   const members = new Map(Membership.allMembers(now).map((member) => [member.id, toVoter(member)]))
   const voters: Array<Member> = []
@@ -290,6 +290,10 @@ const replaceVoters = (now: Simple, named: ReadonlyArray<NodeId>): Next => {
     if (voters.includes(member)) return { _tag: "NamedTwice", nodeId }
     voters.push(member)
   }
+  const nodeIds = now.voters
+    .map(({ id }) => id)
+    .filter((id) => !named.includes(id) && !mayRemove.includes(id))
+  if (nodeIds.length > 0) return { _tag: "RemovalNotNamed", nodeIds }
   const learners = now.learners.filter(({ id }) => !named.includes(id))
   switch (votersThatDiffer(now.voters, voters)) {
     case 0:

@@ -219,8 +219,14 @@ export const MembershipChange = Schema.TaggedUnion({
   Demote: { nodeId: NodeId.NodeId },
   /** Removes a voter or a learner. */
   Remove: { nodeId: NodeId.NodeId },
-  /** Makes exactly these members the voters. All other voters are removed. */
-  ReplaceVoters: { voters: Schema.Array(NodeId.NodeId) },
+  /**
+   * Makes exactly these members the voters, and removes all other voters. It is rejected unless `mayRemove` names each of
+   * those, so that it never removes a voter that the caller has forgotten, or that was added in the meantime.
+   */
+  ReplaceVoters: {
+    voters: Schema.Array(NodeId.NodeId),
+    mayRemove: Schema.optionalKey(Schema.Array(NodeId.NodeId))
+  },
   /** Changes the address of a member. */
   Move: { nodeId: NodeId.NodeId, address: PeerAddress }
 })
@@ -248,6 +254,8 @@ export const MembershipRejection = Schema.TaggedUnion({
   /** The transport cannot parse the address. */
   InvalidAddress: { address: PeerAddress, detail: Schema.String },
   NamedTwice: { nodeId: NodeId.NodeId },
+  /** `ReplaceVoters` would remove these voters, but its `mayRemove` does not name them. */
+  RemovalNotNamed: { nodeIds: Schema.Array(NodeId.NodeId) },
   NoVoterLeft: {},
   NothingToChange: {},
   /** The new voter's log matches only up to `matchIndex`, as far as the leader knows, or it is not ready. */
@@ -275,6 +283,9 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
     `${by} already has the address ${address}; every member needs its own address`,
   InvalidAddress: ({ address, detail }) => `invalid address "${address}": ${detail}`,
   NamedTwice: ({ nodeId }) => `${nodeId} is listed twice`,
+  RemovalNotNamed: ({ nodeIds }) =>
+    `it would also remove ${nodeIds.join(", ")}; the status shows the current members. ` +
+    "List each voter that should stay, and name each that should leave with --remove, or in mayRemove",
   NoVoterLeft: () => "there would be no voter left",
   NothingToChange: () => "the membership would not change",
   LearnerLags: ({ nodeId, matchIndex, commitIndex }) =>

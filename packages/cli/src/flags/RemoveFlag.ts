@@ -1,0 +1,38 @@
+/** For commands that remove members as a side effect: the operator names those members, or confirms them at a terminal. */
+import type { NodeId } from "@effect-raft/core/Identity"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Flag from "effect/cli/Flag"
+import * as Prompt from "effect/cli/Prompt"
+import { TerminalCapabilities } from "effect/cli/TerminalCapabilities"
+import { fail, misuse } from "../ExitCode.ts"
+import * as Flags from "./Flags.ts"
+
+export const flag = Flags.nodeIdFlag("remove").pipe(
+  Flag.withDescription(
+    "A member that this command may remove; once for each. For any other, it asks at a terminal, and refuses without one"
+  ),
+  Flag.atLeast(0)
+)
+
+/** Shows the members that would be removed, and fails unless each is in `named` or the operator agrees. */
+export const confirm = Effect.fnUntraced(function* (
+  leaving: ReadonlyArray<{ readonly id: string; readonly address: string }>,
+  named: ReadonlyArray<NodeId>
+) {
+  if (leaving.length === 0) return
+  const list = leaving.map(({ address, id }) => `${id} (${address})`).join(", ")
+  yield* Console.log(`This removes ${list} from the cluster`)
+  const ids = leaving.map(({ id }) => id)
+  const unnamed = ids.filter((id) => !named.some((name) => name === id)).join(", ")
+  if (unnamed === "") return
+  if (!(yield* TerminalCapabilities).canPrompt)
+    return yield* misuse(
+      `Nothing was changed, because the removal of ${unnamed} is not confirmed, and there is no terminal to ask at. ` +
+        `If you intend it, repeat the command with ${ids.map((id) => `--remove ${id}`).join(" ")}`
+    )
+  const isConfirmed = yield* Prompt.run(Prompt.Confirm({ message: `Remove ${ids.join(", ")}?` })).pipe(
+    Effect.catchTag("QuitError", () => Effect.succeed(false))
+  )
+  if (!isConfirmed) return yield* fail("Nothing was changed")
+})
