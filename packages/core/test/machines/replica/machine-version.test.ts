@@ -193,7 +193,7 @@ for (const snapshotEveryEntries of [1_000_000, 3]) {
         yield* install(first!, Old)
         const error = yield* cluster.drive(Effect.flip(cluster.node(first!).failure))
         assert.deepInclude(error.reason, { _tag: "BinaryTooOld", version: 1, supported: 0 })
-        assert.match(error.message, /Start a newer binary on this node; its data is intact/)
+        assert.match(error.message, /with a binary that has version 1; its data is intact/)
         yield* install(first!, New)
         yield* cluster.advance("1 second")
         assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])

@@ -49,7 +49,8 @@ export class TransferFailed extends Schema.TaggedError<TransferFailed>()("Transf
 }) {
   override get message() {
     const target = this.to === null ? "" : ` to ${this.to}`
-    return `Leadership was not transferred${target}: ${this.detail}`
+    const verb = this.hasBegun === true ? "may not have been" : "was not"
+    return `Leadership ${verb} transferred${target}: ${this.detail}`
   }
 
   get outcome(): Outcome {

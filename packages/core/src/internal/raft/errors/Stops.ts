@@ -1,6 +1,6 @@
 /** Why a node stops or does not start. Its calls end with that reason, and are retryable because another node may serve them. */
 import * as Schema from "effect/Schema"
-import { hasSteps, withSteps } from "../../util/ErrorText.ts"
+import { hasSteps, replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import { NodeId } from "../model/NodeId.ts"
 import { Engine } from "../model/Snapshot.ts"
@@ -62,7 +62,14 @@ export class MachineFailure extends Schema.TaggedError<MachineFailure>()("Machin
   detail: Schema.String
 }) {
   override get message() {
-    return `The state machine failed on the entry at index ${this.index}: ${this.detail}`
+    const cause = `The state machine failed on the entry at index ${this.index}: ${this.detail}`
+    if (hasSteps(cause)) return cause
+    return withSteps(
+      cause,
+      "Keep all directories as they are, and leave the nodes that still run as they are",
+      "If the cause is on this server, such as a full disk, a locked database or too little memory, remove it and start this node again",
+      "If the cause is in the code, every node stops at this entry, and no node can skip it: start them with a build that can apply it"
+    )
   }
 
   get outcome(): Outcome {
@@ -84,7 +91,12 @@ export class DuplicateNode extends Schema.TaggedError<DuplicateNode>()("Duplicat
   detail: Schema.String
 }) {
   override get message() {
-    return `The node stopped because another process runs with its id: ${this.detail}`
+    return withSteps(
+      `The node stopped because another process runs with its id: ${this.detail}`,
+      "Leave the first process running, and keep this one from being restarted",
+      'If this process should be a member too, start it with a new id, an empty directory and the option "join", and add it ("effect-raft member add")',
+      'If it should replace the first one, do the same, and then remove the first one ("effect-raft member remove")'
+    )
   }
 
   get outcome(): Outcome {
@@ -106,7 +118,12 @@ export class InvariantBroken extends Schema.TaggedError<InvariantBroken>()("Inva
   detail: Schema.String
 }) {
   override get message() {
-    return `The node stopped because an invariant was broken: ${this.detail}`
+    return withSteps(
+      `The node stopped because an invariant was broken: ${this.detail}`,
+      "Leave the other nodes running. Keep this node's log and a copy of its directory, and report the bug",
+      "Start the node again. Continue with the next steps only if it stops again while a majority runs without it",
+      ...replaceNodeSteps
+    )
   }
 
   get outcome(): Outcome {
@@ -134,7 +151,11 @@ export class BinaryTooOld extends Schema.TaggedError<BinaryTooOld>()("BinaryTooO
   supported: Schema.Natural
 }) {
   override get message() {
-    return `The group runs version ${this.version} of ${this.machine} (index ${this.index}), but this binary supports only versions up to ${this.supported}. Start a newer binary on this node; its data is intact`
+    return withSteps(
+      `The group runs version ${this.version} of ${this.machine} (index ${this.index}), but this binary supports only versions up to ${this.supported}`,
+      "Stop any rollback, and leave the running nodes as they are: a group cannot return to an earlier version",
+      `Start this node on its directory with a binary that has version ${this.version}; its data is intact`
+    )
   }
 
   get outcome(): Outcome {
@@ -164,10 +185,22 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
 }) {
   override get message() {
     if (this.importedMigrations !== undefined)
-      return `The imported database does not have the schema that ${this.machine} has after migration ${this.importedMigrations}: ${this.detail}. The data is intact. Change those migrations to match the database, or import it with a different number of migrations`
+      return withSteps(
+        `The imported database does not have the schema that ${this.machine} has after migration ${this.importedMigrations}: ${this.detail}`,
+        "Change those migrations to match the database, or import it with a different number of migrations",
+        "Start the node again; the data is intact"
+      )
     if (this.firstVersion !== undefined)
-      return `The data needs version ${this.version} of ${this.machine}, but this binary begins with version ${this.firstVersion}. The data is intact. Start a binary that still has the earlier versions, until effect-raft status says that they are not needed`
-    return `The Schemas of version ${this.version} of ${this.machine} differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version that names this one as previous`
+      return withSteps(
+        `The data needs version ${this.version} of ${this.machine}, but this binary begins with version ${this.firstVersion}`,
+        "Start a binary that still has the earlier versions; the data is intact",
+        'Deploy this binary again when "effect-raft status" says that they are not needed'
+      )
+    return withSteps(
+      `The Schemas of version ${this.version} of ${this.machine} differ from those of the stored data: ${this.detail}`,
+      "Start the previous release on this node; the data is intact",
+      "Undo the change, and make it in a new version that names this one as previous"
+    )
   }
 }
 

@@ -278,7 +278,7 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
   AlreadyVoter: ({ nodeId }) => `${nodeId} is already a voter`,
   AlreadyLearner: ({ nodeId }) => `${nodeId} is already a learner`,
   NotAMember: ({ nodeId }) =>
-    `${nodeId} is not a member; the status shows the members, and a new node must be added as a learner first`,
+    `${nodeId} is not a member: it has been removed, or was never added. The status shows the members`,
   AddressTaken: ({ address, by }) =>
     `${by} already has the address ${address}; every member needs its own address`,
   InvalidAddress: ({ address, detail }) => `invalid address "${address}": ${detail}`,
@@ -288,10 +288,16 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
     "List each voter that should stay, and name each that should leave with --remove, or in mayRemove",
   NoVoterLeft: () => "there would be no voter left",
   NothingToChange: () => "the membership would not change",
-  LearnerLags: ({ nodeId, matchIndex, commitIndex }) =>
-    matchIndex < commitIndex
+  LearnerLags: ({ nodeId, matchIndex, commitIndex }) => {
+    if (matchIndex === 0)
+      return (
+        `${nodeId} has received none of the log. Unless it is still copying a snapshot, check that it runs, ` +
+        "that it was started to join, and that the leader can reach its address; then try again"
+      )
+    return matchIndex < commitIndex
       ? `${nodeId} has the log only up to ${matchIndex}, but ${commitIndex} is committed; try again when it has caught up`
-      : `${nodeId} has the log, but does not respond or has not passed the check of its state; try again when it is ready`,
+      : `${nodeId} has the log, but does not respond or has not passed the check of its state; try again when it is ready`
+  },
   LearnerRejected: ({ nodeId, detail }) =>
     `${nodeId} gets no data: ${detail}. It stays a learner without a vote until it is removed`,
   QuorumUnreachable: ({ voters, reachable }) =>

@@ -1,0 +1,56 @@
+/** The advice in the messages of errors. */
+import { expect, it } from "vitest"
+import * as Stops from "../../src/internal/raft/errors/Stops.ts"
+import { TransferFailed } from "../../src/internal/raft/errors/Administration.ts"
+import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
+import * as Membership from "../../src/internal/raft/model/Membership.ts"
+import { NodeId } from "../../src/internal/raft/model/NodeId.ts"
+import { withSteps } from "../../src/internal/util/ErrorText.ts"
+
+const [index, nodeId] = [LogIndex.LogIndex.make(7), NodeId.make("n4")]
+const engine = { name: "SQLite 3", runtime: "Node.js 26" }
+const fields = {
+  index,
+  detail: "why",
+  machine: "app/Bank",
+  migration: "migration 2",
+  version: 1,
+  supported: 0
+}
+
+/** The type demands an entry for each reason that is added later. */
+const stops: Record<Exclude<keyof typeof Stops, "ShuttingDown">, ReadonlyArray<Error>> = {
+  StorageFailure: [new Stops.StorageFailure(fields)],
+  MachineFailure: [
+    new Stops.MachineFailure(fields),
+    new Stops.MachineFailure({ index, detail: withSteps("why", "Do this", "Do that") })
+  ],
+  DuplicateNode: [new Stops.DuplicateNode(fields)],
+  InvariantBroken: [new Stops.InvariantBroken(fields)],
+  BinaryTooOld: [new Stops.BinaryTooOld(fields)],
+  IncompatibleSchema: [{}, { firstVersion: 2 }, { importedMigrations: 2 }].map(
+    (more) => new Stops.IncompatibleSchema({ ...fields, ...more })
+  ),
+  MigrationFailed: [new Stops.MigrationFailed(fields)],
+  MigrationChanged: [new Stops.MigrationChanged(fields)],
+  EngineMismatch: [new Stops.EngineMismatch({ ...fields, own: engine, needed: engine })]
+}
+
+it.each(Object.entries(stops))("a node that stops with %s gives one list of numbered steps", (_, errors) => {
+  for (const { message } of errors) expect(message.match(/What to do: \(1\) |\. \(2\) /g)).toHaveLength(2)
+})
+
+it("a learner that has never answered is not said to be catching up", () => {
+  const describe = (matchIndex: LogIndex.LogIndex) =>
+    Membership.describe({ _tag: "LearnerLags", nodeId, matchIndex, commitIndex: index })
+  expect(describe(LogIndex.zero)).toMatch(/check that it runs.*can reach its address/)
+  expect(describe(LogIndex.LogIndex.make(1))).toContain("try again when it has caught up")
+})
+
+it("a transfer whose outcome is unknown is not said to have failed", () => {
+  const failure = { to: nodeId, detail: "why" }
+  expect(new TransferFailed(failure).message).toContain("was not transferred")
+  expect(new TransferFailed({ ...failure, hasBegun: true }).message).toContain(
+    "may not have been transferred"
+  )
+})
