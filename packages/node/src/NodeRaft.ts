@@ -31,6 +31,7 @@ import type * as NodeHttp from "./NodeHttp.ts"
 import * as ClientMemory from "./internal/ClientMemory.ts"
 import * as Dev from "./internal/Dev.ts"
 import * as Launch from "./internal/Launch.ts"
+import * as MembershipLog from "./internal/MembershipLog.ts"
 import * as OptionTypes from "./internal/Options.ts"
 import { IsStarting } from "./internal/Starting.ts"
 import * as V8Heap from "./internal/V8Heap.ts"
@@ -426,7 +427,7 @@ export const launch = <A, E, R>(
       running = node
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))
-      yield* Effect.forkChild(Effect.ignore(Launch.warnIfNotAdded(node.status)))
+      yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status)))
       return yield* Effect.onInterrupt(node.failure, () =>
         Effect.andThen(
           Effect.all([node.drainJobs, ...drains], { concurrency: "unbounded" }),

@@ -97,7 +97,7 @@ it.live("only an interruption from outside changes the exit code", () =>
   })
 )
 
-it.effect.each([true, false])("only a node that joins warns that nobody has added it: %s", (isJoining) =>
+it.effect.each([true, false])("only a node that joins logs that nobody has added it: %s", (isJoining) =>
   Effect.gen(function* () {
     const lines: Array<string> = []
     const logger = Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])

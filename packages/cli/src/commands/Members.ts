@@ -64,7 +64,7 @@ const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, auto
   const member = members.find(({ id }) => id === place.nodeId)
   if (member === undefined) {
     yield* change(nodes, { _tag: "AddLearner", ...place, autoPromote })
-    yield* Console.log(`${place.nodeId} is a learner and gets the log`)
+    yield* Console.log(`${place.nodeId} was added as a learner`)
     return true
   }
   if (member.address !== place.address) {

@@ -55,7 +55,7 @@ export const status = Command.make(
       const node = [member?.id, endpoint].filter((name) => typeof name === "string").join(" at ")
       if (problem !== undefined) yield* Console.error(`effect-raft: ${node} does not answer: ${problem}`)
       if (status !== null && status.health.state !== "Healthy")
-        yield* Console.error(`effect-raft: ${status.nodeId} is unhealthy: ${describeHealth(status.health)}`)
+        yield* Console.error(`effect-raft: ${status.nodeId} is unhealthy: ${describeProblem(status)}`)
       const clockProblem = status === null ? undefined : describeClock(status.health)
       if (clockProblem !== undefined)
         yield* Console.error(`effect-raft: the time is wrong on ${status?.nodeId}: ${clockProblem}`)
@@ -221,4 +221,12 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
     health.state === "Healthy" ? health.state : colours.down(health.state),
     ...formatRelease(status)
   ]
+}
+
+/** No leader contacts a node that is not a member, which would look like a fault of the network. */
+const describeProblem = ({ health, members, nodeId }: Admin.Status): string => {
+  if (health.state !== "NoLeader" || members.some(({ id }) => id === nodeId)) return describeHealth(health)
+  return members.length === 0
+    ? "it waits to be added to a cluster (`effect-raft member add`)"
+    : "it is not a member, and no leader contacts it. If it was removed, stop it"
 }

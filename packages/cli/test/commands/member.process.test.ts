@@ -38,9 +38,10 @@ describe("effect-raft member", () => {
 
         yield* Http.awaitReady(first!.url)
         expect((yield* cli("put", "k", "v")).code).toBe(0)
+        expect((yield* cli("status")).errorLines.join()).toContain("n2 is unhealthy: it waits to be added")
         const added = yield* cli("member", "add", at("n2"))
         expect([added.code, added.errorLines]).toEqual([0, []])
-        expect(added.outputLines).toContain("n2 is a voter")
+        expect(added.outputLines.slice(0, 2)).toEqual(["n2 was added as a learner", "n2 is a voter"])
 
         expect((yield* cli("member", "add", at("n3"), "--learner")).code).toBe(0)
         const withLearner = rowsOf(yield* cli("member", "list"))
@@ -85,7 +86,7 @@ describe("effect-raft member", () => {
         expect((yield* cli("member", "remove", "n4")).code).toBe(0)
         const gone = yield* cli("member", "remove", "n4")
         expect(gone.code).toBe(1)
-        expect(gone.errorLines.join()).toMatch(/n4 is not a member/)
+        expect(gone.errorLines.join()).toMatch(/n4 is not a member: it has been removed/)
       })
   )
 
@@ -118,6 +119,33 @@ describe("effect-raft member", () => {
         expect([confirmed.code, confirmed.shown]).toEqual([0, expect.stringContaining("Remove n2, n3?")])
         expect(yield* voters).toEqual(["n1"])
       })
+  )
+
+  scenario("a removed node and the status say so, and only an edited list of members is warned of", () =>
+    Effect.gen(function* () {
+      const [first, second] = (yield* Serving.places(2)) as [Serving.Place, Serving.Place]
+      const [kept, removed] = yield* Effect.forEach([first, second], (place) => InProcess.serve(place))
+      yield* Http.awaitReady(second.url)
+      yield* InProcess.run(["member", "remove", "n2", "--endpoint", first.url])
+      yield* until(
+        Effect.map(InProcess.run(["status", "-e", second.url]), ({ outputLines }) =>
+          outputLines.join().includes("no member")
+        )
+      )
+      yield* Effect.andThen(kept!.stop, removed!.stop)
+      const restarted = yield* InProcess.serve(second)
+      yield* until(
+        Effect.map(restarted.errorLines, (lines) => lines.join().includes("If it was removed, stop it"))
+      )
+      const { errorLines } = yield* InProcess.run(["status", "-e", second.url])
+      expect(errorLines.join()).toContain("n2 is unhealthy: it is not a member")
+
+      for (const more of [[], ["--member", "n3=127.0.0.1:1"]]) {
+        const node = yield* InProcess.serve(first, more)
+        expect((yield* node.errorLines).join().includes("The list is ignored")).toBe(more.length > 0)
+        yield* node.stop
+      }
+    })
   )
 
   scenario("adds a voter again after its directory was lost", () =>

@@ -32,17 +32,6 @@ export const logLeadership = <E>(changes: Stream.Stream<RaftStatus, E>): Effect.
     Effect.annotateLogs({ fiber: "leadership" })
   )
 
-/** A node that joins dials nobody, so without this line its log would be empty while it is not ready. */
-export const warnIfNotAdded = <E>(status: Effect.Effect<RaftStatus, E>): Effect.Effect<void, E> =>
-  Effect.flatMap(Effect.delay(status, "10 seconds"), ({ membership, nodeId, term }) =>
-    term === 0 && membership.voters.length === 0
-      ? Effect.logWarning(
-          `${nodeId} has no data, and waits to be added to a cluster (effect-raft member add). ` +
-            "If it had data, check its directory and volume. To create a cluster, start with members instead of join"
-        )
-      : Effect.void
-  )
-
 /**
  * Transfers leadership while clients are still connected, so that they continue with the next leader. A follower fails at
  * once. If the whole cluster is stopped there is no successor, so the wait is limited to an election timeout.

@@ -11,6 +11,7 @@ import { frame, FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import * as SchemaFrame from "../../src/internal/frames/SchemaFrame.ts"
 import { assert, describe, it } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
@@ -326,3 +327,24 @@ describe("a client that reaches", () => {
     })
   )
 })
+
+it.live("a client that resets its connection after the handshake is not logged", () =>
+  logging((lines) =>
+    Effect.gen(function* () {
+      const [accepted, ended] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
+      const accept: typeof clientService.accept = (...args) => {
+        Deferred.doneUnsafe(accepted, Effect.void)
+        return { ...clientService.accept(...args), end: () => void Deferred.doneUnsafe(ended, Effect.void) }
+      }
+      const address = yield* serve({}, { ...clientService, accept })
+      const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
+      socket.write(hello)
+      yield* Deferred.await(accepted)
+      socket.resetAndDestroy()
+      yield* Deferred.await(ended)
+      // The line of a later stranger shows that no other is still to come.
+      yield* send(address, "GET / HTTP/1.1\r\n\r\n")
+      assert.match(yield* logged(lines, /Closed/), /GET/)
+    })
+  )
+)

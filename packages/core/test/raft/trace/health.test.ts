@@ -169,3 +169,20 @@ it("a backlog knows the age of its oldest work, and never understates it when it
   finished = 1_000
   assert.isUndefined(backlog.sinceMillis())
 })
+
+it.effect("a restarted node that needs long to catch up says so, and warns of nothing", () => {
+  const lines: Array<string> = []
+  const logger = Logger.make(({ logLevel, message }) => void lines.push(`${logLevel}: ${String(message)}`))
+  return Effect.gen(function* () {
+    const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "catch-up", config })
+    const leader = yield* cluster.awaitLeader()
+    const follower = followerOf(cluster, leader)
+    yield* cluster.kill(follower)
+    for (let i = 0; i < 100; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+    yield* cluster.start(follower)
+    yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 200)
+    yield* cluster.advance("30 seconds")
+    assert.match(lines.join("\n"), /^Info: This node is not ready yet: it has not caught up[^]*is healthy/m)
+    assert.isEmpty(lines.filter((line) => !line.startsWith("Info")))
+  }).pipe(Effect.provide(Logger.layer([logger])))
+})

@@ -139,7 +139,7 @@ describe("the metrics of a node", () => {
       assert.lengthOf(lines, 1)
       assert.match(
         lines[0]!,
-        /^Rejected an append of n\d in term 1 after index \d+: this log ends at index 1$/
+        /^Catching up with the leader n\d in term 1: this node has the log up to index 1, and the leader at least up to \d+$/
       )
 
       yield* cluster.kill(follower)

@@ -78,15 +78,22 @@ const failWithoutIdentity = (nodeId: NodeId) =>
     })
   )
 
-/** The log determines the members of a cluster. Warns if the node was started with a different list. */
-const warnIfMembersDiffer = (configured: Membership, state: NodeState.NodeState): Effect.Effect<void> => {
+/**
+ * The log determines the members of a cluster. Warns if the node's list was edited in the hope of changing them. The list
+ * with which the cluster was created is no mistake, however the members have changed since.
+ */
+const warnIfMembersDiffer = (
+  configured: Membership,
+  bootstrapMembers: Membership,
+  state: NodeState.NodeState
+): Effect.Effect<void> => {
   const namesOf = (membership: Membership) =>
     allMembers(membership)
       .map(({ id }) => id)
       .toSorted()
   const named = namesOf(configured)
   const current = namesOf(state.membership)
-  return named.length === 0 || named.join() === current.join()
+  return named.length === 0 || [current.join(), namesOf(bootstrapMembers).join()].includes(named.join())
     ? Effect.void
     : Effect.logWarning(
         `This node was started with the members ${named.join(", ")}, but its cluster has the members ${current.join(", ") || "(unknown)"}. ` +
@@ -135,6 +142,7 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   // A sole member has created its cluster in `loadIdentity`. All others do that later, with their peers.
   const isClusterNew = store.isVolatile === true && store.recovered.identity === undefined && found.hasCluster
   const state = FirstElection.atStart({ ...reconciled, isClusterNew }, readings)
-  if (state.hasCluster) yield* warnIfMembersDiffer(membership, state)
+  if (state.hasCluster)
+    yield* warnIfMembersDiffer(membership, identity.cluster?.membership ?? membership, state)
   return { state, actions, identity, bootstrapMembers }
 })

@@ -51,11 +51,12 @@ const describeFull = (leader: NodeId, limitBytes: number): string =>
   `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with a migration ` +
   "or a snapshot, or its service does not read applyCh. If a majority needs this node, commands wait for it. If this lasts, check its CPU and its disk"
 
+/** To Raft this is a rejected append, but that word would make an operator look for a fault. */
 const describeRejection = (
   leader: NodeId,
   { conflictIndex, conflictTerm, prevLogIndex, term }: AppendEntriesRejected
 ): string =>
-  `Rejected an append of ${leader} in term ${term} after index ${prevLogIndex}: ` +
+  `Catching up with the leader ${leader} in term ${term}: ` +
   (conflictTerm === 0
-    ? `this log ends at index ${conflictIndex - 1}`
-    : `this log has term ${conflictTerm} there, from index ${conflictIndex}`)
+    ? `this node has the log up to index ${conflictIndex - 1}, and the leader at least up to ${prevLogIndex}`
+    : `this node's entry at index ${prevLogIndex}, from term ${conflictTerm}, was never committed, and the leader's replaces it`)

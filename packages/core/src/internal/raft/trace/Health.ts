@@ -168,7 +168,7 @@ export class HealthMonitor {
       const indexes = `applied index ${this.node.appliedIndex()}, the leader's commit index ${this.unapplied.end}`
       yield* health.state === "Healthy"
         ? Effect.logInfo(`This node is healthy again (${indexes})`)
-        : Effect.logWarning(`This node is unhealthy: ${describeHealth(health)} (${indexes})`)
+        : logProblem(health, indexes)
     }
   })
 
@@ -201,6 +201,12 @@ export class HealthMonitor {
     return Math.max(this.quorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
   }
 }
+
+/** After a join or a restart, it is normal that catching up and checking a large state take a while. */
+const logProblem = (health: Health, indexes: string): Effect.Effect<void> =>
+  health.state === "Checking" || (health.state === "Lagging" && health.lagMillis === null)
+    ? Effect.logInfo(`This node is not ready yet: ${describeHealth(health)} (${indexes})`)
+    : Effect.logWarning(`This node is unhealthy: ${describeHealth(health)} (${indexes})`)
 
 /** Warns only at the second check in a row: after a pause, a leader reads old clocks from the messages that have waited. */
 const makeClockWarning = (nowMillis: () => number) => {

@@ -1,0 +1,73 @@
+/**
+ * Tells the operator what to do with a node that is not a member: one that waits to be added, or one that was removed. No peer
+ * contacts such a node, so without these lines its log would be empty while it is not ready.
+ */
+import * as Membership from "@effect-raft/core/Membership"
+import type { RaftStatus } from "@effect-raft/core/RaftNode"
+import * as Effect from "effect/Effect"
+
+const checkIntervalMillis = 5_000
+
+/** The time between two reminders doubles from the first of these limits to the second. */
+const firstReminderMillis = 60_000
+const maxReminderMillis = 3_600_000
+
+type Standing = "Waiting" | "Removed" | "Member"
+
+/** A new member replays configurations from before it was added, so a node counts as removed only if no leader contacts it. */
+const standingOf = ({ health, membership, nodeId, term }: RaftStatus): Standing => {
+  if (membership.voters.length === 0) return term === 0 ? "Waiting" : "Member"
+  const isListed = Membership.allMembers(membership).some(({ id }) => id === nodeId)
+  return !isListed && health.state === "NoLeader" ? "Removed" : "Member"
+}
+
+const describeWaiting = ({ nodeId }: RaftStatus): string =>
+  `${nodeId} has no data, and waits to be added to a cluster. To add it, run "effect-raft member add ${nodeId}=HOST:PORT" ` +
+  "with its address for other nodes, and with a member as --endpoint"
+
+const describeRemoved = ({ membership, nodeId }: RaftStatus): string => {
+  const members = Membership.allMembers(membership).map(({ id }) => id)
+  return (
+    `${nodeId} is not among the members in its log (${members.join(", ")}), and no leader contacts it. ` +
+    "If it was removed, stop it, and never start it again on this data. If it is being added, check the leader and the network"
+  )
+}
+
+const logChange = (from: Standing, to: Standing, status: RaftStatus): Effect.Effect<void> => {
+  if (to === "Waiting") return Effect.logInfo(describeWaiting(status))
+  if (to === "Removed") return Effect.logWarning(describeRemoved(status))
+  return from === "Waiting" ? Effect.logInfo(`${status.nodeId} was added to a cluster`) : Effect.void
+}
+
+const remind = (standing: Exclude<Standing, "Member">, status: RaftStatus): Effect.Effect<void> =>
+  Effect.logWarning(
+    standing === "Removed"
+      ? describeRemoved(status)
+      : `${describeWaiting(status)}. If it had data, check its directory and volume. To create a cluster, start with members instead of join`
+  )
+
+/** Logs when the node begins or ends to be outside a cluster, and reminds of it meanwhile. Runs until `status` fails. */
+export const run = Effect.fnUntraced(
+  function* <E>(status: Effect.Effect<RaftStatus, E>): Effect.fn.Return<never, E> {
+    let logged: Standing = "Member"
+    let silentMillis = 0
+    let reminderMillis = firstReminderMillis
+    while (true) {
+      const current = yield* status
+      const standing = standingOf(current)
+      if (standing !== logged) {
+        yield* logChange(logged, standing, current)
+        logged = standing
+        silentMillis = 0
+        reminderMillis = firstReminderMillis
+      } else if (standing !== "Member" && silentMillis >= reminderMillis) {
+        yield* remind(standing, current)
+        silentMillis = 0
+        reminderMillis = Math.min(2 * reminderMillis, maxReminderMillis)
+      }
+      yield* Effect.sleep(checkIntervalMillis)
+      silentMillis += checkIntervalMillis
+    }
+  },
+  Effect.annotateLogs({ fiber: "membership" })
+)
