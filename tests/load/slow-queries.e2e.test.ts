@@ -106,8 +106,9 @@ describe.each([
   it.live("a query that would take hours ends at queryTimeout, and leaves no process", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start(makeLedger("500 millis"))
-      expect(yield* messageOf(ledger.Read({ texts: [runaway] }))).toContain(
-        "The query Read has exceeded queryTimeout, which is 500 ms"
+      // Which of the two depends on the load of the host. The package's own tests cover that rule.
+      expect(yield* messageOf(ledger.Read({ texts: [runaway] }))).toMatch(
+        /The query Read has exceeded queryTimeout, which is 500 ms|too little CPU time to finish within 500 ms/
       )
       expect(Children.of()).toEqual([])
       yield* ledger.Move()
@@ -255,9 +256,10 @@ it.live("even without maxQueryRows, endless queries that find the child busy lea
     const { ledger } = yield* withFiles(makeLedger("2 seconds", [], Infinity))
     const calls = [1, 2, 3].map((digit) => messageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
     const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
-    expect(first).toContain("has exceeded queryTimeout")
+    expect(first).toMatch(/has exceeded queryTimeout|slowQueryCpuShare/)
     // Their waits end at about the time when the child is free again.
-    for (const message of waiting) expect(message).toMatch(/slowQueryWaitMillis|has exceeded queryTimeout/)
+    for (const message of waiting)
+      expect(message).toMatch(/slowQueryWaitMillis|slowQueryCpuShare|has exceeded queryTimeout/)
   })
 )
 

@@ -7,12 +7,22 @@ import * as Stopwatch from "@effect-raft/sqlite/internal/sql/Stopwatch"
 
 /** Until the Scope closes, the stopwatch moves only by `advance`. It begins far from `TestClock`, so that mixing the two shows. */
 export const install = Effect.gen(function* () {
-  let millis = 1e9
+  let [millis, cpuMillis] = [1e9, 0]
   yield* Effect.acquireRelease(
-    Effect.sync(() => Stopwatch.replace(() => millis)),
+    Effect.sync(() =>
+      Stopwatch.replace(
+        () => millis,
+        () => cpuMillis
+      )
+    ),
     (restore) => Effect.sync(restore)
   )
-  return { advance: (byMillis: number): void => void (millis += byMillis) }
+  /** `cpuShare` is the part of that time in which the thread has had a core. */
+  const advance = (byMillis: number, cpuShare = 1): void => {
+    millis += byMillis
+    cpuMillis += cpuShare * byMillis
+  }
+  return { advance }
 })
 
 /** Runs an effect in which statements take no time. */

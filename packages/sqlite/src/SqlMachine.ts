@@ -161,7 +161,8 @@ export const Service =
       readonly maxQueryRows?: number
       /**
        * How long a query with slow statements may run before it fails with `QueryTooExpensive`. Before that, it may wait as
-       * long for the child process, or fails with `Overloaded`. Default: 10 seconds; at most an hour.
+       * long for the child process, or fails with `Overloaded`. So does a query that got less than a quarter of this time on
+       * a CPU. Default: 10 seconds; at most an hour.
        */
       readonly queryTimeout?: Duration.Input
       /**

@@ -16,13 +16,13 @@ const handler = { name: "Report", timeoutMillis: 10_000 }
 const forkNow = Effect.forkChild({ startImmediately: true })
 
 /** A table of 20,000 rows, each of which takes `rowMillis` to read through the view `slow`. */
-const makeDatabase = Effect.fnUntraced(function* (rowMillis: number) {
+const makeDatabase = Effect.fnUntraced(function* (rowMillis: number, cpuShare: number = 1) {
   const { advance } = yield* TestStopwatch.install
   const database = inMemory([
     "CREATE TABLE t (v); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) INSERT INTO t SELECT i FROM n"
   ])
   let rows = 0
-  database.db.function("read_row", () => (advance(rowMillis), ++rows))
+  database.db.function("read_row", () => (advance(rowMillis, cpuShare), ++rows))
   database.db.exec("CREATE VIEW slow AS SELECT read_row() AS v FROM t")
   const scan = () => database.query((sql) => sql.get`SELECT max(v) FROM slow`, Infinity, handler)
   return { advance, database, scan, rowsRead: () => rows }
@@ -46,6 +46,13 @@ describe("a slow statement without files", () => {
       expect(rowsRead()).toBeLessThan(16_100)
     })
   )
+
+  it.effect.each([
+    { cpuShare: 0.2, message: "Overloaded: the node is so busy that this query got too little CPU time" },
+    { cpuShare: 0.3, message: "The query Report has exceeded queryTimeout" }
+  ])("with $cpuShare of a core fails with: $message", ({ cpuShare, message }) =>
+    Effect.map(makeDatabase(1, cpuShare), ({ scan }) => expect(scan).toThrow(message))
+  )
 })
 
 /** Slow queries on a node whose WAL is large, so that each one first tries the event loop. */
@@ -57,14 +64,18 @@ const start = Effect.gen(function* () {
   let queries = 0
   const refusals: Array<string> = []
   /** Each query has different values. By default it finds that it cannot use the child, and runs on the event loop after all. */
-  const ask = (trialMillis: number, overrides: Partial<QueryHost<string>> = {}) => {
-    const slow = { key: `${++queries}`, prepared, values: [], isFirstOnly: false }
+  const ask = (
+    trialMillis: number,
+    overrides: Partial<QueryHost<string>> = {},
+    { cpuShare = 1, key = `${++queries}` } = {}
+  ) => {
+    const slow = { key, prepared, values: [], isFirstOnly: false }
     const query = onSlowQuery(handler, slow)
     assert(query instanceof SlowQuery)
     return query.finish<string>({
       ask: () => {
         if (database.continued!.giveUpAtMillis === Infinity) return Exit.succeed("without a trial")
-        advance(trialMillis)
+        advance(trialMillis, cpuShare)
         return Exit.succeed("in a trial")
       },
       inTimeSlice: Effect.sync,
@@ -110,9 +121,21 @@ describe("on virtual time", () => {
     })
   )
 
+  it.effect("a starved trial is followed by a rest, but is not held against its statement", () =>
+    Effect.gen(function* () {
+      const { ask } = yield* start
+      yield* ask(300, {}, { cpuShare: 0.1, key: "same" })
+      const next = yield* forkNow(ask(0, {}, { key: "same" }))
+      yield* TestClock.adjust(899)
+      expect(next.pollUnsafe()).toBeUndefined()
+      yield* TestClock.adjust(1)
+      expect(next.pollUnsafe()).toEqual(Exit.succeed("in a trial"))
+    })
+  )
+
   it.effect("a query that has waited for most of queryTimeout may still run for all of it", () =>
     Effect.gen(function* () {
-      const { holdTurn } = yield* start
+      const { holdTurn, refusals } = yield* start
       const first = yield* holdTurn
       yield* first.hasTurn.await
       const second = yield* holdTurn
@@ -122,10 +145,9 @@ describe("on virtual time", () => {
       yield* TestClock.adjust(handler.timeoutMillis - 1)
       expect(second.fiber.pollUnsafe()).toBeUndefined()
       yield* TestClock.adjust(1)
-      expect(yield* Fiber.join(second.fiber)).toMatchObject({
-        _tag: "QueryTooExpensive",
-        bound: "queryTimeout"
-      })
+      // It has only waited for its commit, so it is not called too expensive.
+      expect(yield* Fiber.join(second.fiber)).toMatchObject({ bound: "slowQueryCpuShare", isRetryable: true })
+      expect(refusals).toEqual([expect.stringMatching(/^slowQueryCpuShare: .*too little CPU time/)])
     })
   )
 

@@ -23,8 +23,9 @@ import { Database } from "../sql/Database.ts"
 import * as Errors from "../sql/Errors.ts"
 import { QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
+import * as Starvation from "../sql/Starvation.ts"
 import type { Handler, Prepared } from "../sql/Statements.ts"
-import { stopwatch } from "../sql/Stopwatch.ts"
+import { cpuStopwatch, stopwatch } from "../sql/Stopwatch.ts"
 import * as ChildQueue from "./ChildQueue.ts"
 import { isDamage } from "./FileErrors.ts"
 import type { Readers } from "./Generation.ts"
@@ -47,17 +48,35 @@ const [maxTrialMillis, longTrialMillis, restFactor] = [100, 20, 3]
  */
 const [overrunMillis, suspensionFactor] = [2 * maxTrialMillis, 1000]
 
+/** How long the child may take to report its CPU time at a query's deadline. One that takes longer is starved. */
+const maxReportMillis = 500
+
 /** How many statements are remembered whose trial has failed. */
 const maxRemembered = 1000
 
 /** The query must run on the event loop. `because` completes its error if it is too expensive for that. */
 class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> {}
 
+/** The child gets so little CPU time that each of its snapshots is outdated before it is open. */
+class ChildBehind extends Data.TaggedError("ChildBehind")<{}> {}
+
 /** A query, and the last slow statement that it has come to. */
 interface Call {
   readonly method: string
   prepared: Prepared
+  /** The CPU time of its runs on the event loop. */
+  cpuMillis: number
+  /** Its child, and the CPU time which that had used before. */
+  inChild?: { readonly child: Child.Child; readonly beganCpuMillis: number }
 }
+
+/** The CPU time that a running query has used so far, here and in the child. */
+const measureCpuMillis = Effect.fnUntraced(function* (call: Call) {
+  if (call.inChild === undefined) return call.cpuMillis
+  const { beganCpuMillis, child } = call.inChild
+  yield* Effect.timeoutOption(child.updateCpuMillis, maxReportMillis)
+  return call.cpuMillis + child.cpuMillis() - beganCpuMillis
+})
 
 /** Identifies the first slow statement of a query: with its values, and by its text alone. */
 interface Hashes {
@@ -109,20 +128,24 @@ export const make = Effect.fnUntraced(function* (
     if (!isWorthTrying(ticket, hashes)) return undefined
     return yield* host.inTimeSlice(() => {
       const runs = new QueryRuns(false, "the child process is busy")
-      const beganMillis = stopwatch.now()
+      const [beganMillis, beganCpuMillis] = [stopwatch.now(), cpuStopwatch.now()]
       runs.giveUpAtMillis = beganMillis + maxTrialMillis
       const answer = askOn(host, main, runs)
       const tookMillis = stopwatch.now() - beganMillis
       if (tookMillis >= longTrialMillis) restUntilMillis = nowMillis() + restFactor * tookMillis
-      const hasFailed =
-        runs.pending !== undefined ||
-        Option.exists(Exit.findErrorOption(answer), ({ _tag }) => _tag === "QueryTooExpensive")
+      // The rest protects the node, whatever has delayed the trial. But a statement is not remembered for a busy host.
+      const cpuMillis = cpuStopwatch.now() - beganCpuMillis
+      const costMillis = Starvation.isStarved(cpuMillis, tookMillis) ? cpuMillis : tookMillis
+      const hasTooManyRows = Option.exists(
+        Exit.findErrorOption(answer),
+        ({ _tag }) => _tag === "QueryTooExpensive"
+      )
       if (tooExpensive.size >= maxRemembered) tooExpensive.clear()
-      if (hasFailed || tookMillis > maxTrialMillis) tooExpensive.add(hashes.withValues)
+      if (hasTooManyRows || costMillis > maxTrialMillis) tooExpensive.add(hashes.withValues)
       if (suspendedUntilMillis.size >= maxRemembered) suspendedUntilMillis.clear()
-      if (tookMillis > overrunMillis)
-        suspendedUntilMillis.set(hashes.text, nowMillis() + suspensionFactor * tookMillis)
-      return hasFailed ? undefined : answer
+      if (costMillis > overrunMillis)
+        suspendedUntilMillis.set(hashes.text, nowMillis() + suspensionFactor * costMillis)
+      return hasTooManyRows || runs.pending !== undefined ? undefined : answer
     })
   }, Semaphore.withPermit(trying))
 
@@ -180,12 +203,13 @@ export const make = Effect.fnUntraced(function* (
       if (snapshot !== undefined) return snapshot
       yield* Scope.close(scope, Exit.void)
     }
-    return yield* new NoChild({ because: "the child process gets too little CPU time to follow the commits" })
+    return yield* new ChildBehind()
   })
 
   const askWithChild = Effect.fnUntraced(function* <A>(host: QueryHost<A>, call: Call) {
     latestMethod = call.method
     const child = yield* acquireChild
+    call.inChild = { child, beganCpuMillis: child.cpuMillis() }
     if (!(yield* host.commit))
       return yield* new NoChild({
         because: "this node cannot commit now: it is starting or catching up, or its disk is slow"
@@ -194,7 +218,12 @@ export const make = Effect.fnUntraced(function* (
     const runs = new QueryRuns(false)
     const snapshot = yield* openSnapshot(child, runs.nowMillis())
     while (true) {
-      const answer = yield* host.inTimeSlice(() => askOn(host, snapshot, runs))
+      const answer = yield* host.inTimeSlice(() => {
+        const beganCpuMillis = cpuStopwatch.now()
+        const exit = askOn(host, snapshot, runs)
+        call.cpuMillis += cpuStopwatch.now() - beganCpuMillis
+        return exit
+      })
       if (runs.pending === undefined) return yield* answer
       const { isFirstOnly, prepared, values } = runs.pending
       call.prepared = prepared
@@ -216,6 +245,15 @@ export const make = Effect.fnUntraced(function* (
     const duration = handler.timeoutMillis!
     const checkTime = (share: number) =>
       Effect.sync(() => main.stats.checkLimit(call.method, call.prepared, "queryTimeout", share))
+    const starved = Effect.suspend(() => Effect.fail(Starvation.toError(duration)))
+    const askWithoutBlame = () =>
+      Effect.catchTag(askOnEventLoop(host, "the child process is behind"), "QueryTooExpensive", () => starved)
+    const failAtDeadline = Effect.gen(function* () {
+      yield* Effect.sleep(duration)
+      if (Starvation.isStarved(yield* measureCpuMillis(call), duration)) return yield* starved
+      yield* checkTime(Infinity)
+      return yield* timedOut(handler)
+    })
     return Effect.flatMap(Effect.sync(nowMillis), (beganMillis) =>
       askWithChild(host, call).pipe(
         Effect.tapErrorTag("ChildEnded", ({ message }) =>
@@ -224,13 +262,12 @@ export const make = Effect.fnUntraced(function* (
         Effect.retry({ times: maxChildren - 1, while: ({ _tag }) => _tag === "ChildEnded" }),
         Effect.catchTags({
           NoChild: ({ because }) => askOnEventLoop(host, because),
+          ChildBehind: askWithoutBlame,
           ChildEnded: ({ message }) => askOnEventLoop(host, `the child process was lost twice (${message})`)
         }),
         Effect.tap(() => checkTime(Math.min(1, (nowMillis() - beganMillis) / duration))),
-        Effect.timeoutOrElse({
-          duration,
-          orElse: () => Effect.andThen(checkTime(Infinity), timedOut(handler))
-        })
+        // A race and no timeout, because the child must still be alive when it is asked for its CPU time.
+        Effect.raceFirst(failAtDeadline)
       )
     )
   }
@@ -246,17 +283,24 @@ export const make = Effect.fnUntraced(function* (
       const tried = yield* Effect.raceFirst(tryOnEventLoop(host, ticket, hashes), endOfTrial)
       if (tried !== undefined) return yield* tried
     }
-    return yield* ticket.run(askInTurn(host, handler, { method: handler.name!, prepared: slow.prepared }))
+    return yield* ticket.run(
+      askInTurn(host, handler, { method: handler.name!, prepared: slow.prepared, cpuMillis: 0 })
+    )
   }, Effect.scoped)
 
   const describeCause = () =>
     `Slow queries take turns at one child process, which has last begun ${latestMethod}. Add an index, or ask for less`
 
+  const describeStarvation = () =>
+    "A slow query got too little CPU time to finish within queryTimeout. Check what else runs on this host, its CPU quota, and its disk"
+
   return (handler: Handler, slow: SlowStatement): Error =>
     new SlowQuery((host) =>
       Effect.tapError(finish(host, handler, slow), (reason) =>
         Effect.sync(() => {
-          if (ChildQueue.isRefusal(reason)) host.countRefusals(reason, 1, describeCause)
+          if (reason._tag === "Overloaded" && reason.bound === Starvation.bound)
+            host.countRefusals(reason, 1, describeStarvation)
+          else if (ChildQueue.isRefusal(reason)) host.countRefusals(reason, 1, describeCause)
         })
       )
     )

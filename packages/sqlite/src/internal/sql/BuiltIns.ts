@@ -2,7 +2,7 @@
  * The methods behind `effect-raft sql`. They are ordinary handlers, so all rules and limits of those apply. The core
  * recognizes them by the prefix of their names, and admits only operators.
  */
-import { messageOf, QueryTooExpensive } from "@effect-raft/core/RaftError"
+import { messageOf, Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
 import * as Hex from "effect/encoding/Hex"
 import * as Schema from "effect/Schema"
 import * as Catalog from "./Catalog.ts"
@@ -32,7 +32,7 @@ const reportingMistakes = <A>(run: () => A): A | { readonly error: string } => {
   try {
     return run()
   } catch (cause) {
-    if (cause instanceof QueryTooExpensive) throw cause
+    if (cause instanceof QueryTooExpensive || cause instanceof Overloaded) throw cause
     return {
       error: messageOf(cause).replace(/^only a command can write.*/, "it writes, which needs --write")
     }

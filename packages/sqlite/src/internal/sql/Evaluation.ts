@@ -12,6 +12,7 @@ import { Recording } from "./Recording.ts"
 import { replay, replayStatements } from "./Replay.ts"
 import { defaultMaxRows } from "./RowBudget.ts"
 import * as Sqlite from "./Sqlite.ts"
+import { threadCpuMillis } from "./Stopwatch.ts"
 import * as Writes from "./Writes.ts"
 
 const evaluate = (database: Database, batch: () => void): void => {
@@ -71,16 +72,11 @@ const undoWithoutSavepoint = (database: Database, batch: Batch): void => {
   batch.kept = undefined
 }
 
-const cpuMillis = (): number => {
-  const { system, user } = process.threadCpuUsage()
-  return (system + user) / 1000
-}
-
 export const evaluation: Evaluation<Database> = {
   engine: Sqlite.describeEngine,
   evaluate,
   capture,
   replay,
-  cpuMillis,
+  cpuMillis: threadCpuMillis,
   countChanges: Writes.countChanges
 }

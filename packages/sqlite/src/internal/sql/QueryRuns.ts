@@ -2,16 +2,17 @@
  * The runs of one query on one state. Handlers are synchronous, so a run cannot wait for a slow statement. It is abandoned there,
  * the statement's rows are computed elsewhere, and the next run finds them. Cheap statements are simply repeated.
  */
-import { QueryTooExpensive } from "@effect-raft/core/RaftError"
+import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { isBuiltIn } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Fiber from "effect/Fiber"
 import type { SQLInputValue, StatementSync } from "node:sqlite"
 import type { RowBudget } from "./RowBudget.ts"
+import * as Starvation from "./Starvation.ts"
 import type { Handler, Prepared } from "./Statements.ts"
 import type { StatementStats } from "./StatementStats.ts"
 import { fromRows, get, type Step } from "./Steps.ts"
-import { stopwatch } from "./Stopwatch.ts"
+import { cpuStopwatch, stopwatch } from "./Stopwatch.ts"
 import * as Values from "./Values.ts"
 
 /** A statement is slow when it has visited this many rows, which takes a millisecond or two. */
@@ -77,6 +78,7 @@ export class QueryRuns {
   private readonly computed: Array<{ readonly key: string; readonly result: Computed; isAsked: boolean }> = []
   private timeMillis: number | undefined
   private inPlaceMillis = 0
+  private inPlaceCpuMillis = 0
 
   /** With `staysBecause`, no run is abandoned. */
   constructor(isLive: boolean, staysBecause?: string) {
@@ -150,8 +152,12 @@ export class QueryRuns {
     const { isFirstOnly, prepared, values } = this.pending!
     const beganMillis = stopwatch.now()
     const dueMillis = beganMillis + (handler?.timeoutMillis ?? Infinity) - this.inPlaceMillis
+    const beganCpuMillis = cpuStopwatch.now()
+    let isStarved = false
     budget.watchClock(dueMillis, () => {
-      throw timedOut(handler!)
+      const cpuMillis = this.inPlaceCpuMillis + cpuStopwatch.now() - beganCpuMillis
+      isStarved = Starvation.isStarved(cpuMillis, handler!.timeoutMillis!)
+      throw isStarved ? Starvation.toError(handler!.timeoutMillis!) : timedOut(handler!)
     })
     let result: Computed
     let tookMillis: number
@@ -159,21 +165,23 @@ export class QueryRuns {
       const statement = prepared.metered ?? prepared.statement
       result = { rows: budget.run(Number.MAX_VALUE, () => Values.fetchRows(statement, values, isFirstOnly)) }
     } catch (error) {
-      if (error instanceof QueryTooExpensive) throw error
+      if (error instanceof QueryTooExpensive || error instanceof Overloaded) throw error
       result = { error }
     } finally {
       budget.alarmRows = Infinity
       budget.onAlarm = undefined
       tookMillis = stopwatch.now() - beganMillis
       this.inPlaceMillis += tookMillis
+      this.inPlaceCpuMillis += cpuStopwatch.now() - beganCpuMillis
       if (handler?.name !== undefined) {
         connection.stats.recordComputed(handler.name, prepared, tookMillis, budget.rows)
-        connection.stats.checkLimit(
-          handler.name,
-          prepared,
-          "queryTimeout",
-          this.inPlaceMillis / handler.timeoutMillis!
-        )
+        if (!isStarved)
+          connection.stats.checkLimit(
+            handler.name,
+            prepared,
+            "queryTimeout",
+            this.inPlaceMillis / handler.timeoutMillis!
+          )
       }
     }
     this.resolve(connection, result, tookMillis)

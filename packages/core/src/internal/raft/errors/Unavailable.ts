@@ -147,6 +147,8 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
   limit: Schema.Finite
 }) {
   override get message() {
+    if (this.bound === "slowQueryCpuShare")
+      return `Overloaded: the node is so busy that this query got too little CPU time to finish within ${this.limit} ms (${this.bound}); try again later`
     return this.bound.endsWith("WaitMillis")
       ? `Overloaded: so many calls are waiting that this one does not get its turn within ${this.limit} ms (${this.bound}); try again later`
       : `Overloaded: ${this.bound} (${this.limit}) is reached; try again later`
