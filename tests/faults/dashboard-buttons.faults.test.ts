@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as NodePath from "node:path"
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import { scenario, start, temporaryDirectory, until } from "../support/Command.ts"
+import { scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Pages from "../support/Pages.ts"
 import * as Serving from "../support/Serving.ts"
@@ -120,19 +120,22 @@ describe("the dashboard of up", () => {
 })
 
 describe("serve", () => {
-  scenario("does not load grpc-js or the modules for faults, nor those of the page before it is opened", () =>
-    Effect.gen(function* () {
-      const [place] = yield* Serving.placesWithDefaults(1)
-      const preload = NodePath.resolve(import.meta.dirname, "LoadedModules.ts")
-      const node = yield* Serving.serveWith(place!, ["--etcd", `127.0.0.1:${place!.etcdPort}`], { preload })
-      expect(node.stderr()).toMatch(/loaded .*\/etcd\/src\/EtcdServer\.ts/)
-      expect(node.stderr()).toMatch(/loaded .*\/dashboard\/src\/Dashboard\.ts/)
-      expect(node.stderr()).not.toMatch(
-        /loaded .*\/(src\/faults\/|dashboard\/src\/internal\/(Hub|Events|Site)\.ts)/
-      )
-      yield* Pages.open(place!.url)
-      yield* until(Effect.sync(() => /loaded .*\/dashboard\/src\/internal\/Hub\.ts/.test(node.stderr())))
-      expect(node.stderr()).not.toMatch(/loaded .*\/(src\/faults|grpc-js)\//)
-    })
+  scenario(
+    "does not load grpc-js or the modules for faults, and needs no file of its release when the page is opened",
+    () =>
+      Effect.gen(function* () {
+        const [place] = yield* Serving.placesWithDefaults(1)
+        const preload = NodePath.resolve(import.meta.dirname, "LoadedModules.ts")
+        const node = yield* Serving.serveWith(place!, ["--etcd", `127.0.0.1:${place!.etcdPort}`], { preload })
+        expect(node.stderr()).toMatch(/loaded .*\/etcd\/src\/EtcdServer\.ts/)
+        expect(node.stderr()).toMatch(/loaded .*\/dashboard\/src\/Dashboard\.ts/)
+        const listLoaded = () => node.stderr().match(/loaded file:.*/g)
+        const loaded = listLoaded()
+        expect(loaded).toContainEqual(expect.stringMatching(/\/dashboard\/src\/internal\/Hub\.ts/))
+        const page = yield* Pages.open(place!.url)
+        yield* page.until(({ nodes }) => nodes.length === 1)
+        expect(listLoaded()).toEqual(loaded)
+        expect(node.stderr()).not.toMatch(/loaded .*\/(src\/faults|grpc-js)\//)
+      })
   )
 })

@@ -14,8 +14,12 @@ export const share = (): void => {
   const lookup: Net.LookupFunction = (host, options, callback) => {
     // Sockets pass an object, and need no thread for an IP address.
     if (typeof options !== "object" || Net.isIP(host) > 0) return original(host, options, callback)
-    // Loaded here, so that a command with only IP addresses does not pay for it.
-    void import("@effect-raft/transport-tcp/TcpTransport").then((tcp) => tcp.lookup(host, options, callback))
+    // Loaded here, so that a command with only IP addresses does not pay for it. If an upgrade has removed the module
+    // by now, the lookup is merely not shared.
+    void import("@effect-raft/transport-tcp/TcpTransport").then(
+      (tcp) => tcp.lookup(host, options, callback),
+      () => original(host, options, callback)
+    )
   }
   Dns.lookup = lookup as typeof Dns.lookup
 }

@@ -4,7 +4,7 @@
  * `RaftWorkflowsHttp` the workflows.
  *
  * Until a page is opened, it costs a node a few counters for each command, and one fiber, which wakes up at elections and
- * membership changes. Everything else is loaded at the first request, and runs while a page is open.
+ * membership changes. Everything else starts at the first request, and runs while a page is open.
  *
  * @since 0.1.0
  */
@@ -61,8 +61,9 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
     const sources = yield* Effect.forEach(node["~machines"], (service) =>
       Effect.map(CommandStats.make(service), (stats) => ({ service, stats }))
     )
-    const load = Effect.promise(() => import("./internal/NodeRoutes.ts")).pipe(
-      Effect.flatMap(({ make }) => make(notes, sources)),
+    // Not at the first request, because a release may have replaced the application's files by then.
+    const { make } = yield* Effect.promise(() => import("./internal/NodeRoutes.ts"))
+    const load = make(notes, sources).pipe(
       Scope.provide(scope),
       Effect.provideContext(yield* Effect.context<NodeHttp.Server | RaftNode>())
     )

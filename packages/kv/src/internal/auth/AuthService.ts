@@ -26,10 +26,11 @@ const maxStores = 1024
 export const make = Effect.fnUntraced(function* () {
   const node = yield* KvMachine.Node
   const raft = yield* RaftNode
-  yield* Logins.accept(node)
   const machine = yield* KvMachine
   const { maxValueBytes } = yield* Kv
   const Secrets = yield* Effect.promise(() => import("./Secrets.ts"))
+  const identities = Identities.make(node, Secrets)
+  yield* Logins.accept(identities)
 
   const stores = new Map<string, Kv["Service"]>()
   const kvFor = (caller: Caller.Caller): Kv["Service"] => {
@@ -84,7 +85,7 @@ export const make = Effect.fnUntraced(function* () {
   const requireRoot = (caller: Caller.Caller) => ask(raft.requireOperator(caller))
 
   return {
-    ...Identities.make(node, Secrets),
+    ...identities,
     kvFor,
     requireRoot,
     requireUser: (caller) => require((state) => Rules.anyUser(state, {}, caller)),

@@ -1,11 +1,9 @@
 /** Identifies clients by the value of an `Authorization` header, which HTTP requests and native handshakes both carry. */
 import type { Caller } from "@effect-raft/core/Caller"
-import { type MachineNode, RaftNode } from "@effect-raft/core/RaftNode"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
-import type { Credentials } from "./AuthApi.ts"
-import type { KvState } from "../machine/KvState.ts"
+import type { AuthApi, Credentials } from "./AuthApi.ts"
 import * as CallerId from "./CallerId.ts"
-import * as Identities from "./Identities.ts"
 
 /** Parses `Basic` with a password, or a token, with or without `Bearer`. */
 export const parseAuthorization = (authorization: string): Credentials => {
@@ -19,17 +17,10 @@ export const parseAuthorization = (authorization: string): Credentials => {
  * Lets native clients log in at this node. A client with wrong credentials is connected too, so that its calls fail at once
  * with `AccessDenied`, and it does not try them on every node.
  */
-export const accept = Effect.fnUntraced(function* (node: Pick<MachineNode<KvState, never>, "read">) {
+export const accept = Effect.fnUntraced(function* ({ identify }: Pick<AuthApi, "identify">) {
   const raft = yield* RaftNode
-  // A node without such clients does not load `node:crypto`.
-  const identities = yield* Effect.cached(
-    Effect.uninterruptible(Effect.promise(async () => Identities.make(node, await import("./Secrets.ts"))))
-  )
   raft.authenticateWith(({ address, authorization, owner }) =>
-    identities.pipe(
-      Effect.flatMap(({ identify }) =>
-        identify({ ...parseAuthorization(authorization), address, role: owner.role })
-      ),
+    identify({ ...parseAuthorization(authorization), address, role: owner.role }).pipe(
       Effect.map((caller) => (caller.id === null ? owner : caller)),
       Effect.catchReason("KvError", "AccessDenied", () =>
         Effect.succeed<Caller>({ kind: "client", id: CallerId.rejected, role: owner.role })

@@ -26,6 +26,7 @@ import * as Handlers from "../admin/Handlers.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Callers from "./Callers.ts"
 import * as Guard from "./Guard.ts"
+import * as HttpClient from "./HttpClient.ts"
 import * as HttpServer from "./HttpServer.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RouteTable from "./RouteTable.ts"
@@ -140,9 +141,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
         ),
       metrics: Effect.andThen(scrape, Metric.snapshot),
       roleOf,
-      client: Layer.unwrap(
-        Effect.promise(async () => Layer.orDie((await import("./HttpClient.ts")).layer(settings.tls)))
-      )
+      client: Layer.orDie(HttpClient.layer(settings.tls))
     })
 
   return { table, scrape, handle, rulesFor, serverAt }

@@ -10,6 +10,7 @@ import { BoundedLog, ErrorText } from "@effect-raft/core/unstable"
 import * as NodeCrypto from "node:crypto"
 import type { X509Certificate } from "node:crypto"
 import * as NodeFs from "node:fs/promises"
+import * as NodePath from "node:path"
 import * as Tls from "node:tls"
 import * as Caller from "@effect-raft/core/Caller"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
@@ -106,7 +107,13 @@ const reloadMillis = 10_000
  * @since 0.1.0
  */
 export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsInvalid, Scope.Scope> =
-  Effect.fnUntraced(function* (files) {
+  Effect.fnUntraced(function* (given) {
+    // A release may replace the working directory, and a relative path would go on looking into the deleted one.
+    const files = {
+      certificateFile: NodePath.resolve(given.certificateFile),
+      keyFile: NodePath.resolve(given.keyFile),
+      authorityFile: NodePath.resolve(given.authorityFile)
+    }
     let current = yield* load(files)
     let lastWarning = ""
     const roleOf = yield* CertificateRole.RoleOf
