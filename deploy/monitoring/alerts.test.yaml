@@ -73,6 +73,21 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{node="n2"}', value: 1 }]
 
+  - name: a long migration is reported on each node that still runs it, and a short one is not
+    interval: 15s
+    input_series:
+      - { series: 'raft_running_migration{job="effect-raft",node="n1"}', values: 2x8 0x4 }
+      - { series: 'raft_running_migration_seconds{job="effect-raft",node="n1"}', values: 0+15x8 0x4 }
+      - { series: 'raft_running_migration{job="effect-raft",node="n2"}', values: 2 2 0x11 }
+      - { series: 'raft_running_migration_seconds{job="effect-raft",node="n2"}', values: 0 15 0x11 }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="MigrationRunning",node="n1"}', value: 1 }]
+      - expr: count(ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+
   - name: lasting refusals are reported, and a short rush is not
     interval: 1m
     input_series:

@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: The leader {{ $labels.node }} of {{ $labels.job }} cannot commit writes
 
+      - alert: MigrationRunning
+        # Every node runs the migration, also one of the previous release. Its entry is committed, so WritesWait does not fire.
+        expr: raft_running_migration and raft_running_migration_seconds > 30
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} has been running migration {{ $value }} for over 30 s, and writes wait for the leader's. Do not restart it: that begins the migration again"
+
       - alert: StateDiffers
         # The series appears with the first difference, so `increase` would miss it. The alert ends when the node restarts.
         expr: raft_state_differences_total > 0

@@ -1,13 +1,19 @@
 /** What the dashboard shows of an application's state machines. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Caller, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
+import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
 import { NodeHttp } from "@effect-raft/node"
 import { SqlMachine } from "@effect-raft/sqlite"
+import { FileStorage } from "@effect-raft/storage-file"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as ManagedRuntime from "effect/ManagedRuntime"
-import { expect } from "vitest"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { expect, vi } from "vitest"
 import { Shop } from "../../examples/shop/src/Shop.ts"
 import { layerFailingJobs, Orders, Visits } from "../support/fixtures/machines/Machines.ts"
 import { layerDelivery, Post, secret } from "../support/fixtures/machines/Post.ts"
@@ -222,5 +228,59 @@ it("an operator reads why a job has failed, retries it, cancels another, and pau
   await click("Resume Deliver")
   await dialog.getByText("No item matches.").waitFor()
   expect(server.delivered).toEqual(["ann", "eve"])
+  await page.close()
+})
+
+it("after a rollback, the page says which migration is running and for how long, until it has finished", async ({
+  onTestFinished,
+  open
+}) => {
+  const directory = mkdtempSync(join(tmpdir(), "migration-"))
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }))
+  const start = (machine: typeof First) =>
+    ManagedRuntime.make(
+      Dashboard.layer.pipe(
+        Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
+        Layer.provideMerge(machine.layer(singleNode)),
+        Layer.provide([RaftTransport.layerMemory, FileStorage.layer({ directory }), Logger.layer([])])
+      )
+    )
+  const define = (...later: ReadonlyArray<{ name: string; sql: string }>) =>
+    SqlMachine.Service<"Notes">()("app/Notes", {
+      migrations: ["CREATE TABLE notes (text TEXT)", ...later],
+      commands: { Touch: { apply: () => {} } }
+    })
+  const First = define()
+  const first = start(First)
+  await first.runPromise(First.use((notes) => notes.Touch()))
+  await first.dispose()
+
+  const mayFinish = Latch.makeUnsafe()
+  // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
+  const { prepareMigration } = DiskState.prototype
+  const spy = vi.spyOn(DiskState.prototype, "prepareMigration").mockImplementation(function (
+    this: DiskState,
+    plan
+  ) {
+    return mayFinish.whenOpen(prepareMigration.call(this, plan))
+  })
+  onTestFinished(() => spy.mockRestore())
+  const second = start(define({ name: "by_text", sql: "CREATE INDEX by_text ON notes (text)" }))
+  await second.context()
+  await vi.waitUntil(() => spy.mock.calls.length > 0, { timeout: 60_000 })
+  await second.dispose()
+  const node = start(First)
+  onTestFinished(() => node.dispose())
+
+  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
+  await page.getByText("n1 leads, but writes wait for a migration.").waitFor()
+  const notice = page.locator(".migration")
+  await notice.getByText(/^n1 has been running migration 2 \(by_text\) of app\/Notes for [1-9]/).waitFor()
+  await checkAccess(page)
+  await resize(page, phone)
+  await checkAccess(page)
+  mayFinish.openUnsafe()
+  await notice.waitFor({ state: "detached" })
+  await page.getByText("2 migrations applied").waitFor()
   await page.close()
 })

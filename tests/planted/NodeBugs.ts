@@ -109,7 +109,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     seed: 12,
     claim: "a command of which nothing is known is not tried again (docs/ARCHITECTURE.md)",
     file: "raft/calls/Forwarding.ts",
-    find: "sentMillis <= sinceMillis).forEach(failUnknown)",
+    find: "sentMillis <= sinceMillis).forEach(failOverdue)",
     replace:
       "sentMillis <= sinceMillis).forEach(({ outcome }) => Deferred.doneUnsafe(outcome, Effect.succeed(notAccepted)))",
     aim: Aims.all(Aims.usurped, Aims.busy, Aims.patient)

@@ -50,7 +50,14 @@ export {
   ScheduledItem,
   ScheduledItemDetails
 } from "./internal/machines/model/RaftStatus.ts"
-export { describeClock, describeHealth, Health, Role } from "./internal/raft/model/NodeStatus.ts"
+export {
+  describeClock,
+  describeHealth,
+  Health,
+  isServing,
+  Role,
+  statesOf
+} from "./internal/raft/model/NodeStatus.ts"
 export type { Committed } from "./internal/machines/replica/CommittedCommands.ts"
 
 /**

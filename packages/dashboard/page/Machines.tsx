@@ -5,7 +5,15 @@ import { Calls, OwnWork, type Props, withWordBreaks } from "./Methods.tsx"
 import { ScheduleDialog } from "./ScheduleDialog.tsx"
 import * as state from "./state.ts"
 import * as activity from "./activity.ts"
-import { asSentence, counted, formatCount, inShortTime, inTime, obstacleTo } from "./sentences.ts"
+import {
+  asSentence,
+  counted,
+  describeMigration,
+  formatCount,
+  inShortTime,
+  inTime,
+  obstacleTo
+} from "./sentences.ts"
 
 interface Nodes {
   readonly nodes: ReadonlyArray<NodeFrame>
@@ -45,6 +53,21 @@ const Releases = ({ nodes }: Nodes) => (
     </ul>
   </section>
 )
+
+/** It comes from the nodes' reports, because the machines may not be readable while a migration runs. */
+export const Migration = ({ nodes }: Nodes) =>
+  nodes.some((node) => describeMigration(node) !== undefined) && (
+    <section class="migration">
+      <h2>Migration</h2>
+      <ul>
+        {nodes.map((node) => {
+          const running = describeMigration(node)
+          return running !== undefined && <li key={node.id} class="bad">{`${node.id} ${running}.`}</li>
+        })}
+        <li>Let it finish. A restart begins it again, and a rollback does not stop it.</li>
+      </ul>
+    </section>
+  )
 
 const describeLag = (lagMillis: number | undefined): string => {
   if (lagMillis === undefined) return "No leader reports on it."

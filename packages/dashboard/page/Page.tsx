@@ -5,7 +5,7 @@ import * as Actions from "./actions.ts"
 import { leaderOf } from "./frames.ts"
 import { Keys } from "./Keys.tsx"
 import { Logs } from "./Logs.tsx"
-import { Machines } from "./Machines.tsx"
+import { Machines, Migration } from "./Machines.tsx"
 import { NodeDialog } from "./NodeDialog.tsx"
 import { Past } from "./Past.tsx"
 import { obstacleTo } from "./sentences.ts"
@@ -61,6 +61,7 @@ export const Page = () => {
                 {hello.hasFaults && <Break frame={frame} hello={hello} />}
               </div>
             </section>
+            <Migration nodes={frame.nodes} />
             <Past frame={frame} />
             {frame.keys !== null && <Keys obstacle={obstacleTo("change keys", hello)} />}
             <Machines nodes={frame.nodes} />

@@ -76,14 +76,28 @@ const healthProblems: Readonly<Record<string, string>> = {
   DiskStalled: "has a stalled disk",
   Lagging: "lags behind",
   Diverged: "has a state that no majority shares",
-  Migrating: "waits for its migrations",
+  MigrationPending: "waits for its migrations",
+  Migrating: "runs a migration",
   Checking: "is checking its state"
 }
 
 /** What is wrong with a node that runs, as a predicate; `undefined` if nothing is. A missing leader has other sentences. */
 export const describeHealth = ({ health, state }: NodeFrame): string | undefined => {
-  if (state !== "up") return undefined
-  return health && healthProblems[health.state]
+  if (state !== "up" || health === undefined) return undefined
+  const problem = healthProblems[health.state]
+  if (health.migration === undefined || health.state === "Migrating") return problem
+  const isImplied = problem === undefined || health.state === "MigrationPending"
+  return isImplied ? healthProblems.Migrating : `${problem} and ${healthProblems.Migrating}`
+}
+
+/** Which migration a node runs and for how long, as a predicate; `undefined` if it runs none. */
+export const describeMigration = ({ health, state }: NodeFrame): string | undefined => {
+  if (state !== "up" || health?.migration === undefined) return undefined
+  const { machine, name, runningMillis } = health.migration
+  const seconds = Math.floor(runningMillis / 1000)
+  const time = seconds < 60 ? `${seconds} s` : `${Math.floor(seconds / 60)} min ${seconds % 60} s`
+  const unchecked = health.isUnchecked === true ? ", and checks its state afterwards" : ""
+  return `has been running ${name} of ${machine} for ${time}${unchecked}`
 }
 
 /** Nodes are not asked at the same moment, so under load each of them seems to be a little behind. */
@@ -139,6 +153,7 @@ export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = fram
     return leaderOf(earlier)?.id === leader.id
       ? `${leader.id} leads, but does not reach a majority.`
       : `${leader.id} leads.`
+  if (leader.health?.migration !== undefined) return `${leader.id} leads, but writes wait for a migration.`
   const sick = following.flatMap((node) => {
     const healthProblem = describeHealth(node)
     return healthProblem === undefined ? [] : [`${node.id} ${healthProblem}`]

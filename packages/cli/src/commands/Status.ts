@@ -1,5 +1,5 @@
 /** `effect-raft status`: shows the state of the nodes. */
-import { describeClock, describeHealth } from "@effect-raft/core/RaftNode"
+import { describeClock, describeHealth, statesOf } from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -54,8 +54,10 @@ export const status = Command.make(
     for (const { endpoint, member, problem, status } of answers) {
       const node = [member?.id, endpoint].filter((name) => typeof name === "string").join(" at ")
       if (problem !== undefined) yield* Console.error(`effect-raft: ${node} does not answer: ${problem}`)
-      if (status !== null && status.health.state !== "Healthy")
-        yield* Console.error(`effect-raft: ${status.nodeId} is unhealthy: ${describeProblem(status)}`)
+      if (status !== null && status.health.state !== "Healthy") {
+        const verdict = status.health.state === "Migrating" ? "is migrating" : "is unhealthy"
+        yield* Console.error(`effect-raft: ${status.nodeId} ${verdict}: ${describeProblem(status)}`)
+      }
       const clockProblem = status === null ? undefined : describeClock(status.health)
       if (clockProblem !== undefined)
         yield* Console.error(`effect-raft: the time is wrong on ${status?.nodeId}: ${clockProblem}`)
@@ -64,6 +66,11 @@ export const status = Command.make(
           `effect-raft: ${status.nodeId} has a problem with the archive: ${status.archive.problem}`
         )
     }
+    if (answers.some(({ status }) => status?.health.migration !== undefined))
+      yield* Console.error(
+        "effect-raft: writes wait until the leader has finished the migration. Let it run: a restart begins it again, " +
+          "and a rollback does not stop it"
+      )
     const nodes = answers.flatMap(({ endpoint, status }) =>
       status === null ? [] : [{ url: endpoint ?? "", clusterId: status.clusterId }]
     )
@@ -78,7 +85,8 @@ export const status = Command.make(
 ).pipe(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
-      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating or Diverged (docs/guides/operate/monitoring.md). " +
+      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending or Diverged (docs/guides/operate/monitoring.md); " +
+      "a node that runs a migration in another state shows both, as in Migrating+Checking. " +
       "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
       "Then each state machine with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
@@ -218,7 +226,7 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
     leader ?? "none",
     ...[commitIndex, appliedIndex, lastIndex].map(String),
     `${health.fsyncMillis.toFixed(1)}ms`,
-    health.state === "Healthy" ? health.state : colours.down(health.state),
+    health.state === "Healthy" ? health.state : colours.down(statesOf(health).join("+")),
     ...formatRelease(status)
   ]
 }

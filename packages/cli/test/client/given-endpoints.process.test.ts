@@ -57,6 +57,26 @@ it.live("status shows the release of each node", () =>
   })
 )
 
+it.live("status names a running migration beside the node's other state, and says what not to do", () =>
+  Effect.gen(function* () {
+    const migration = { machine: "app/Notes", position: 2, name: "migration 2", runningMillis: 65_000 }
+    const migrating: typeof fetch = async (input) => {
+      const status = (await (await published(input)).json()) as { health: object }
+      const health = { ...status.health, state: "Migrating", migration, isUnchecked: true }
+      return Response.json({ ...status, health })
+    }
+    const { errorLines, outputLines } = yield* Effect.provideService(
+      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
+      FetchHttpClient.Fetch,
+      migrating
+    )
+    expect(outputLines.join("\n")).toMatch(/ n1 .*Migrating\+Checking/)
+    expect(errorLines.join("\n")).toMatch(
+      /n1 is migrating: it has been running migration 2 of app\/Notes for 1m 5s, and it has not yet compared[^]*a restart begins it again/
+    )
+  })
+)
+
 it.live.each(["member list", "transfer"])(
   "behind published ports, `%s` reaches the leader, also if the endpoint of another node is first",
   (command) =>

@@ -58,6 +58,29 @@ describe("the headline", () => {
     assert.include(headline(frameOf(leads, {}, sick("Checking"))), "n3 is checking its state")
   })
 
+  it("says that writes wait while the leader runs a migration, and names a follower's", () => {
+    const migration = { machine: "app/Notes", position: 2, name: "migration 2", runningMillis: 65_000 }
+    const figures = {
+      lagMillis: 0,
+      unflushedMillis: 0,
+      fsyncMillis: 1,
+      clockSkewSeconds: 0,
+      logAheadSeconds: 0
+    }
+    const running = (state: "Migrating" | "Lagging") => ({ health: { ...figures, state, migration } })
+    assert.strictEqual(
+      headline(frameOf({ ...leads, ...running("Migrating") }, {}, {})),
+      "n1 leads, but writes wait for a migration."
+    )
+    const frame = frameOf(leads, {}, running("Lagging"))
+    assert.include(headline(frame), "n3 lags behind and runs a migration")
+    assert.deepStrictEqual(frame.nodes.map(Sentences.describeMigration), [
+      undefined,
+      undefined,
+      "has been running migration 2 of app/Notes for 1 min 5 s"
+    ])
+  })
+
   it("counts only nodes that follow the leader", () => {
     assert.strictEqual(headline(frameOf(leads, {}, {}, {}, down)), "n1 leads. One more node may fail.")
     assert.strictEqual(headline(frameOf(leads, {}, {}, lost, down)), "n1 leads. No other node may fail.")

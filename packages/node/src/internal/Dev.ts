@@ -90,7 +90,7 @@ const awaitReplay = (node: RaftNode.RaftNode["Service"]) =>
   node.catchUp.pipe(
     Effect.andThen(node.status),
     Effect.repeat({
-      while: ({ health }) => health.state === "Migrating",
+      while: ({ health }) => health.state === "MigrationPending" || health.migration !== undefined,
       schedule: Schedule.spaced("10 millis")
     }),
     Effect.catch(({ reason }) =>

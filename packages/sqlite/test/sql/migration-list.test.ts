@@ -64,7 +64,7 @@ it.effect("a node is not ready and answers no call until it has all its migratio
     yield* cluster.setLinks({ requestDelay: [20, 20], replyDelay: [20, 20] })
     yield* cluster.heal
     const healthOf = () => Effect.runSync(cluster.node(follower).status).health.state
-    yield* cluster.until("it migrates", () => healthOf() === "Migrating")
+    yield* cluster.until("it migrates", () => healthOf() === "MigrationPending")
     const firstAnswers = [local, remote].map(({ Count }) =>
       Stream.runCollect(Stream.take(Count.changes(), 1))
     )

@@ -1,6 +1,6 @@
 /** Turns a failure into what a web user may see of it, and tells operators the rest at a bounded rate. */
 import { messageOf, type RaftError, type RaftErrorReason } from "@effect-raft/core/RaftError"
-import { BoundedLog, ErrorText, JsonCall, replyNotKept } from "@effect-raft/core/unstable"
+import { BoundedLog, ErrorText, JsonCall, migrationOf, replyNotKept } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ApiError } from "../ApiError.ts"
@@ -35,6 +35,17 @@ const toApiError = (error: RaftError): ApiError => {
       "The command needs more time, rows or bytes than one command may have. It had no effect."
     )
   const status = JsonCall.toStatus(error)
+  const migration = migrationOf(reason)
+  if (migration !== undefined) {
+    // The names of the migration and its machine would tell a stranger about the schema.
+    const seconds = Math.round(migration.runningMillis / 1000)
+    const cause = `Writes wait for migration ${migration.position} of the database, which has been running for ${seconds} s.`
+    const effect =
+      error.outcome === "none" ? "The call had no effect; retry it later." : Errors.make(status).message
+    // Pages retry more slowly after `overloaded`, which suits a migration too.
+    const shown = reason._tag === "Overloaded" ? Errors.overloaded : Errors.make(status)
+    return { ...shown, message: `${cause} ${effect}` }
+  }
   if (reason._tag === "Overloaded" && status === 503) return Errors.overloaded
   if (reason._tag === "VersionNotActive")
     return Errors.make(

@@ -22,7 +22,7 @@ import type { Supervisor } from "./node/Supervisor.ts"
 import type { LogStore, SnapshotStore, StoreOwner } from "./ports/RaftStorage.ts"
 import type { Endpoint } from "./ports/RaftTransport.ts"
 import type { Raft } from "./Raft.ts"
-import type { HealthMonitor } from "./trace/Health.ts"
+import type { BegunMigration, HealthMonitor } from "./trace/Health.ts"
 import type { RaftErrorReason } from "../../RaftError.ts"
 
 /** `Reply` is that of the node's `Application`. */
@@ -56,7 +56,7 @@ export interface RaftHandle<Reply> {
   readonly reads: { readonly lastReadIndex: number | undefined }
   /** Whether the node is up to date, and how slow it has been. */
   readonly health: Readonly<
-    Pick<HealthMonitor, "current" | "isDiverged" | "leaderCommitIndex" | "slownessSince">
+    Pick<HealthMonitor, "current" | "isDiverged" | "leaderCommitIndex" | "runningMigration" | "slownessSince">
   >
   /** Opens with {@link RaftHandle.markChecked}. */
   readonly checked: ReadonlyLatch
@@ -78,8 +78,10 @@ export interface RaftHandle<Reply> {
   readonly markChecked: Effect.Effect<void>
   /** Reports in the node's health whether its state differs from that of the other voters. */
   readonly setDiverged: (isDiverged: boolean) => void
-  /** Reports in the node's health whether its state lacks migrations. */
-  readonly setMigrating: (isMigrating: boolean) => void
+  /** Reports in the node's health whether its state lacks migrations of its release. */
+  readonly setMigrationPending: (isPending: boolean) => void
+  /** Reports the migration that the node runs, or its end, in the node's health and in the errors of the writes that wait. */
+  readonly setRunningMigration: (migration: BegunMigration | undefined) => void
   /** Saves the application's fields, such as digests for its next start. All others must be those of `identity`. */
   readonly saveIdentity: LogStore["saveIdentity"]
   /** The node is about to stop: from now on it refuses new proposals whenever it leads. */
@@ -117,6 +119,8 @@ interface ApplicationCalls<Reply> {
   readonly describeBlockedLog: () => string | undefined
   /** Fails proposals that the application has queued, and that are not in the log. */
   readonly refuse: Calls["refuse"]
+  /** Ends the proposals that have waited for the log or for the applier since `sinceMillis` or earlier, as their timeout would. */
+  readonly expireProposals: (sinceMillis: number) => void
   /** Counts other calls that the application has refused with `Overloaded`. */
   readonly countRefusals: Calls["countRefusals"]
   /** Forwards a command to the leader, and waits for the outcome. */
@@ -183,6 +187,10 @@ export const make = <Reply>(raft: Raft): RaftHandle<Reply> => {
       queue: admission.queue,
       describeBlockedLog: admission.describeBlockedLog,
       refuse: calls.refuse,
+      expireProposals: (sinceMillis) => {
+        admission.queue.expire(sinceMillis)
+        node.proposals.expire(sinceMillis)
+      },
       countRefusals: calls.countRefusals,
       forward: calls.forwarder.forward,
       confirmRead: calls.confirmRead,
@@ -192,7 +200,8 @@ export const make = <Reply>(raft: Raft): RaftHandle<Reply> => {
     peers: { connected: peers.connected, attributesOf: peers.endpoint.attributesOf, send: peers.send },
     markChecked: Effect.asVoid(node.checked.open),
     setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
-    setMigrating: (isMigrating) => void (node.health.isMigrating = isMigrating),
+    setMigrationPending: (isPending) => void (node.health.isMigrationPending = isPending),
+    setRunningMigration: (migration) => void (node.health.migration = migration),
     saveIdentity: (identity) => node.store.saveIdentity(identity),
     refuseProposals: calls.refuseProposals
   }

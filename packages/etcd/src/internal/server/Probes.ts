@@ -1,4 +1,5 @@
 /** etcd's probes `/health`, `/livez` and `/readyz`, with its parameters and its answers. */
+import { isServing } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as EtcdError from "../protocol/EtcdError.ts"
@@ -14,7 +15,7 @@ export const make = ({ isFull, localHeader, node, read }: Backend): ReadonlyMap<
     // The read would wait for a leader for longer than a probe waits.
     if ((yield* node.status).leader === null) return yield* EtcdError.noLeader
     yield* read(() => undefined, "linearizable")
-    if ((yield* node.status).health.state !== "Healthy") return yield* EtcdError.unhealthy
+    if (!isServing((yield* node.status).health)) return yield* EtcdError.unhealthy
   })
 
   const findProblem = Effect.fnUntraced(

@@ -1,5 +1,5 @@
 /** What the services need of their node: the header of a response, whether there is a leader, and the store's errors in etcd's words. */
-import { RaftNode } from "@effect-raft/core/RaftNode"
+import { isServing, RaftNode } from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
@@ -45,7 +45,7 @@ export const make = Effect.gen(function* () {
     for (let badMillis = 0; ; yield* Effect.sleep(checkMillis)) {
       const status = yield* node.status
       note(status)
-      badMillis = status.leader === null || status.health.state !== "Healthy" ? badMillis + checkMillis : 0
+      badMillis = status.leader === null || !isServing(status.health) ? badMillis + checkMillis : 0
       yield* badMillis > cutOffMillis ? cutOff.open : cutOff.close
     }
   }).pipe(Effect.forkScoped)

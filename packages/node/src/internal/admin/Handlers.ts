@@ -39,7 +39,7 @@ const layerNode = ({ node, scrape, url }: Options) =>
       )
       const backups = Backups.make(node)
       const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
-      const healthy = Effect.filterOrFail(node.status, ({ health }) => health.state === "Healthy")
+      const healthy = Effect.filterOrFail(node.status, ({ health }) => RaftNode.isServing(health))
 
       return handlers.handleAll({
         backup: () => backups.take,
@@ -90,7 +90,7 @@ const serving = ({
             (Membership.isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
             reasonsOf(refusals)
         )
-      : leader === null || health.state !== "Healthy"
+      : leader === null || !RaftNode.isServing(health)
         ? unhealthy(leader, RaftNode.describeHealth(health))
         : Effect.succeed({ status: "ok", leader })
 

@@ -37,6 +37,8 @@ const readBytes = 512 * 1024
 
 /** The scripts of the next entry, and the positions around it. */
 export interface PlannedMigration {
+  /** The position of its first script in the machine's list. */
+  readonly position: number
   readonly name: string
   readonly scripts: ReadonlyArray<string>
   readonly clock: LogClock

@@ -13,7 +13,7 @@ import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as BackupCheck from "../database/BackupCheck.ts"
-import { bytesOf, type DiskState } from "../database/DiskState.ts"
+import { bytesOf, type DiskState, type PlannedMigration } from "../database/DiskState.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
@@ -53,8 +53,10 @@ export interface DiskSnapshots {
   readonly commit: Effect.Effect<void, StorageError>
   /** Like `commit`, but also if no entry was applied since the last one. */
   readonly commitAgain: Effect.Effect<void, StorageError>
-  /** If the next entry runs migrations, returns a function that has the files run them, and then runs the batch with that entry. */
-  readonly planMigration: (entry: LogEntry) => NotYet["withBatch"] | undefined
+  /** If the next entry runs migrations, returns their plan. `migrateThen` has the files run them, and then runs the batch with that entry. */
+  readonly planMigration: (
+    entry: LogEntry
+  ) => { readonly plan: PlannedMigration; readonly migrateThen: NotYet["withBatch"] } | undefined
   /** Call it after every turn: wakes a commit that waits for the log to be durable. */
   readonly onTurn: () => void
   /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
@@ -125,13 +127,14 @@ export const make = (
   const planMigration: DiskSnapshots["planMigration"] = (entry) => {
     const plan = MigrationPlan.make(replicas, entry, describe)
     if (plan === undefined) return undefined
-    return Effect.fnUntraced(function* (batch) {
+    const migrateThen: NotYet["withBatch"] = Effect.fnUntraced(function* (batch) {
       yield* awaitDurable(() => entry.index)
       yield* committing.withPermit(disk.change(Effect.andThen(disk.prepareMigration(plan), batch)))
       // `run` stops the node if a commit fails.
       const cleanUp = disk.files.afterMigration?.(Effect.ignore(commitAgain))
       if (cleanUp !== undefined) node.supervisor.runFork(node.checked.whenOpen(cleanUp))
     })
+    return { plan, migrateThen }
   }
 
   const commitLater = Effect.gen(function* () {

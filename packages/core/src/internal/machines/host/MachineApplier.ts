@@ -22,6 +22,7 @@ import * as EntryResult from "../sessions/EntryResult.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
 import type { Host } from "./Host.ts"
+import * as MigrationReport from "./MigrationReport.ts"
 
 export interface MachineApplier extends Pick<
   Application<EntryResult.Reply>,
@@ -37,7 +38,8 @@ export interface MachineApplier extends Pick<
 export const make = (
   node: Host,
   { consistencyCheck, startCheck }: StateChecks,
-  onDisk: DiskSnapshots | undefined
+  onDisk: DiskSnapshots | undefined,
+  expireWrites: MigrationReport.ExpireWrites
 ): MachineApplier => {
   const { disk, replicas } = node
   const { replayCheck } = replicas
@@ -123,12 +125,14 @@ export const make = (
   /** Postpones a `Migration` entry until the files have run its scripts, or are committed before a change of their engine. */
   const prepareFiles = (entry: LogEntry.LogEntry): NotYet | undefined => {
     preparedIndex = entry.index
-    const migrateThen = onDisk?.planMigration(entry)
-    if (migrateThen !== undefined)
+    const planned = onDisk?.planMigration(entry)
+    if (planned !== undefined) {
+      const migrateThen = MigrationReport.wrap(node, expireWrites, planned.plan, planned.migrateThen)
       return new NotYet(
         (batch) => Effect.flatMap(migrateThen(batch), reportBatch),
         MigrationReads.make(entry, node.state)
       )
+    }
     if (!replicas.needsCommitBefore(entry)) return undefined
     // Even before the start check, which this process cannot pass if a later entry needs a different engine.
     return new NotYet((batch) => Effect.andThen(onDisk!.commit, withBatch(batch)))

@@ -20,6 +20,7 @@ import * as ProposalCheck from "../replica/ProposalCheck.ts"
 import { encodeApplied } from "../replica/Replies.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { Host } from "./Host.ts"
+import type { ExpireWrites } from "./MigrationReport.ts"
 
 export interface MachineCalls
   extends
@@ -36,6 +37,7 @@ export interface MachineCalls
   readonly answerProbe: (from: NodeId, message: ForwardProposal) => boolean
   /** The number of commands that wait in front of the log. */
   readonly queued: () => number
+  readonly expireWrites: ExpireWrites
   readonly onStepDown: () => void
 }
 
@@ -190,6 +192,10 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       return true
     },
     queued: () => calls.queue.size + (evaluator?.queue.size ?? 0),
+    expireWrites: (sinceMillis) => {
+      evaluator?.queue.expire(sinceMillis)
+      calls.expireProposals(sinceMillis)
+    },
     onStepDown: () => evaluator?.onStepDown(),
     onStop: (reason) => {
       evaluator?.failAll(reason)

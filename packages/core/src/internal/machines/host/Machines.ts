@@ -20,7 +20,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
   const snapshots = yield* MachineSnapshots.make(node)
   const { onDisk } = snapshots
   const checks = yield* StateChecks.make(node, onDisk)
-  const { tookEffect, ...applier } = MachineApplier.make(node, checks, onDisk)
+  const { tookEffect, ...applier } = MachineApplier.make(node, checks, onDisk, calls.expireWrites)
   const migrationRequests = yield* Migrator.makeRequests
   const checkEngines = EngineCheck.make(node.engine, node.peers)
 

@@ -9,7 +9,6 @@ import * as Queue from "effect/Queue"
 import { MigrationFailed } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import { describeBatch, describeMigration, maxBatchBytes } from "../definition/MigrationList.ts"
-import * as ErrorText from "../../util/ErrorText.ts"
 import type { MigrationBatch, RequestMigration } from "../../raft/model/RaftMessage.ts"
 import * as EngineCheck from "../database/EngineCheck.ts"
 import * as MigrationHistory from "../database/MigrationHistory.ts"
@@ -29,23 +28,11 @@ export const serve = Effect.fnUntraced(function* (
   requests: Requests
 ) {
   const { machine, migrations } = replica
-  const own = new Set(MigrationHistory.hashList(machine.migrations!.list))
   while (true) {
     const { batch, machine: id } = yield* Queue.take(requests)
     if (id !== machine.id || MigrationHistory.isSettled(migrations(), batch)) continue
-    const earlier = migrations().failures
     // If the proposal fails, its sender asks again.
     yield* Effect.result(calls.propose(MigrationHistory.toEntry(machine, batch)))
-    // The failure of one of this binary's own migrations stops the node, which logs it.
-    const unreported = migrations().failures.filter(
-      (failure) => !earlier.includes(failure) && !own.has(failure.hash)
-    )
-    for (const failure of unreported)
-      yield* Effect.logWarning(
-        ErrorText.escape(
-          `${machine.name}: ${describeMigration(failure)} has failed, and changed nothing: ${failure.error}`
-        )
-      )
   }
 })
 
@@ -100,7 +87,6 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
   const isDecided = () =>
     lifecycle() === "Removed" || countApplied() >= list.length || findChanged() !== undefined
   const startIndex = node.state().commitIndex
-  let loggedPosition: number | undefined
 
   const request = Effect.fnUntraced(function* (batch: MigrationBatch) {
     const state = node.state()
@@ -109,10 +95,6 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
     // Those voters would stop at the entry, and might take the quorum with them.
     const mismatch = EngineCheck.checkVoters(machine, state, peers.attributesOf, describeBatch(batch))
     if (mismatch !== undefined && !isNew(replica)) return yield* mismatch
-    // A new cluster gets its whole list, which is no news.
-    if (batch.position !== loggedPosition && node.recovered.history !== "None")
-      yield* Effect.logInfo(`${machine.name}: waiting for ${describeBatch(batch)}`)
-    loggedPosition = batch.position
     const message = {
       _tag: "RequestMigration",
       term: state.currentTerm,
@@ -136,7 +118,7 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
     // The only voter passes its check before it has replayed its log.
     yield* node.untilApplied((applied) => applied >= startIndex)
     // A machine that is being added waits for all members. If this node were not ready, the rollout would not reach them.
-    if (node.migrationGate.isAdding()) node.setMigrating(false)
+    if (node.migrationGate.isAdding()) node.setMigrationPending(false)
     yield* node.untilApplied(() => !node.admission.isWaiting(replica))
     while (!isDecided()) {
       const history = migrations()
@@ -149,11 +131,11 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
     }
   })
 
-  node.setMigrating(true)
+  node.setMigrationPending(true)
   // The log may have the migrations already. Only a request needs the start check.
   if (!isDecided()) yield* Effect.raceFirst(node.untilApplied(isDecided), node.checked.whenOpen(requestAll))
   const changed = findChanged()
   if (changed !== undefined) return yield* changed
-  node.setMigrating(false)
+  node.setMigrationPending(false)
   node.migrationGate.open()
 })

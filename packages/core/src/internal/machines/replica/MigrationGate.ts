@@ -13,6 +13,7 @@ import {
 } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { RunningMigration } from "../../raft/model/RunningMigration.ts"
 import type { ReadonlyLatch } from "../../raft/RaftHandle.ts"
 import type { Admission } from "./Admission.ts"
 import type { Replica } from "./Replica.ts"
@@ -37,6 +38,7 @@ interface GatedNode {
   readonly state: () => NodeState.NodeState
   /** Opens when the node has caught up, and passed its start check. */
   readonly checked: ReadonlyLatch
+  readonly health: { readonly runningMigration: () => RunningMigration | undefined }
 }
 
 export const make = (node: GatedNode, replicas: Replicas, admission: Admission): MigrationGate => {
@@ -55,11 +57,13 @@ export const make = (node: GatedNode, replicas: Replicas, admission: Admission):
     const machine = replica!.machine.name
     const lacking = findLacking()
     if (lacking.length > 0) return new MachineNotActive({ machine, isRemoved: false, lacking })
+    const migration = node.health.runningMigration()
+    const cause = migration && { migration }
     if (waiting >= maxQueuedRequests)
-      return new Overloaded({ bound: "maxQueuedRequests", limit: maxQueuedRequests })
+      return new Overloaded({ bound: "maxQueuedRequests", limit: maxQueuedRequests, ...cause })
     return NodeState.leaderOf(node.state()) === null
       ? new NoLeader({ waitedMillis: requestTimeoutMillis })
-      : new MigrationPending({ machine })
+      : new MigrationPending({ machine, ...cause })
   }
 
   const wait: MigrationGate["wait"] = Effect.suspend(() => {

@@ -37,6 +37,7 @@ export const make = (
   }
   return {
     name: describeBatch(batch),
+    position: batch.position,
     scripts: batch.migrations.map(({ sql }) => sql),
     clock,
     before: replicas.position(describe),

@@ -17,6 +17,8 @@ import { AdmissionQueue, type Place } from "../../raft/calls/AdmissionQueue.ts"
 import { rememberLast } from "../../util/RememberLast.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { CountRefusals } from "../../raft/trace/Refusals.ts"
+import { withMigration } from "../../raft/errors/Reason.ts"
+import type { RunningMigration } from "../../raft/model/RunningMigration.ts"
 import type { Deadline } from "./Deadline.ts"
 
 /** So many commands may be on their way in any case. The limit then doubles with each round trip, like TCP's slow start. */
@@ -44,7 +46,7 @@ const describeRush = () =>
   "This process sends more commands than the cluster answers. Send fewer, make them cheaper, or check the nodes' CPU time and disks"
 
 const describeBlock = () =>
-  "The cluster answers no command at the moment. The leader's log says why, for example a migration or a disk that hangs"
+  "The cluster answers no command at the moment. The leader's log says why, for example a disk that hangs"
 
 const isOverloaded = (exit: Exit.Exit<unknown, RaftError>): boolean =>
   Option.getOrUndefined(Exit.findErrorOption(exit))?.reason._tag === "Overloaded"
@@ -62,6 +64,8 @@ interface Host {
 export class SendQueue {
   /** Why the latest attempt has failed, if nothing was answered since. If there is no leader, the waiting commands fail with that. */
   obstacle: RaftError | undefined
+  /** The migration for which an attempt has failed, if nothing was answered since. The commands here wait for it too. */
+  migration: RunningMigration | undefined
   private readonly host: Host
   private readonly waiting: AdmissionQueue<Turn["call"]>
   private running = 0
@@ -101,7 +105,10 @@ export class SendQueue {
     if (this.waiting.shedsNewCall(nowMillis, this.lately.answers / latelyMillis))
       return this.toRefusal(1, this.waiting.waitLimitMillis(nowMillis))
     if (this.waiting.size >= maxWaitingCommands) {
-      const reason = new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands })
+      const reason = withMigration(
+        new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands }),
+        this.migration
+      )
       this.host.countRefusals(reason)
       return Effect.fail(fromReason(reason))
     }
@@ -121,7 +128,7 @@ export class SendQueue {
     this.running -= 1
     if (exit._tag === "Success") {
       this.unmeasured.answers += 1
-      this.obstacle = undefined
+      this.obstacle = this.migration = undefined
     } else if (Exit.hasInterrupts(exit)) this.lostMillis = this.host.nowMillis()
     if (this.waiting.size > 0) this.startWaiting()
   }
@@ -175,9 +182,10 @@ export class SendQueue {
     const { obstacle } = this
     if (obstacle?.reason._tag === "NoLeader" || obstacle?.reason._tag === "Unreachable")
       return Exit.fail(obstacle)
-    const { reason, refusal } = this.makeRefusal(Math.round(limitMillis))
+    const shared = this.makeRefusal(Math.round(limitMillis))
+    const reason = this.migration === undefined ? shared.reason : withMigration(shared.reason, this.migration)
     this.host.countRefusals(reason, count, this.isBlocked() ? describeBlock : describeRush)
-    return refusal
+    return reason === shared.reason ? shared.refusal : Exit.fail(fromReason(reason))
   }
 
   private hasRoom(): boolean {

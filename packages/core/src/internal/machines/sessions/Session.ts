@@ -19,7 +19,7 @@ import * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import type { RaftErrorReason } from "../../../RaftError.ts"
-import { awaitsRollout, isStopReason } from "../../raft/errors/Reason.ts"
+import { awaitsRollout, isStopReason, migrationOf, withMigration } from "../../raft/errors/Reason.ts"
 import {
   AlreadyAcknowledged,
   fromReason,
@@ -33,6 +33,7 @@ import {
   StaleToken
 } from "../../../RaftError.ts"
 import type { Channel, ProposeOptions } from "./Channel.ts"
+import type { RunningMigration } from "../../raft/model/RunningMigration.ts"
 import type { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
 import { Deadline } from "./Deadline.ts"
 import * as Monotonic from "../../../Monotonic.ts"
@@ -134,7 +135,12 @@ const openSession = (
     const awaitCapacity = (sequence: number, deadline: Deadline): Effect.Effect<void, RaftError> =>
       deadline.limit(
         sequences.room(sequence),
-        fromReason(new Overloaded({ bound: "maxSessionReplies", limit: limits.maxReplies }))
+        fromReason(
+          withMigration(
+            new Overloaded({ bound: "maxSessionReplies", limit: limits.maxReplies }),
+            queue.migration
+          )
+        )
       )
 
     // The retries are set up only after the first attempt has failed, which is rare.
@@ -165,6 +171,7 @@ const openSession = (
           } as const
           return Effect.catch(send(channel, record, deadline), (error) => {
             queue.obstacle = error
+            queue.migration = latestMigration(error, queue.migration)
             // The group never refuses the lowest command because of `maxSessionReplyBytes`, so the others can wait for it.
             if (!isOutOfReplyBytes(error) || sequence === acknowledgedBelow) return Effect.fail(error)
             sequences.refused(sequence, acknowledgedBelow)
@@ -393,6 +400,7 @@ const retry = <A>(
 ): Effect.Effect<A, RaftError> =>
   Effect.suspend(() => {
     let mayHaveTakenEffect = earlier?.outcome === "unknown"
+    let migration = earlier && migrationOf(earlier.reason)
     const inTime = Schedule.while(
       pauses,
       ({ duration }) => Duration.toMillis(duration) < deadline.remainingMillis
@@ -401,13 +409,21 @@ const retry = <A>(
       Effect.tapError((error) =>
         Effect.sync(() => {
           mayHaveTakenEffect ||= error.outcome === "unknown"
+          migration = latestMigration(error, migration)
         })
       ),
       Effect.retry({ schedule: inTime, while: (error) => shouldRetry(error, budget) }),
       Effect.mapError((error) => deadline.withTotalWait(error)),
-      Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error))
+      Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error)),
+      Effect.mapError((error) =>
+        migration === undefined ? error : fromReason(withMigration(error.reason, migration))
+      )
     )
   })
+
+/** An attempt that ends without an answer, as a remote client's last one does at its deadline, says nothing new about the cause. */
+const latestMigration = ({ reason }: RaftError, earlier: RunningMigration | undefined) =>
+  migrationOf(reason) ?? (reason._tag === "OutcomeUnknown" ? earlier : undefined)
 
 /** The first attempt has failed with `error`. */
 const retryAfter = <A>(
@@ -439,7 +455,9 @@ const isOutOfReplyBytes = ({ reason }: RaftError): boolean =>
 const unknownOutcome = (error: RaftError): RaftError => {
   if (error.outcome === "unknown") return error
   if (error.reason._tag === "SessionExpired") return expired(error.reason.session, "unknown")
-  const detail = `an earlier attempt may have taken effect; the last one failed: ${error.message}`
+  // The caller adds the migration, whose error would advise to try again.
+  const last = migrationOf(error.reason) === undefined ? `failed: ${error.message}` : "was refused"
+  const detail = `an earlier attempt may have taken effect; the last one ${last}`
   return fromReason(new OutcomeUnknown({ detail }))
 }
 

@@ -10,7 +10,7 @@ import * as Effect from "effect/Effect"
 import type * as Tracer from "effect/Tracer"
 import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
 import type { EntryId } from "../model/LogEntry.ts"
-import { isNodeFault } from "../errors/Reason.ts"
+import { isNodeFault, withMigration } from "../errors/Reason.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type {
   ForwardAbandoned,
@@ -19,6 +19,7 @@ import type {
   ForwardReply,
   RaftMessage
 } from "../model/RaftMessage.ts"
+import type { RunningMigration } from "../model/RunningMigration.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import type { ForwardDedup } from "./ForwardDedup.ts"
@@ -76,6 +77,7 @@ export const make = (options: {
   /** Starts a fiber in the Scope of the node. */
   readonly runFork: (effect: Effect.Effect<void>) => void
   readonly send: (to: NodeId, message: RaftMessage) => boolean
+  readonly runningMigration?: () => RunningMigration | undefined
 }): Forwarder => {
   const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
   /** At the leader: the commands of each peer that have had to wait for the log, with the functions that drop them. */
@@ -157,12 +159,19 @@ export const make = (options: {
   const failUnknown = ({ leader, outcome }: ForwardedCommand): void =>
     void Deferred.doneUnsafe(outcome, Effect.fail(noReply(leader)))
 
+  /** All nodes run a migration at about the same time, so this node's own is the likely cause of the silence. */
+  const failOverdue = ({ leader, outcome }: ForwardedCommand): void =>
+    void Deferred.doneUnsafe(
+      outcome,
+      Effect.fail(withMigration(noReply(leader), options.runningMigration?.()))
+    )
+
   return {
     forward,
     // The ids are in the order in which the commands were sent.
     expire: (sinceMillis) => {
       if (progressMillis <= sinceMillis)
-        waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failUnknown)
+        waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failOverdue)
     },
     oldestMillis: () => {
       const oldest = waiting.oldest()

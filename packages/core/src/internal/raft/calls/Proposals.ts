@@ -6,11 +6,13 @@ import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import type * as Tracer from "effect/Tracer"
 import { OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
+import { withMigration } from "../errors/Reason.ts"
 import type { EntryId, NewEntry, ProposalKind } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { MachineId } from "../model/MachineId.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ForwardOutcome } from "../model/RaftMessage.ts"
+import type { RunningMigration } from "../model/RunningMigration.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
@@ -118,6 +120,11 @@ export class AppendedProposals implements TimedCalls {
 
   /** See `RaftMetrics.proposalSeconds`. */
   readonly durations = new Durations()
+  private readonly runningMigration: (() => RunningMigration | undefined) | undefined
+
+  constructor(runningMigration?: () => RunningMigration | undefined) {
+    this.runningMigration = runningMigration
+  }
 
   get size(): number {
     return this.byIndex.size
@@ -252,7 +259,9 @@ export class AppendedProposals implements TimedCalls {
   expire(sinceMillis: number): void {
     this.byIndex
       .takeWhile(({ turn }) => turn.appendedMillis <= sinceMillis)
-      .forEach((appended) => this.failUnknown(appended, "it was not applied within the request timeout"))
+      .forEach((appended) =>
+        this.failUnknown(appended, "it was not applied within the request timeout", this.runningMigration?.())
+      )
   }
 
   /** The node stops. A caller of `start` still gets its position, because an error would say that its entry is not in the log. */
@@ -265,9 +274,14 @@ export class AppendedProposals implements TimedCalls {
     }
   }
 
-  private failUnknown({ index, proposal, turn }: AppendedProposal, detail: string): void {
+  private failUnknown(
+    { index, proposal, turn }: AppendedProposal,
+    detail: string,
+    migration?: RunningMigration
+  ): void {
     this.outcomes.unknown += 1
-    Deferred.doneUnsafe(proposal.outcome, Effect.fail(new OutcomeUnknown({ index, term: turn.term, detail })))
+    const unknown = new OutcomeUnknown({ index, term: turn.term, detail })
+    Deferred.doneUnsafe(proposal.outcome, Effect.fail(withMigration(unknown, migration)))
   }
 }
 

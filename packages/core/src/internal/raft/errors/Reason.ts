@@ -41,6 +41,7 @@ import {
   StorageFailure
 } from "./Stops.ts"
 import { HistoryChanged, StateDiverged } from "./Divergence.ts"
+import type { RunningMigration } from "../model/RunningMigration.ts"
 
 /**
  * The reasons of a `RaftError`, to be told apart by `_tag`.
@@ -114,6 +115,32 @@ export const isStopReason = (reason: unknown): reason is InstanceType<(typeof st
 export const isNodeFault = (reason: RaftErrorReason): boolean =>
   isStopReason(reason) ||
   [NotLeader, NoLeader, Lagging, OutcomeUnknown, MigrationPending].some((Reason) => reason instanceof Reason)
+
+/** The running migration because of which a call has failed. */
+export const migrationOf = (reason: RaftErrorReason): RunningMigration | undefined =>
+  reason._tag === "Overloaded" || reason._tag === "OutcomeUnknown" || reason._tag === "MigrationPending"
+    ? reason.migration
+    : undefined
+
+/** Names a running migration as the cause of a write that has waited for too long. The kind and the outcome stay the same. */
+export function withMigration(reason: Overloaded, migration: RunningMigration | undefined): Overloaded
+export function withMigration(reason: OutcomeUnknown, migration: RunningMigration | undefined): OutcomeUnknown
+export function withMigration(
+  reason: RaftErrorReason,
+  migration: RunningMigration | undefined
+): RaftErrorReason
+export function withMigration(
+  reason: RaftErrorReason,
+  migration: RunningMigration | undefined
+): RaftErrorReason {
+  if (migration === undefined) return reason
+  if (reason._tag === "Overloaded")
+    return new Overloaded({ bound: reason.bound, limit: reason.limit, migration })
+  if (reason._tag !== "OutcomeUnknown") return reason
+  const { detail, index, term } = reason
+  const position = index === undefined || term === undefined ? {} : { index, term }
+  return new OutcomeUnknown({ ...position, detail, migration })
+}
 
 /** Whether a retry has to wait for a rollout, which can take much longer than a call. */
 export const awaitsRollout = (reason: RaftErrorReason): boolean =>

@@ -2,6 +2,7 @@
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../model/LogIndex.ts"
 import { NodeId } from "../model/NodeId.ts"
+import { describeWait, RunningMigration } from "../model/RunningMigration.ts"
 import { Term } from "../model/Term.ts"
 import type { Outcome } from "./Outcome.ts"
 
@@ -119,11 +120,14 @@ export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("Outcom
   /** Index and term of the command in that leader's log, if known. */
   index: Schema.optionalKey(LogIndex),
   term: Schema.optionalKey(Term),
-  detail: Schema.String
+  detail: Schema.String,
+  /** The migration for which the command has waited. */
+  migration: Schema.optionalKey(RunningMigration)
 }) {
   override get message() {
     const where = this.index === undefined ? "" : ` at index ${this.index}, term ${this.term}`
-    return `The outcome is unknown${where}: ${this.detail}`
+    const why = this.migration === undefined ? "" : `. ${describeWait(this.migration)}`
+    return `The outcome is unknown${where}: ${this.detail}${why}`
   }
 
   get outcome(): Outcome {
@@ -144,11 +148,14 @@ export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("Outcom
 export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
   /** The name of the limit. */
   bound: Schema.String,
-  limit: Schema.Finite
+  limit: Schema.Finite,
+  /** Present if the cause is not the load, but a migration for which all writes wait. */
+  migration: Schema.optionalKey(RunningMigration)
 }) {
   override get message() {
     if (this.bound === "slowQueryCpuShare")
       return `Overloaded: the node is so busy that this query got too little CPU time to finish within ${this.limit} ms (${this.bound}); try again later`
+    if (this.migration !== undefined) return `${describeWait(this.migration)}; try again when it has finished`
     return this.bound.endsWith("WaitMillis")
       ? `Overloaded: so many calls are waiting that this one does not get its turn within ${this.limit} ms (${this.bound}); try again later`
       : `Overloaded: ${this.bound} (${this.limit}) is reached; try again later`
@@ -246,10 +253,16 @@ export class MachineNotActive extends Schema.TaggedError<MachineNotActive>()("Ma
  * @since 0.1.0
  */
 export class MigrationPending extends Schema.TaggedError<MigrationPending>()("MigrationPending", {
-  machine: Schema.String
+  machine: Schema.String,
+  /** The migration that the node is running, once it has begun. */
+  migration: Schema.optionalKey(RunningMigration)
 }) {
   override get message() {
-    return `This node waits for the migrations of ${this.machine}. Use another node, or try again later`
+    const advice =
+      this.migration === undefined
+        ? "Use another node, or try again later"
+        : `${describeWait(this.migration)}. Read at a node of the previous release, or try again later`
+    return `This node waits for the migrations of ${this.machine}. ${advice}`
   }
 
   get outcome(): Outcome {

@@ -10,7 +10,7 @@ import * as NodeState from "../consensus/NodeState.ts"
 import * as Unapplied from "../consensus/Unapplied.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import type { GroupId, NodeId } from "../model/NodeId.ts"
-import { type AnnouncedStatus, Role } from "../model/NodeStatus.ts"
+import { type AnnouncedStatus, isServing, Role } from "../model/NodeStatus.ts"
 import type { Node } from "../node/Node.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
 import type { Raft } from "../Raft.ts"
@@ -117,7 +117,9 @@ export const register = Effect.fnUntraced(function* (
   gauge(RaftMetrics.commitIndex, () => state().commitIndex)
   gauge(RaftMetrics.appliedIndex, appliedIndex)
   gauge(RaftMetrics.unappliedBytes, () => Unapplied.bytes(state(), appliedIndex()))
-  gauge(RaftMetrics.healthy, () => (isRunning() && health.current().state === "Healthy" ? 1 : 0))
+  gauge(RaftMetrics.healthy, () => (isRunning() && isServing(health.current()) ? 1 : 0))
+  gauge(RaftMetrics.runningMigration, () => health.runningMigration()?.position ?? 0)
+  gauge(RaftMetrics.migrationSeconds, () => (health.runningMigration()?.runningMillis ?? 0) / 1000)
   gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000)
   gauge(RaftMetrics.oldestUnflushedSeconds, () => health.current().unflushedMillis / 1000)
   counter(RaftMetrics.pausedSeconds, () => health.pausedMillis() / 1000)

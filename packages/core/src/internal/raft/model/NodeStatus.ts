@@ -5,6 +5,7 @@ import { ClusterId } from "./ClusterIdentity.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
 import { ClusterName, GroupId, NodeId } from "./NodeId.ts"
+import { formatRunningTime, RunningMigration } from "./RunningMigration.ts"
 import { Term } from "./Term.ts"
 
 /**
@@ -23,7 +24,8 @@ export const Health = Schema.Struct({
    * `NoLeader`: the lag is above the limit, because there is no contact with a leader. `Lagging`: it is above the limit
    * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit. `Checking`: the node has
    * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
-   * voter, and no majority has confirmed it. `Migrating`: it waits for the migrations of its release.
+   * voter, and no majority has confirmed it. `MigrationPending`: it answers no call, because the migrations of its release
+   * are not applied yet. `Migrating`: it is up to date and answers reads, but runs a migration, for which writes wait.
    */
   state: Schema.Literals([
     "Healthy",
@@ -32,8 +34,13 @@ export const Health = Schema.Struct({
     "DiskStalled",
     "Checking",
     "Diverged",
+    "MigrationPending",
     "Migrating"
   ]),
+  /** The migration that this node is running, whichever release has asked for it. It can accompany any state but `Healthy`. */
+  migration: Schema.optionalKey(RunningMigration),
+  /** Present beside `migration` if the node has not compared its state since it started. That has to wait for the migration. */
+  isUnchecked: Schema.optionalKey(Schema.Literal(true)),
   /**
    * The age of the applied state: this node has applied everything that a leader had reported as committed so long ago.
    * `null` if it has not been up to date since it started.
@@ -53,8 +60,27 @@ export const Health = Schema.Struct({
 })
 export type Health = typeof Health.Type
 
+/** Whether a node is up to date and answers reads. All nodes run a migration at once, so that must not take them out of service. */
+export const isServing = ({ state }: Health): boolean => state === "Healthy" || state === "Migrating"
+
+/** All states that apply, of which `state` is only the most urgent: a node may run a migration while it lags, or is unchecked. */
+export const statesOf = ({ isUnchecked, migration, state }: Health): ReadonlyArray<Health["state"]> => {
+  const states = new Set([state])
+  if (migration !== undefined) states.add("Migrating")
+  if (isUnchecked === true) states.add("Checking")
+  return Array.from(states)
+}
+
 /** The health of a node as a phrase for operators, such as "a write has waited for fsync for 5000 ms". */
-export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): string => {
+export const describeHealth = (health: Health): string => {
+  if (health.migration === undefined) return describeState(health)
+  const { machine, name, runningMillis } = health.migration
+  const running = `it has been running ${name} of ${machine} for ${formatRunningTime(runningMillis)}`
+  const others = statesOf(health).filter((state) => state !== "Migrating")
+  return [running, ...others.map((state) => describeState({ ...health, state }))].join(", and ")
+}
+
+const describeState = ({ lagMillis, state, unflushedMillis }: Health): string => {
   switch (state) {
     case "Healthy":
       return "it is up to date"
@@ -71,8 +97,10 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
         "no majority shares its state. Stop no node, and start those that are down. " +
         "If all are running, restore a backup of the node with the right state as a new cluster"
       )
+    case "MigrationPending":
+      return "it answers no call until the migrations of its release are applied"
     case "Migrating":
-      return "it waits for the migrations of its release"
+      return "it runs a migration"
     case "Checking":
       return "it has not yet compared its state with that of its peers"
   }

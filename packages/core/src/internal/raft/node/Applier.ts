@@ -61,8 +61,6 @@ export interface AppliedSnapshots {
 /** How far the state machine is (`lastApplied` in the paper). Only the fiber of {@link run} changes it. */
 export class Applier {
   readonly pace: Pace
-  /** Whether the application has postponed the next entry. */
-  isPostponed = false
   private readonly node: ApplyingNode
   private applied = LogIndex.zero
   private restored = LogIndex.zero
@@ -161,7 +159,6 @@ export const run = Effect.fnUntraced(function* <Reply>(
       const batch = Effect.try({
         try: () => {
           postponed = applier.applyBatch(message, application)
-          applier.isPostponed = postponed !== undefined
           node.reads.readableIndex = postponed?.readableIndex
         },
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)

@@ -16,6 +16,7 @@ import type { ReadingNode } from "../calls/Reads.ts"
 import * as MessageCheck from "../consensus/MessageCheck.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
+import { withMigration } from "../errors/Reason.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
@@ -65,8 +66,10 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       : new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests }))
 
   const countRefusals = yield* Refusals.make(nowMillis, supervisor.runFork)
-  const refuse: Calls["refuse"] = (refused, reason, cause) => {
-    if (reason._tag === "Overloaded" && reason !== callerGaveUp) countRefusals(reason, refused.length, cause)
+  const refuse: Calls["refuse"] = (refused, given, cause) => {
+    const { health } = node
+    const reason = health.migration === undefined ? given : withMigration(given, health.runningMigration())
+    if (reason._tag === "Overloaded" && given !== callerGaveUp) countRefusals(reason, refused.length, cause)
     if (supervisor.stopped() !== undefined) proposals.refuse(refused, reason)
     else TimeSlice.inChunks(refused, supervisor.runFork, (chunk) => proposals.refuse(chunk, reason))
   }
@@ -119,7 +122,8 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     isLeader: () => node.state().role._tag === "Leader",
     isMember: (id) => MessageCheck.isMember(node.state(), id),
     runFork: supervisor.runFork,
-    send: peers.send
+    send: peers.send,
+    runningMigration: node.health.runningMigration
   })
   const timeoutMillis = config.requestTimeoutMillis
   yield* supervisor.fork(

@@ -45,7 +45,6 @@ export const make = Effect.fnUntraced(function* (
 
   /** Why the log does not advance, unless its entries are simply too many. */
   const describeBlockedLog = (): string | undefined => {
-    if (applier.isPostponed) return "Commands wait for a migration"
     const { commitIndex, recentWrites } = node.state()
     const writeMillis = Math.round(Math.min(recentWrites.lastMillis, recentWrites.previousMillis))
     if (writeMillis > targetMillis) return `The disk is slow: a write takes ${writeMillis} ms. Check the disk`

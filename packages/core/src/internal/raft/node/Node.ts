@@ -98,6 +98,15 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const pauses = new PauseDetector(config, nowMillis)
   const checked = yield* Latch.make(prepared?.needsCheck !== true)
 
+  const health = new HealthMonitor({
+    state: () => MutableRef.get(stateRef),
+    appliedIndex: () => SubscriptionRef.getUnsafe(applied),
+    readableIndex: () => reads.readableIndex?.() ?? SubscriptionRef.getUnsafe(applied),
+    isChecked: () => checked.isOpen(),
+    nowMillis,
+    wallMillis,
+    pauses
+  })
   return {
     owner,
     config,
@@ -137,16 +146,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     checked,
     /** Set when the node is about to stop; see `StepContext`. */
     isStopping: MutableRef.make(false),
-    health: new HealthMonitor({
-      state: () => MutableRef.get(stateRef),
-      appliedIndex: () => SubscriptionRef.getUnsafe(applied),
-      readableIndex: () => reads.readableIndex?.() ?? SubscriptionRef.getUnsafe(applied),
-      isChecked: () => checked.isOpen(),
-      nowMillis,
-      wallMillis,
-      pauses
-    }),
-    proposals: new AppendedProposals(),
+    health,
+    proposals: new AppendedProposals(health.runningMigration),
     reads
   }
 })

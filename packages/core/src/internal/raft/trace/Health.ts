@@ -14,6 +14,7 @@ import * as SlowDisk from "../consensus/SlowDisk.ts"
 import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import { describeClock, describeHealth, type Health } from "../model/NodeStatus.ts"
+import type { RunningMigration } from "../model/RunningMigration.ts"
 import type { PauseDetector } from "../model/PauseDetector.ts"
 import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
@@ -36,6 +37,9 @@ export interface Sources {
   readonly pauses: PauseDetector
 }
 
+/** A migration that this node began at `sinceMillis` of the monotonic clock. */
+export type BegunMigration = Omit<RunningMigration, "runningMillis"> & { readonly sinceMillis: number }
+
 export class HealthMonitor {
   private readonly node: Sources
   private readonly limitMillis: number
@@ -54,7 +58,9 @@ export class HealthMonitor {
   /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
   isDiverged = false
   /** The state lacks migrations of this binary. The application sets it. */
-  isMigrating = false
+  isMigrationPending = false
+  /** The migration that this node runs. The application sets it. */
+  migration: BegunMigration | undefined
 
   constructor(node: Sources) {
     const { commitIndex, config, durability, startMillis } = node.state()
@@ -116,11 +122,19 @@ export class HealthMonitor {
     return reason === undefined ? Deferred.await(this.outdated) : Effect.fail(reason)
   })
 
+  readonly runningMigration = (): RunningMigration | undefined => {
+    if (this.migration === undefined) return undefined
+    const { sinceMillis, ...migration } = this.migration
+    return { ...migration, runningMillis: Math.round(this.node.nowMillis() - sinceMillis) }
+  }
+
   readonly current = (): Health => {
     const nowMillis = this.node.nowMillis()
     const lagMillis = this.lagMillis()
     const unflushedMillis = this.ranSince(this.unflushed.sinceMillis() ?? nowMillis, nowMillis)
-    const checked = this.isMigrating ? "Migrating" : "Healthy"
+    const migration = this.migration && this.runningMigration()
+    const serving = migration === undefined ? "Healthy" : "Migrating"
+    const checked = this.isMigrationPending ? "MigrationPending" : serving
     const upToDate = this.isDiverged ? "Diverged" : this.node.isChecked() ? checked : "Checking"
     const state = this.node.state()
     const wallMillis = this.node.wallMillis()
@@ -130,6 +144,7 @@ export class HealthMonitor {
     return {
       // A stalled disk is reported first, because it causes the other problems.
       state: isStalled ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
+      ...(migration && { migration, ...(!this.node.isChecked() && { isUnchecked: true }) }),
       lagMillis: Number.isFinite(lagMillis) ? Math.round(lagMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
       fsyncMillis: Math.round(this.fsyncMillis * 1000) / 1000,
@@ -162,8 +177,8 @@ export class HealthMonitor {
       const { slowestWriteMillis } = this
       this.slowestWriteMillis = 0
       yield* warnOfSlowness(slowestWriteMillis)
-      // Lost connections and elections have their own log lines.
-      if (health.state === logged || health.state === "NoLeader") continue
+      // Lost connections, elections and migrations have their own log lines.
+      if (health.state === logged || health.state === "NoLeader" || health.state === "Migrating") continue
       logged = health.state
       const indexes = `applied index ${this.node.appliedIndex()}, the leader's commit index ${this.unapplied.end}`
       yield* health.state === "Healthy"

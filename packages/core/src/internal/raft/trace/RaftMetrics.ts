@@ -43,6 +43,14 @@ export const lagSeconds = Metric.gauge("raft_lag_seconds", {
   description: "Age of the applied state: the node has applied everything that was committed so long ago"
 })
 
+export const runningMigration = Metric.gauge("raft_running_migration", {
+  description: "Position in its list of the SQL migration that the node is running, or 0. Writes wait for it"
+})
+
+export const migrationSeconds = Metric.gauge("raft_running_migration_seconds", {
+  description: "How long the node has been running that migration, or 0"
+})
+
 export const oldestUnflushedSeconds = Metric.gauge("raft_oldest_unflushed_write_seconds", {
   description: "Age of the oldest write to the log that is not durable"
 })

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import type { Overloaded } from "../../../RaftError.ts"
 import * as LogThrottle from "../../util/LogThrottle.ts"
+import { describeWait } from "../model/RunningMigration.ts"
 import * as RaftMetrics from "./RaftMetrics.ts"
 
 /** `cause` says why the limit was reached, and what to do, if the name of the limit does not. */
@@ -18,7 +19,7 @@ export const make = Effect.fnUntraced(function* (
   const context = yield* Effect.context()
   const throttle = LogThrottle.make(warningIntervalMillis)
   const byBound = new Map<string, { readonly metric: Metric.Counter<number>; unreported: number }>()
-  return ({ bound, limit }, count = 1, cause) => {
+  return ({ bound, limit, migration }, count = 1, cause) => {
     const refused = byBound.get(bound) ?? {
       metric: Metric.withAttributes(RaftMetrics.refusedCalls, { bound }),
       unreported: 0
@@ -28,7 +29,8 @@ export const make = Effect.fnUntraced(function* (
     refused.unreported += count
     if (throttle(bound, nowMillis()) === undefined) return
     const calls = refused.unreported === 1 ? "1 call was" : `${refused.unreported} calls were`
-    const why = cause === undefined ? "" : `. ${cause()}`
+    const explanation = migration === undefined ? cause?.() : describeWait(migration)
+    const why = explanation === undefined ? "" : `. ${explanation}`
     refused.unreported = 0
     runFork(Effect.logWarning(`Overloaded: ${calls} refused at the limit ${bound} (${limit})${why}`))
   }

@@ -119,7 +119,7 @@ export const toRaftNode = (
       constVoid,
       { mayUseLease: false, machine: node.replicas.onDisk?.machine.id },
       // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
-      () => (node.health.isMigrating ? node.migrationGate.refusal() : undefined)
+      () => (node.health.isMigrationPending ? node.migrationGate.refusal() : undefined)
     ).pipe(Effect.mapError(fromReason)),
     drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
       concurrency: "unbounded",

@@ -89,7 +89,7 @@ export interface RunningNode
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
   readonly health: Pick<
     HealthMonitor,
-    "current" | "isMigrating" | "lagMillis" | "pausedMillis" | "whyOutdated"
+    "current" | "isMigrationPending" | "lagMillis" | "pausedMillis" | "whyOutdated"
   >
   /** Fails when the node stops or is not up to date. */
   readonly untilOutdated: Effect.Effect<never, RaftError>

@@ -1,0 +1,86 @@
+/**
+ * Reports a migration for as long as this node runs it: in its health, from which the metrics and the errors of waiting writes
+ * take it, and in its log. The node that has asked for the migration may be long gone, as after a rollback.
+ */
+import * as Effect from "effect/Effect"
+import type { NotYet } from "../../raft/Application.ts"
+import { describeWait, formatRunningTime } from "../../raft/model/RunningMigration.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
+import type { PlannedMigration } from "../database/DiskState.ts"
+import { describeMigration } from "../definition/MigrationList.ts"
+import type { Host } from "./Host.ts"
+
+const warningIntervalMillis = 10_000
+
+/**
+ * A follower that has finished the migration does not know that its leader has not. So the leader ends a waiting write a little
+ * before the follower's request timeout would, and the caller learns the reason, and often that the write had no effect.
+ */
+const shareOfTimeout = 0.85
+const checksPerTimeout = 20
+
+/** Ends the writes that have waited at this node since `sinceMillis` or earlier. */
+export type ExpireWrites = (sinceMillis: number) => void
+
+/** Wraps `migrateThen`, which runs the migration and then the batch that begins with its entry. */
+export const wrap = (
+  node: Host,
+  expireWrites: ExpireWrites,
+  { name, position }: PlannedMigration,
+  migrateThen: NotYet["withBatch"]
+): NotYet["withBatch"] =>
+  Effect.fnUntraced(function* (batch) {
+    const { machine, migrations } = node.replicas.onDisk!
+    const { requestTimeoutMillis } = node.config
+    const earlierFailures = migrations().failures
+    const sinceMillis = node.nowMillis()
+    const elapsed = () => formatRunningTime(node.nowMillis() - sinceMillis)
+    const log = (level: "Info" | "Warn", text: string) =>
+      Effect.logWithLevel(level)(ErrorText.escape(`${machine.name}: ${text}`))
+    // The creation of a database is no news, unless it takes long.
+    let isLogged = position > 1
+
+    const watch = Effect.gen(function* () {
+      let warnedMillis = sinceMillis
+      while (true) {
+        yield* Effect.sleep(Math.min(requestTimeoutMillis / checksPerTimeout, warningIntervalMillis))
+        const nowMillis = node.nowMillis()
+        const running = node.health.runningMigration()
+        if (running === undefined) return
+        expireWrites(nowMillis - shareOfTimeout * requestTimeoutMillis)
+        if (nowMillis - warnedMillis < warningIntervalMillis) continue
+        warnedMillis = nowMillis
+        isLogged = true
+        yield* Effect.logWarning(
+          ErrorText.escape(
+            `${describeWait(running)} on this node. Let it finish: a restart begins it again, and a rollback does not stop it`
+          )
+        )
+      }
+    })
+
+    if (isLogged) yield* log("Info", `running ${name}; writes wait until it has finished`)
+    node.setRunningMigration({ machine: machine.name, name, position, sinceMillis })
+    // Before the batch, whose callers continue within it.
+    const end = Effect.sync(() => node.setRunningMigration(undefined))
+    yield* Effect.forkScoped(watch).pipe(
+      Effect.andThen(migrateThen(Effect.andThen(end, batch))),
+      Effect.scoped,
+      Effect.onInterrupt(() =>
+        isLogged && node.health.runningMigration() !== undefined
+          ? log(
+              "Warn",
+              `this node stops after ${elapsed()} of ${name}, and begins it again at its next start`
+            )
+          : Effect.void
+      ),
+      Effect.ensuring(end)
+    )
+    const failure = migrations().failures.find((each) => !earlierFailures.includes(each))
+    if (failure !== undefined)
+      yield* log(
+        "Warn",
+        `${describeMigration(failure)} has failed after ${elapsed()}, and changed nothing: ${failure.error}`
+      )
+    else if (isLogged) yield* log("Info", `finished ${name} after ${elapsed()}`)
+  })
