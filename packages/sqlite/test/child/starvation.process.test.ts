@@ -1,4 +1,5 @@
 /** At `queryTimeout`, the CPU time of the child decides whether the query is to blame. Virtual time sets that deadline. */
+import { QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { SlowQuery } from "@effect-raft/core/unstable"
 import { assert, expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -19,7 +20,7 @@ import { temporaryDirectory } from "../support/Files.ts"
 const endless = "SELECT max(a.v + b.v + c.v) FROM t a, t b, t c"
 
 /** Starts an endless query, whose child is up and has been asked for the statement when this returns. */
-const start = Effect.fnUntraced(function* (timeoutMillis: number) {
+const start = Effect.fnUntraced(function* (timeoutMillis: number, isChildBehind: boolean = false) {
   yield* TestStopwatch.install
   const path = NodePath.join(yield* temporaryDirectory, "state.db")
   const db = yield* Effect.acquireRelease(
@@ -29,6 +30,7 @@ const start = Effect.fnUntraced(function* (timeoutMillis: number) {
   db.exec(`
     CREATE TABLE raft_position (checksum); INSERT INTO raft_position VALUES (1);
     CREATE TABLE t (v); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) INSERT INTO t SELECT i FROM n`)
+  if (isChildBehind) db.exec("BEGIN; UPDATE raft_position SET checksum = 2")
   const [main, handler] = [new Database(db), { name: "Report", timeoutMillis }]
   const readers = {
     isWalLarge: () => false,
@@ -47,8 +49,9 @@ const start = Effect.fnUntraced(function* (timeoutMillis: number) {
   const finished = query.finish({
     ask: (snapshot) => {
       assert(snapshot instanceof Database)
-      snapshot.continued!.pending = slow
       isAsked.openUnsafe()
+      if (snapshot === main) return Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
+      snapshot.continued!.pending = slow
       return Exit.void
     },
     inTimeSlice: Effect.sync,
@@ -79,6 +82,13 @@ it.effect("a query whose child has used little of its time is retryable", () =>
   Effect.gen(function* () {
     const { fiber } = yield* start(3_600_000)
     yield* TestClock.adjust(3_600_000)
+    expect(yield* Fiber.join(fiber)).toMatchObject({ bound: "slowQueryCpuShare", isRetryable: true })
+  })
+)
+
+it.effect("a query whose child cannot follow the commits is not blamed for its rows on the event loop", () =>
+  Effect.gen(function* () {
+    const { fiber } = yield* start(10_000, true)
     expect(yield* Fiber.join(fiber)).toMatchObject({ bound: "slowQueryCpuShare", isRetryable: true })
   })
 )
