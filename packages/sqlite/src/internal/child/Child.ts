@@ -40,7 +40,9 @@ const inherited = /^(LD_LIBRARY_PATH|DYLD_\w+|WINE\w*)$/
 
 /** On Linux this is the running binary, even if a release or a package manager has replaced or deleted its file. */
 const findBinary = (): string =>
-  process.getBuiltinModule("node:fs").existsSync("/proc/self/exe") ? "/proc/self/exe" : process.execPath
+  process.platform === "linux" && process.getBuiltinModule("node:fs").existsSync("/proc/self/exe")
+    ? "/proc/self/exe"
+    : process.execPath
 
 /** SIGUSR1 would open a debugger. The last argument is for the operator who lists the processes. */
 const args = ["--no-warnings", "--disable-sigusr1", "-e", bootstrap, "effect-raft-sql"]
