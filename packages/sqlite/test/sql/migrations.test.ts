@@ -95,6 +95,48 @@ it("a fault of the disk in a migration is no outcome", () => {
   expect(() => database.commit()).toThrow("database or disk is full")
 })
 
+describe("a migration that would use up the ids of AUTOINCREMENT", () => {
+  const largest = "9223372036854775807"
+  const schema =
+    "CREATE TABLE s (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE); INSERT INTO s VALUES (1, 1)"
+
+  it.each([
+    `INSERT INTO s (id) VALUES (${largest}); INSERT INTO s (id) VALUES (NULL)`,
+    `INSERT INTO s (id) VALUES (${largest} - 1), (NULL), (NULL)`,
+    `INSERT OR IGNORE INTO s VALUES (${largest}, 1), (NULL, 2)`,
+    `UPDATE s SET rowid = ${largest}; INSERT INTO s (id) VALUES (NULL)`,
+    `UPDATE s SET id = ${largest} - 1`,
+    `DELETE FROM s; CREATE TABLE "it's" (n INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO "it's" VALUES (${largest}), (NULL)`,
+    `CREATE TABLE t (n); CREATE TRIGGER copy AFTER INSERT ON t BEGIN INSERT INTO s (id) VALUES (new.n), (NULL); END;
+     INSERT INTO t VALUES (${largest})`
+  ])("fails like any other, and is not taken for a full disk: %s", (script) => {
+    const database = inMemory([schema])
+    expect(() => database.migrate([script])).toThrow(CommandDefect)
+    expect(() => database.migrate([script])).toThrow("could run out; use smaller ids")
+    expect(execute(database, "INSERT INTO s (id) VALUES (NULL) RETURNING id")).toEqual({
+      success: [{ id: 2 }]
+    })
+  })
+
+  it("is not assumed when the disk is full during an insert into such a table", () => {
+    const database = inMemory([schema])
+    database.db.exec("PRAGMA max_page_count = 20")
+    const migrate = () => database.migrate(["INSERT INTO s (a) VALUES (zeroblob(1e6))"])
+    expect(migrate).toThrow(expect.objectContaining({ errcode: 13 }))
+    expect(() => database.commit()).toThrow("database or disk is full")
+  })
+
+  it("is not assumed when it copies the largest ids that commands can make", () => {
+    const database = inMemory([schema])
+    execute(database, "INSERT INTO s (id) VALUES (9000000000000000000), (NULL)")
+    database.migrate([
+      `CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t SELECT id FROM s;
+       DROP TABLE s; ALTER TABLE t RENAME TO s; UPDATE s SET id = id`
+    ])
+    expect(database.get`SELECT count(*) AS n FROM s`).toEqual({ n: 3 })
+  })
+})
+
 it("the guards are made again after a migration that has failed", () => {
   const database = inMemory(["CREATE TABLE t (id INTEGER PRIMARY KEY)"])
   execute(database, "INSERT INTO t VALUES (1)")

@@ -103,6 +103,11 @@ export const rowidCheck = (db: DatabaseSync, type: "table" | "virtual"): (() => 
   }
 }
 
+export const hasAutoincrement = (db: DatabaseSync, table: string): boolean => {
+  const definition = db.prepare("SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = ?").get(table)
+  return /\bAUTOINCREMENT\b/i.test(Rules.mask(String(definition?.["sql"])))
+}
+
 /**
  * Refuses the largest rowid, after which AUTOINCREMENT would also report a full disk. The triggers are temporary, so they
  * are not in the file. A virtual table cannot have one.
@@ -119,8 +124,7 @@ export const guardRowids = (db: DatabaseSync): void => {
     const columns = ["rowid", "oid", "_rowid_", ...keys.map((key) => quote(String(key["name"])))]
     const guards = [["AFTER", `= ${largestRowid}`, rowidReason]]
     // AUTOINCREMENT also counts a row that is then ignored, so its ids must stay far from the largest.
-    const definition = db.prepare("SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = ?").get(name)
-    if (/\bAUTOINCREMENT\b/i.test(Rules.mask(String(definition?.["sql"]))))
+    if (hasAutoincrement(db, name))
       guards.push(["BEFORE", "> 9e18", "AUTOINCREMENT could run out after an id above 9e18; use smaller ids"])
     for (const [time, condition, reason] of guards)
       for (const [kind, event] of ["INSERT", `UPDATE OF ${columns.join()}`].entries())

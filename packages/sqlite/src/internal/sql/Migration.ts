@@ -6,6 +6,7 @@
  */
 import type { MigrationFailure } from "@effect-raft/core/unstable"
 import type { DatabaseSync } from "node:sqlite"
+import * as Autoincrement from "./Autoincrement.ts"
 import * as Catalog from "./Catalog.ts"
 import * as Errors from "./Errors.ts"
 import * as FullText from "./FullText.ts"
@@ -80,11 +81,7 @@ export const checkForeignKeys = (db: DatabaseSync, advice = ""): void => {
 
 export const checkRowids = (db: DatabaseSync): void => {
   for (const type of ["table", "virtual"] as const) Catalog.rowidCheck(db, type)()
-  // The row may be gone. Commands start from 9e18 at most, and cannot count this far.
-  if (!Catalog.tablesOf(db).some(({ name }) => name === "sqlite_sequence")) return
-  const found = db.prepare("SELECT name FROM sqlite_sequence WHERE seq > 9.1e18").get()
-  if (found !== undefined)
-    throw new Error(`AUTOINCREMENT of ${String(found["name"])} could run out; use smaller ids`)
+  Autoincrement.check(db)
 }
 
 /** Migration tools write these around the rebuild of a table. They are not passed to SQLite. */
@@ -100,14 +97,23 @@ const foreignKeyCheck = /^[\s;]*PRAGMA\s+(?:main\.)?foreign_key_check\s*(?:\([^(
 const runScript = (connection: Connection, script: string): ReadonlyArray<string> => {
   const executed: Array<string> = []
   const masked = Rules.mask(script)
+  let isGuarded = false
+  /** The guards are made for one schema, and a statement that changes the schema inserts no ids. */
+  const setGuarded = (isNeeded: boolean) => {
+    if (isNeeded && !isGuarded) Autoincrement.guard(connection.db)
+    if (!isNeeded && isGuarded) Catalog.dropGuards(connection.db)
+    isGuarded = isNeeded
+  }
   for (let at = 0; /[^\s;]/.test(masked.slice(at));) {
     const rest = masked.slice(at)
     const skipped =
       foreignKeyPragma.exec(rest) ?? transactionBoundary.exec(rest) ?? foreignKeyCheck.exec(rest)
+    if (skipped === null) setGuarded(!Rules.schemaKeywords.includes(Rules.keywordOf(rest)))
     const length = skipped?.[0].length ?? runStatement(connection, script.slice(at), rest)
     if (skipped === null) executed.push(rest.slice(0, length))
     at += length
   }
+  setGuarded(false)
   return executed
 }
 
