@@ -27,6 +27,7 @@ export * as MachineId from "./internal/raft/model/MachineId.ts"
 export * as JsonCall from "./internal/service/http/JsonCall.ts"
 export * as Payloads from "./internal/service/http/Payloads.ts"
 export { OnBlockingFsync } from "./internal/raft/ports/BlockingFsync.ts"
+export { diskReserveBytes, freeBytesOf } from "./internal/raft/ports/DiskReserve.ts"
 export { syncDirectory } from "./internal/raft/ports/SyncDirectory.ts"
 export type {
   CaptureContext,

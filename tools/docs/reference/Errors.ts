@@ -26,7 +26,7 @@ const raftAdvice: Record<RaftTag, string> = {
   InvalidQuery: "Fix the caller.",
   InvalidReply: "Update the caller.",
   ApiMismatch: "Finish the deploy; retry.",
-  QueryTooExpensive: "Add an index, or ask for less.",
+  QueryTooExpensive: "Add an index, or ask for less. If the disk is nearly full, free space.",
   IdempotencyKeyReused: "Use a new key.",
   QueryStalled: "Retry only a fast query.",
   InvalidArgument: "Fix the caller.",

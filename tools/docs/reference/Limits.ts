@@ -130,6 +130,11 @@ export const limits = (): string =>
         limit("sqlite/sql/Machine", "defaultQueryTimeoutMillis"),
         "`QueryTooExpensive`"
       ],
+      [
+        "free disk space that is [reserved for the log](../concepts/durability.md#disk-space) (`diskReserveBytes`)",
+        limit("core/raft/ports/DiskReserve", "diskReserveBytes"),
+        "`QueryTooExpensive`; copies, backups and archiving fail"
+      ],
       ["statements per SQL command", limit("sqlite/sql/Recording", "maxStatements"), "command fails"],
       ["database growth per SQL command", limit("sqlite/sql/Recording", "maxGrowthBytes"), "command fails"],
       ["writes or reply per SQL command, by default", formatBytes(maxPartBytes(settings)), "command fails"],

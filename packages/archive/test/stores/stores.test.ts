@@ -1,7 +1,9 @@
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
+import { syncBuiltinESMExports } from "node:module"
 import { tmpdir } from "node:os"
-import { expect, it } from "@effect/vitest"
+import { diskReserveBytes } from "@effect-raft/core/unstable"
+import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
@@ -29,6 +31,27 @@ it.live("files are private, and those of failed and crashed writers are removed"
     Fs.utimesSync(`${directory}/.incomplete/crashed`, 0, 0)
     yield* Effect.flip(store.put("b", Stream.fail("broken")))
     expect(Fs.readdirSync(`${directory}/.incomplete`)).toEqual(["running"])
+  })
+)
+
+it.effect("a file that would take the disk's reserve is removed, and is stored once there is room", () =>
+  Effect.gen(function* () {
+    const { directory, store } = yield* openDirectory
+    const stats = Object.assign(Fs.statfsSync(directory), { bavail: diskReserveBytes + 9, bsize: 1 })
+    const statfs = vi.spyOn(Fs.promises, "statfs").mockResolvedValue(stats)
+    syncBuiltinESMExports()
+    onTestFinished(() => {
+      statfs.mockRestore()
+      syncBuiltinESMExports()
+    })
+    const put = store.put("a", Stream.make(new Uint8Array(10)))
+    expect((yield* Effect.flip(put)).message).toContain("its disk is too full")
+    expect(Fs.readdirSync(`${directory}/.incomplete`)).toEqual([])
+    stats.bavail += 1
+    yield* put
+    // A network share that reports no size is not taken for full.
+    stats.bavail = stats.blocks = 0
+    yield* store.put("b", Stream.make(new Uint8Array(10)))
   })
 )
 

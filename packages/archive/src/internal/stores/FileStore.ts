@@ -7,7 +7,7 @@ import type { Dirent } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import { messageOf } from "@effect-raft/core/RaftError"
-import { syncDirectory } from "@effect-raft/core/unstable"
+import { diskReserveBytes, freeBytesOf, syncDirectory } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -57,6 +57,13 @@ const removeAbandoned = async (directory: string, nowMillis: number) => {
     const stats = await Fs.stat(path).catch(allowCode("ENOENT"))
     if (stats !== undefined && stats.mtimeMs < nowMillis - abandonedMillis) await Fs.rm(path, { force: true })
   }
+}
+
+/** The archive may share its disk with a node's log. */
+const checkSpace = async (directory: string, chunks: ReadonlyArray<Uint8Array>) => {
+  const free = freeBytesOf(await Fs.statfs(directory))
+  const needed = chunks.reduce((bytes, chunk) => bytes + chunk.byteLength, diskReserveBytes)
+  if (free < needed) throw new Error(`its disk is too full: ${free} bytes are free, ${needed} are needed`)
 }
 
 /** The first `put` creates `root`, but not its parent, which may be a share that is not mounted. */
@@ -128,10 +135,12 @@ export const make = (root: string): Service => {
       Effect.timeout("1 second"),
       Effect.ignore({ log: "Debug" })
     )
+    const append = async (chunks: ReadonlyArray<Uint8Array>) => {
+      await checkSpace(incomplete, chunks)
+      await Fs.writeFile(temporary, chunks, { flag })
+    }
     yield* create.pipe(
-      Effect.andThen(
-        Stream.runForEachArray(content, (chunks) => runStep(() => Fs.writeFile(temporary, chunks, { flag })))
-      ),
+      Effect.andThen(Stream.runForEachArray(content, (chunks) => runStep(() => append(chunks)))),
       Effect.andThen(runStep(() => publish(temporary, key))),
       Effect.onError(() => remove)
     )

@@ -5,6 +5,7 @@ import * as Recursion from "../sql/Recursion.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import { stopwatch } from "../sql/Stopwatch.ts"
 import * as Values from "../sql/Values.ts"
+import * as SpaceGuard from "./SpaceGuard.ts"
 
 /** Identifies the commit that a connection sees. Each commit stores a new position (see `files/Position`). */
 export const readCommitId = (db: DatabaseSync): unknown =>
@@ -16,8 +17,15 @@ let db: DatabaseSync | undefined
  * Begins to read the last commit, and returns its id. Each query gets a new connection: a kept one would go on reading a file
  * that a leader's snapshot has replaced.
  */
-export const open = ({ nowMillis, path }: { readonly path: string; readonly nowMillis: number }): unknown => {
+export const open = (request: {
+  readonly path: string
+  readonly nowMillis: number
+  /** The process ends if less disk space than this is free before `close`. */
+  readonly floorBytes: number
+}): unknown => {
+  const { floorBytes, nowMillis, path } = request
   close()
+  SpaceGuard.watch(path, floorBytes)
   db = new (Sqlite.load().DatabaseSync)(path, { readOnly: true, timeout: 1000 })
   db.limits.length = Functions.maxValueBytes
   Functions.replace(db, {
@@ -48,6 +56,7 @@ export const compute = (request: {
 }
 
 export const close = (): void => {
+  SpaceGuard.stop()
   db?.close()
   db = undefined
 }

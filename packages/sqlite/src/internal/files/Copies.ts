@@ -1,5 +1,5 @@
 /** Copies of the database: for a follower or a backup, and from a leader or a backup. */
-import type { Copy } from "@effect-raft/core/unstable"
+import { type Copy, diskReserveBytes } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -13,11 +13,9 @@ import { damaged, ioFailed, messageOf } from "./FileErrors.ts"
 import * as Position from "./Position.ts"
 import * as Thread from "./Thread.ts"
 
-/** What a copy leaves free. If it filled the disk even for a moment, a write of the log could fail and stop the node. */
-const reserveBytes = 64 * 1024 * 1024
-
+/** Fails unless the disk has room for this much beside its reserve. */
 export const checkSpace = Effect.fnUntraced(function* (directory: string, sizeBytes: number) {
-  const [free, needed] = [(yield* Disk.space(directory)).freeBytes, sizeBytes + reserveBytes]
+  const [free, needed] = [(yield* Disk.space(directory)).freeBytes, sizeBytes + diskReserveBytes]
   if (free >= needed) return
   const detail = `the disk is too full for a copy of the database: ${free} bytes are free, ${needed} are needed; free space`
   return yield* ioFailed("copy", directory, detail)
@@ -65,7 +63,9 @@ const checkIntegrity = Effect.fnUntraced(
     return finding === "ok" ? undefined : finding
   },
   Effect.scoped,
-  Effect.catchReason("StorageError", "DamagedStore", ({ detail }) => Effect.succeed(detail))
+  Effect.catchReason("StorageError", "DamagedStore", ({ detail }) => Effect.succeed(detail)),
+  // The check keeps its copy on the disk, so it gives way when the log needs that space.
+  (check, path) => Effect.raceFirst(check, Effect.forever(Effect.delay(checkSpace(path, 0), "1 second")))
 )
 
 /** Turns the result of {@link copyLastCommit} into the bytes of a snapshot. Fails with `DamagedStore` if its pages are damaged. */

@@ -6,7 +6,7 @@
  * locks on it. The WAL has no locks.
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { syncDirectory } from "@effect-raft/core/unstable"
+import { freeBytesOf, syncDirectory } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type { FileHandle } from "node:fs/promises"
 import { toStorageError } from "./FileErrors.ts"
@@ -76,7 +76,7 @@ export const isEmpty = (path: string) =>
 export const space = (directory: string) =>
   Effect.map(
     io("statfs", directory, () => fs().statfs(directory)),
-    ({ bavail, blocks, bsize }) => ({ freeBytes: bavail * bsize, capacityBytes: blocks * bsize })
+    (stats) => ({ freeBytes: freeBytesOf(stats), capacityBytes: stats.blocks * stats.bsize })
   )
 
 /** Removes the name at once, and then frees the blocks in steps. */

@@ -19,15 +19,17 @@ import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Child from "../child/Child.ts"
 import { readCommitId } from "../child/Reader.ts"
+import * as SpaceGuard from "../child/SpaceGuard.ts"
 import { Database } from "../sql/Database.ts"
 import * as Errors from "../sql/Errors.ts"
-import { QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
+import { methodOf, QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
+import * as QuerySpace from "../sql/QuerySpace.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import * as Starvation from "../sql/Starvation.ts"
 import type { Handler, Prepared } from "../sql/Statements.ts"
 import { cpuStopwatch, stopwatch } from "../sql/Stopwatch.ts"
 import * as ChildQueue from "./ChildQueue.ts"
-import { isDamage } from "./FileErrors.ts"
+import { isDamage, isFullDisk } from "./FileErrors.ts"
 import type { Readers } from "./Generation.ts"
 
 /** The child ends after this time without a query. */
@@ -59,6 +61,9 @@ class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> 
 
 /** The child gets so little CPU time that each of its snapshots is outdated before it is open. */
 class ChildBehind extends Data.TaggedError("ChildBehind")<{}> {}
+
+/** The query would take the reserve of the disk. It gets no other attempt, because that would need the same space. */
+class NoSpace extends Data.TaggedError("NoSpace")<{}> {}
 
 /** A query, and the last slow statement that it has come to. */
 interface Call {
@@ -167,10 +172,13 @@ export const make = Effect.fnUntraced(function* (
     yield* readers.pin
     const cannotOpen = (cause: unknown) =>
       new NoChild({ because: `this node cannot open a snapshot: ${messageOf(cause)}` })
+    const freeBytes = yield* Effect.try({ try: () => QuerySpace.readFreeBytes(path), catch: cannotOpen })
+    const floorBytes = QuerySpace.toFloorBytes(freeBytes)
+    if (freeBytes < floorBytes) return yield* new NoSpace()
     // A child that does not close its connection in time is killed, which closes it too.
     yield* Effect.addFinalizer(() => Effect.exit(Effect.timeout(child.call("closeSnapshot"), "1 second")))
     const childsId = yield* Effect.catchTag(
-      child.call("openSnapshot", { path, nowMillis: wallMillis }),
+      child.call("openSnapshot", { path, nowMillis: wallMillis, floorBytes }),
       "CallFailed",
       cannotOpen
     )
@@ -233,7 +241,9 @@ export const make = Effect.fnUntraced(function* (
       const computed = yield* child.call("compute", { text: prepared.rewritten, values, isFirstOnly }).pipe(
         Effect.ensuring(Effect.sync(record)),
         Effect.catchTag("CallFailed", (failed) =>
-          Effect.succeed({ error: toError(failed), tookMillis: Infinity })
+          isFullDisk(failed)
+            ? Effect.fail(new NoSpace())
+            : Effect.succeed({ error: toError(failed), tookMillis: Infinity })
         )
       )
       runs.resolve(snapshot, computed, computed.tookMillis)
@@ -256,11 +266,17 @@ export const make = Effect.fnUntraced(function* (
     })
     return Effect.flatMap(Effect.sync(nowMillis), (beganMillis) =>
       askWithChild(host, call).pipe(
+        Effect.mapError((error) =>
+          error instanceof Child.ChildEnded && error.message.includes(SpaceGuard.lastWords)
+            ? new NoSpace()
+            : error
+        ),
         Effect.tapErrorTag("ChildEnded", ({ message }) =>
           Effect.logWarning(`The child process for slow queries is lost: ${message}`)
         ),
         Effect.retry({ times: maxChildren - 1, while: ({ _tag }) => _tag === "ChildEnded" }),
         Effect.catchTags({
+          NoSpace: () => Effect.fail(QuerySpace.outOfSpace(methodOf(handler))),
           NoChild: ({ because }) => askOnEventLoop(host, because),
           ChildBehind: askWithoutBlame,
           ChildEnded: ({ message }) => askOnEventLoop(host, `the child process was lost twice (${message})`)
@@ -306,6 +322,6 @@ export const make = Effect.fnUntraced(function* (
     )
 })
 
-/** A damaged page stops the node, as in the main connection. A child that runs out of memory or of temporary space does not. */
+/** A damaged page stops the node, as in the main connection. A child that runs out of memory does not. */
 const toError = ({ errcode, message }: Child.CallFailed): Error =>
   Object.assign(new Error(message), Errors.isFault({ errcode }) && !isDamage({ errcode }) ? {} : { errcode })

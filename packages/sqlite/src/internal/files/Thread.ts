@@ -1,5 +1,6 @@
 /** A connection to a database in a thread of its own, for everything that is slow or waits for an fsync. */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
+import { diskReserveBytes } from "@effect-raft/core/unstable"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
@@ -18,11 +19,14 @@ const program = `
     open: () => void (db = new DatabaseSync(path, { timeout: 10000 })),
     exec: (script) => db.exec(script),
     get: (text, values) => db.prepare(text).get(...values),
-    copy: async (target, stepBytes) => {
+    copy: async (target, stepBytes, reserveBytes) => {
       const file = fs.openSync(target, "r+")
       const progress = () => {
         if (Atomics.load(interrupted, 0) === 1) throw new Error("interrupted")
         fs.fdatasyncSync(file)
+        const { bavail, blocks, bsize } = fs.statfsSync(target)
+        if (blocks > 0 && bavail * bsize < reserveBytes)
+          throw new Error("the disk has become too full for a copy of the database; free space")
       }
       try {
         await backup(db, target, { rate: stepBytes / db.prepare("PRAGMA page_size").get().page_size, progress })
@@ -74,7 +78,7 @@ export interface Thread {
     text: string,
     ...values: Array<SQLInputValue>
   ) => Effect.Effect<Row | undefined, StorageError>
-  /** Copies the database, as the open transaction sees it, into an existing empty file. */
+  /** Copies the database, as the open transaction sees it, into an existing empty file. Fails when the disk is down to its reserve. */
   readonly copy: (target: string) => Effect.Effect<void, StorageError>
   /**
    * Reads all pages, and says what is wrong with their structure. SQLite checks that first. Its later findings are about rows,
@@ -134,7 +138,7 @@ export const open = Effect.fnUntraced(function* (path: string) {
   const thread: Thread = {
     exec: (script) => call("SQLite", "exec", script),
     get: (text, ...values) => call<Row | undefined>("SQLite", "get", text, values),
-    copy: (target) => call("copy", "copy", target, Disk.stepBytes),
+    copy: (target) => call("copy", "copy", target, Disk.stepBytes, diskReserveBytes),
     findDamage: Effect.map(
       call<string>("check", "check"),
       (found) => /^\*\*\* in database.*\n(.*)/.exec(found)?.[1]

@@ -48,7 +48,7 @@ const capture = (database: Database, context: CaptureContext, run: () => boolean
     const cause = recording.failure ?? thrown
     if (cause instanceof CommandDefect || cause instanceof QuotaExceeded) throw cause
     throw new CommandDefect(
-      cause instanceof QueryTooExpensive
+      cause instanceof QueryTooExpensive && cause.bound === "maxQueryRows"
         ? recording.toLimitError(`has read more than ${cause.limit} rows (maxQueryRows)`)
         : cause
     )

@@ -7,6 +7,7 @@ import { isBuiltIn } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Fiber from "effect/Fiber"
 import type { SQLInputValue, StatementSync } from "node:sqlite"
+import { outOfSpace } from "./QuerySpace.ts"
 import type { RowBudget } from "./RowBudget.ts"
 import * as Starvation from "./Starvation.ts"
 import type { Handler, Prepared } from "./Statements.ts"
@@ -190,6 +191,7 @@ export class QueryRuns {
   /** Adds to the error of the row budget which query has exceeded it, and why it was subject to it. */
   explain(cause: unknown, handler: Handler | undefined): unknown {
     if (!(cause instanceof QueryTooExpensive)) return cause
+    if (cause.bound === "diskReserveBytes") return outOfSpace(methodOf(handler))
     const detail = this.staysBecause ?? this.stayedBecause ?? because.small
     return new QueryTooExpensive({ bound: cause.bound, limit: cause.limit, detail, ...methodOf(handler) })
   }
@@ -210,7 +212,7 @@ export class QueryRuns {
   }
 }
 
-const methodOf = (handler: Handler | undefined) =>
+export const methodOf = (handler: Handler | undefined) =>
   handler?.name === undefined || isBuiltIn(handler.name) ? {} : { method: handler.name }
 
 export const timedOut = (handler: Handler): QueryTooExpensive =>

@@ -23,6 +23,7 @@ export const install = (db: DatabaseSync, budget?: RowBudget): void => {
   })
   db.function(step, { directOnly: true }, (number) => {
     budget?.spend()
+    budget?.watchSpace()
     if (++rows[number as number]! <= maxRows) return 0
     throw new Error(
       `a recursion has more than ${maxRows} rows; if the data can have a cycle, use UNION instead of UNION ALL, or limit the depth`

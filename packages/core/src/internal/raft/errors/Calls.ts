@@ -148,13 +148,13 @@ export class AnswerTooLarge extends Schema.TaggedError<AnswerTooLarge>()("Answer
 }
 
 /**
- * The query has needed more work than its state machine allows, and was ended.
+ * The query has needed more work than its state machine allows, or more disk space than its node can spare, and was ended.
  *
  * @category errors
  * @since 0.1.0
  */
 export class QueryTooExpensive extends Schema.TaggedError<QueryTooExpensive>()("QueryTooExpensive", {
-  /** The name of the limit: `maxQueryRows`, or `queryTimeout` in milliseconds. */
+  /** The name of the limit: `maxQueryRows`, `queryTimeout` in milliseconds, or `diskReserveBytes`. */
   bound: Schema.String,
   limit: Schema.Finite,
   /** The name of the query. */
@@ -164,6 +164,8 @@ export class QueryTooExpensive extends Schema.TaggedError<QueryTooExpensive>()("
 }) {
   override get message() {
     const query = this.method === undefined ? "The query" : `The query ${this.method}`
+    if (this.bound === "diskReserveBytes")
+      return `${query} was ended because this node's disk is nearly full, and the last ${this.limit / 2 ** 20} MiB are reserved for the log. Large sorts and temporary tables take disk space. Add an index, ask for fewer rows or columns, or free disk space`
     const limit = this.bound === "queryTimeout" ? `${this.limit} ms` : this.limit
     const why = this.detail === undefined ? "" : ` That limit applies because ${this.detail}.`
     return `${query} has exceeded ${this.bound}, which is ${limit}.${why} Check its join conditions, add an index, or ask for less`
