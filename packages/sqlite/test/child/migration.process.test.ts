@@ -91,6 +91,20 @@ it.live("while the child has the write lock, a command and a backup wait, and al
   })
 )
 
+it.live("a node that is rolled back during the migration is ready, and also answers slow queries", () =>
+  Effect.gen(function* () {
+    const { deploy } = yield* start("n1", "n2")
+    const replies = holdReplies("migrate")
+    yield* deploy("n2", dropPages)
+    yield* replies.reached(2)
+    const { club, node } = yield* deploy("n2")
+    yield* replies.reached(3)
+    yield* node.ready
+    expect((yield* node.status).health.state).toBe("Migrating")
+    expect([yield* club.Look(), yield* club.Read(slow)]).toEqual([oldBook, `${7 * books}`])
+  })
+)
+
 it.live("after the child's commit, a query sees the old columns, and a slow one waits for the new", () =>
   Effect.gen(function* () {
     const { club, deploy } = yield* start("n1", "n2")

@@ -76,6 +76,8 @@ export interface RaftHandle<Reply> {
 
   /** The application has checked its state (see `Prepared.needsCheck`): the node may take snapshots, and become ready. */
   readonly markChecked: Effect.Effect<void>
+  /** While `isHeldUp` returns true, the node may be ready without `markChecked`. In all other respects it stays unchecked. */
+  readonly setCheckHeldUp: (isHeldUp: () => boolean) => void
   /** Reports in the node's health whether its state differs from that of the other voters. */
   readonly setDiverged: (isDiverged: boolean) => void
   /** Reports in the node's health whether its state lacks migrations of its release. */
@@ -199,6 +201,7 @@ export const make = <Reply>(raft: Raft): RaftHandle<Reply> => {
     proposals: node.proposals,
     peers: { connected: peers.connected, attributesOf: peers.endpoint.attributesOf, send: peers.send },
     markChecked: Effect.asVoid(node.checked.open),
+    setCheckHeldUp: (isHeldUp) => void (node.health.isCheckHeldUp = isHeldUp),
     setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
     setMigrationPending: (isPending) => void (node.health.isMigrationPending = isPending),
     setRunningMigration: (migration) => void (node.health.migration = migration),

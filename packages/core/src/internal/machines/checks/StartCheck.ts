@@ -9,7 +9,8 @@
  *
  * A database takes only step 2, against damage and another version of SQLite.
  *
- * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left it.
+ * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left it. The one
+ * exception is readiness: after step 1, the node may be ready while a running migration holds up the entry of step 2.
  */
 import type * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -123,14 +124,20 @@ export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
   }
 
   const checkPeers = Effect.fnUntraced(function* (peers: Peers) {
+    /** An earlier round would not cover all the entries that this node has missed. Unknown until it has tried to catch up. */
+    let missedIndex = Number.POSITIVE_INFINITY
+    const rounds = () => SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > missedIndex)
+    const isComparing = () => peers.isComputing() || !rounds().every(isOver)
+    const hasAppliedEntry = () => replicas.clock.index > missedIndex && isComparing()
+    // A migration may take hours, and must not leave the restarted nodes unready for that long.
+    node.setCheckHeldUp(() => node.health.runningMigration() !== undefined && !hasAppliedEntry())
+
     while (!isOnlyVoter() && !(yield* Effect.isSuccess(peers.catchUp))) {
       // On a node that keeps lagging every read times out, but it tells how far the log was committed.
       if (node.reads.lastReadIndex !== undefined) break
       yield* Effect.sleep(config.heartbeatIntervalMillis)
     }
-    // An earlier round would not cover all the entries that this node has missed.
-    const missedIndex = Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
-    const rounds = () => SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > missedIndex)
+    missedIndex = Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
     const findVerdict = () =>
       rounds()
         .flatMap((round) => judge(round, peers.database))
@@ -138,7 +145,7 @@ export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
     // Each request costs every member a digest. The last one is not lost while its entry may be in this node's backlog.
     let backlogIndex = 0
     while (!isOnlyVoter() && findVerdict() === undefined) {
-      const isDue = replicas.clock.index >= backlogIndex && !peers.isComputing() && rounds().every(isOver)
+      const isDue = replicas.clock.index >= backlogIndex && !isComparing()
       if (isDue) peers.requestCheck()
       const judged = until(peers.rounds, () => findVerdict() !== undefined)
       yield* Effect.timeoutOption(judged, config.electionTimeoutMillis)

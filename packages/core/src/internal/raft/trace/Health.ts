@@ -61,6 +61,8 @@ export class HealthMonitor {
   isMigrationPending = false
   /** The migration that this node runs. The application sets it. */
   migration: BegunMigration | undefined
+  /** Whether the node may be ready although it is not checked yet. The start check sets it. */
+  isCheckHeldUp = (): boolean => false
 
   constructor(node: Sources) {
     const { commitIndex, config, durability, startMillis } = node.state()
@@ -135,7 +137,8 @@ export class HealthMonitor {
     const migration = this.migration && this.runningMigration()
     const serving = migration === undefined ? "Healthy" : "Migrating"
     const checked = this.isMigrationPending ? "MigrationPending" : serving
-    const upToDate = this.isDiverged ? "Diverged" : this.node.isChecked() ? checked : "Checking"
+    const isChecking = !this.node.isChecked() && !this.isCheckHeldUp()
+    const upToDate = this.isDiverged ? "Diverged" : isChecking ? "Checking" : checked
     const state = this.node.state()
     const wallMillis = this.node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
