@@ -89,7 +89,8 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
       NodePath.join(data, "n1"),
       "--force",
       "--remove=n2",
-      "--remove=n3"
+      "--remove=n3",
+      "--remove=n4"
     ])
     const survivor = yield* start(1)
     yield* untilReady(1)
