@@ -5,12 +5,15 @@ import * as Session from "@effect-raft/core/internal/machines/sessions/Session"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
 import { describeHealth, isServing } from "@effect-raft/core/RaftNode"
+import * as ClusterControl from "@effect-raft/testing/internal/cluster/ClusterControl"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
+import * as Scope from "effect/Scope"
 import { First, Indexed, Unique } from "../support/Notes.ts"
 import { withLog } from "../support/Scripts.ts"
 
@@ -32,10 +35,24 @@ const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Ind
     { size: 3, seed: "1", states },
     (id) => deployed.get(id) ?? First
   )
-  yield* Effect.andThen(cluster.client.Add(), cluster.client.Add())
+  yield* cluster.client.Add()
   const leader = yield* cluster.awaitLeader()
   if (leader !== "n1") yield* cluster.drive(cluster.raftNode(leader).transferLeadership({ to: "n1" }))
   yield* cluster.advance("1 second")
+
+  const { listen, transport } = yield* MemoryClientTransport.make
+  yield* listen("n1:7201", cluster.local("n1").clientService)
+  const channel = yield* RemoteChannel.make(First.key, { endpoints: ["n1:7201"], clusterName: "test" }).pipe(
+    Effect.provideService(RaftClientTransport.RaftClientTransport, transport)
+  )
+  // Closing a session takes time, which passes only in `drive`.
+  const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
+    Effect.orDie(cluster.drive(Scope.close(opened, Exit.void)))
+  )
+  const remote = First.internals.makeMethods(
+    yield* Scope.provide(Session.make(channel, { timeoutMillis: 10_000 }), scope)
+  )
+  yield* cluster.drive(remote.Add())
 
   const mayFinish = new Map(ids.map((id) => [id, Latch.makeUnsafe()]))
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
@@ -64,7 +81,7 @@ const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Ind
       Effect.forEach(nodes, (id) => mayFinish.get(id)!.open),
       cluster.advance("2 seconds")
     )
-  return { atNewRelease, cluster, finish, healthOf }
+  return { atNewRelease, cluster, finish, healthOf, remote }
 })
 
 const readGauges = (node: string) =>
@@ -137,6 +154,8 @@ it.effect("a write names the migration at each node, also at a follower that has
       expectCause(atNewRelease, "none")
       yield* finish("n2")
       expect(healthOf("n2").state).toBe("Healthy")
+      // Without a delay, the leader's answer would arrive in the instant in which the follower gives up.
+      yield* ClusterControl.make(cluster).setLinks({ requestDelay: [20, 20], replyDelay: [20, 20] })
       for (const id of ids) expectCause(yield* Effect.flip(cluster.at(id).Add()), "none")
       yield* finish(...ids)
       expect(yield* cluster.client.Count()).toBe(2)
@@ -147,18 +166,10 @@ it.effect("a write names the migration at each node, also at a follower that has
 it.effect("a session names the migration when it gives up, in a node and in a remote client", () =>
   withLog(() =>
     Effect.gen(function* () {
-      const { cluster, finish } = yield* rollBack()
+      const { cluster, finish, remote } = yield* rollBack()
       expectCause(yield* Effect.flip(cluster.client.Add()), "none")
-
-      const { listen, transport } = yield* MemoryClientTransport.make
-      yield* listen("n1:7201", cluster.local("n1").clientService)
-      const channel = yield* RemoteChannel.make(First.key, {
-        endpoints: ["n1:7201"],
-        clusterName: "test"
-      }).pipe(Effect.provideService(RaftClientTransport.RaftClientTransport, transport))
-      // Its last attempt ends at the deadline, without an answer.
-      const open = Session.open(channel, { timeoutMillis: 10_000 })
-      expectCause(yield* cluster.drive(Effect.flip(open), within), "unknown")
+      // The client's last attempt ends at its deadline, without an answer.
+      expectCause(yield* cluster.drive(Effect.flip(remote.Add()), within), "unknown")
       yield* finish(...ids)
     })
   )
