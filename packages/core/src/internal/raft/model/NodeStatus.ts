@@ -169,7 +169,7 @@ export const NodeStatus = Schema.Struct({
   /** The target of a leadership transfer, while this leader performs one. */
   transferTo: Schema.NullOr(NodeId)
 })
-export interface NodeStatus extends Schema.Schema.Type<typeof NodeStatus> {}
+export type NodeStatus = typeof NodeStatus.Type
 
 /** The part of the status whose changes a node announces. */
 export type AnnouncedStatus = Pick<NodeStatus, "leader" | "membership" | "role" | "term" | "transferTo">
