@@ -1,4 +1,5 @@
 /** What a migration does to foreign keys, and what happens when it fails. */
+import * as Result from "effect/Result"
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -116,6 +117,27 @@ describe("a migration that would use up the ids of AUTOINCREMENT", () => {
     expect(execute(database, "INSERT INTO s (id) VALUES (NULL) RETURNING id")).toEqual({
       success: [{ id: 2 }]
     })
+  })
+
+  it.each([
+    ["for a row that is ignored", "INSERT OR IGNORE INTO s VALUES (ID, 1); INSERT INTO s (id) VALUES (NULL)"],
+    [
+      "inside a trigger",
+      `CREATE TABLE t (n); CREATE TRIGGER copy AFTER INSERT ON t
+       BEGIN INSERT INTO s (id) VALUES (ID); INSERT INTO s (id) VALUES (NULL); END; INSERT INTO t VALUES (1)`
+    ]
+  ])("is not taken for a full disk if it takes the largest id at random, %s", (_, script) => {
+    const failures = Array.from({ length: 16 }, (_, bit) => {
+      const withId = script.replace("ID", `iif(random() & ${2 ** bit}, ${largest}, 7)`)
+      return Result.try(() => inMemory([schema]).migrate([withId]))
+    }).flatMap((result) => (Result.isFailure(result) ? [result.failure] : []))
+    expect(failures.length).toBeGreaterThan(0)
+    for (const failure of failures) expect(failure).toBeInstanceOf(CommandDefect)
+  })
+
+  it("is not assumed for a column whose name only contains that word", () => {
+    const database = inMemory(["CREATE TABLE t (is$autoincrement); INSERT INTO t VALUES (1)"])
+    expect(database.get`SELECT count(*) AS n FROM t`).toEqual({ n: 1 })
   })
 
   it("is not assumed when the disk is full during an insert into such a table", () => {

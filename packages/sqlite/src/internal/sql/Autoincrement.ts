@@ -30,12 +30,22 @@ export const check = (db: DatabaseSync): void => {
 /**
  * Refuses larger ids until `Catalog.dropGuards`. A check afterwards would be too late, because one statement can both insert the
  * largest id and ask for the next. The triggers run before the write, because AUTOINCREMENT also counts a row that is then ignored.
+ *
+ * SQLite evaluates an inserted id anew after those triggers, and `random()` may then make it a different one. So another trigger sees
+ * the written row, and the returned function, to be called after each statement, finds an ignored one.
  */
-export const guard = (db: DatabaseSync): void => {
-  for (const [at, { key, name }] of listTables(db).entries())
-    for (const event of ["INSERT", "UPDATE"])
+export const guard = (db: DatabaseSync): (() => void) => {
+  const tables = listTables(db)
+  for (const [at, { key, name }] of tables.entries())
+    for (const [kind, event] of ["BEFORE INSERT", "AFTER INSERT", "BEFORE UPDATE"].entries())
       db.exec(
-        `CREATE TEMP TRIGGER ${Rules.reservedPrefix}${at}_${event} BEFORE ${event} ON main.${Catalog.quote(name)}
+        `CREATE TEMP TRIGGER ${Rules.reservedPrefix}${at}_${kind} ${event} ON main.${Catalog.quote(name)}
          WHEN new.${key} > ${maxId} BEGIN SELECT RAISE(ABORT, '${toReason(name).replaceAll("'", "''")}'); END`
       )
+  const findTable =
+    tables.length === 0 ? undefined : db.prepare(`SELECT name FROM sqlite_sequence WHERE seq > ${maxId}`)
+  return () => {
+    const found = findTable?.get()
+    if (found !== undefined) throw new Error(toReason(String(found["name"])))
+  }
 }

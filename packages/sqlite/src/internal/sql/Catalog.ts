@@ -105,7 +105,9 @@ export const rowidCheck = (db: DatabaseSync, type: "table" | "virtual"): (() => 
 
 export const hasAutoincrement = (db: DatabaseSync, table: string): boolean => {
   const definition = db.prepare("SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = ?").get(table)
-  return /\bAUTOINCREMENT\b/i.test(Rules.mask(String(definition?.["sql"])))
+  return /(?<![\w$\u0080-\uffff])AUTOINCREMENT(?![\w$\u0080-\uffff])/i.test(
+    Rules.mask(String(definition?.["sql"]))
+  )
 }
 
 /**

@@ -97,12 +97,12 @@ const foreignKeyCheck = /^[\s;]*PRAGMA\s+(?:main\.)?foreign_key_check\s*(?:\([^(
 const runScript = (connection: Connection, script: string): ReadonlyArray<string> => {
   const executed: Array<string> = []
   const masked = Rules.mask(script)
-  let isGuarded = false
+  /** Defined while the guards exist. */
+  let checkIds: (() => void) | undefined
   /** The guards are made for one schema, and a statement that changes the schema inserts no ids. */
   const setGuarded = (isNeeded: boolean) => {
-    if (isNeeded && !isGuarded) Autoincrement.guard(connection.db)
-    if (!isNeeded && isGuarded) Catalog.dropGuards(connection.db)
-    isGuarded = isNeeded
+    if (!isNeeded && checkIds !== undefined) Catalog.dropGuards(connection.db)
+    checkIds = isNeeded ? (checkIds ?? Autoincrement.guard(connection.db)) : undefined
   }
   for (let at = 0; /[^\s;]/.test(masked.slice(at));) {
     const rest = masked.slice(at)
@@ -111,6 +111,7 @@ const runScript = (connection: Connection, script: string): ReadonlyArray<string
     if (skipped === null) setGuarded(!Rules.schemaKeywords.includes(Rules.keywordOf(rest)))
     const length = skipped?.[0].length ?? runStatement(connection, script.slice(at), rest)
     if (skipped === null) executed.push(rest.slice(0, length))
+    checkIds?.()
     at += length
   }
   setGuarded(false)
