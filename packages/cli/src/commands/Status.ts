@@ -66,11 +66,17 @@ export const status = Command.make(
           `effect-raft: ${status.nodeId} has a problem with the archive: ${status.archive.problem}`
         )
     }
-    if (answers.some(({ status }) => status?.health.migration !== undefined))
-      yield* Console.error(
-        "effect-raft: writes wait until the leader has finished the migration. Let it run: a restart begins it again, " +
-          "and a rollback does not stop it"
+    if (answers.some(({ status }) => status?.health.migration !== undefined)) {
+      const hasLeaderFinished = answers.some(
+        ({ status }) => status?.role === "Leader" && !status.health.migration
       )
+      const writes = hasLeaderFinished
+        ? "the leader runs no migration, so writes do not wait for it"
+        : "writes wait until the leader has finished the migration"
+      yield* Console.error(
+        `effect-raft: ${writes}. Let it run: a restart begins it again, and a rollback does not stop it`
+      )
+    }
     const nodes = answers.flatMap(({ endpoint, status }) =>
       status === null ? [] : [{ url: endpoint ?? "", clusterId: status.clusterId }]
     )

@@ -96,7 +96,7 @@ const expectCause = (error: Error, outcome: RaftError.Outcome) => {
   expect(error.message).toMatch(
     /Writes wait for migration 2 \(by_text\) of test\/Notes, which has been running for \d/
   )
-  expect(error.message).not.toMatch(/no effect|Overloaded/)
+  expect(error.message).not.toMatch(/no effect|Overloaded|is unknown.*is unknown|Writes wait.*Writes wait/)
 }
 
 it.effect(
@@ -110,8 +110,10 @@ it.effect(
         expect(count(/stops after .* of migration 2 .*begins it again/)).toBe(1)
         yield* cluster.advance("12 seconds")
         expect(
-          count(/^Writes wait for migration 2 .* for 10\.\d s on this node.*restart begins it again/)
+          count(/migration 2 .* has been running for 10\.\d s on this node.*restart begins it again/)
         ).toBe(3)
+        expect(count(/for 10\.\d s on this node\. Writes wait until it has finished/)).toBe(1)
+        expect(count(/for 10\.\d s on this node\. Writes wait only while the leader runs it too/)).toBe(2)
 
         for (const id of ids) expect(healthOf(id).migration).toMatchObject(running)
         const health = healthOf("n2")

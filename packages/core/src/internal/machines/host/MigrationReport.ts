@@ -4,7 +4,7 @@
  */
 import * as Effect from "effect/Effect"
 import type { NotYet } from "../../raft/Application.ts"
-import { describeWait, formatRunningTime } from "../../raft/model/RunningMigration.ts"
+import { formatRunningTime } from "../../raft/model/RunningMigration.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { PlannedMigration } from "../database/DiskState.ts"
 import { describeMigration } from "../definition/MigrationList.ts"
@@ -37,6 +37,11 @@ export const wrap = (
     const elapsed = () => formatRunningTime(node.nowMillis() - sinceMillis)
     const log = (level: "Info" | "Warn", text: string) =>
       Effect.logWithLevel(level)(ErrorText.escape(`${machine.name}: ${text}`))
+    /** A follower may run a migration long after the leader, as when it has just joined. */
+    const describeWrites = () =>
+      node.state().role._tag === "Leader"
+        ? "Writes wait until it has finished"
+        : "Writes wait only while the leader runs it too"
     // The creation of a database is no news, unless it takes long.
     let isLogged = position > 1
 
@@ -45,21 +50,20 @@ export const wrap = (
       while (true) {
         yield* Effect.sleep(Math.min(requestTimeoutMillis / checksPerTimeout, warningIntervalMillis))
         const nowMillis = node.nowMillis()
-        const running = node.health.runningMigration()
-        if (running === undefined) return
+        if (node.health.runningMigration() === undefined) return
         expireWrites(nowMillis - shareOfTimeout * requestTimeoutMillis)
         if (nowMillis - warnedMillis < warningIntervalMillis) continue
         warnedMillis = nowMillis
         isLogged = true
-        yield* Effect.logWarning(
-          ErrorText.escape(
-            `${describeWait(running)} on this node. Let it finish: a restart begins it again, and a rollback does not stop it`
-          )
+        const advice = "Let it finish: a restart begins it again, and a rollback does not stop it"
+        yield* log(
+          "Warn",
+          `${name} has been running for ${elapsed()} on this node. ${describeWrites()}. ${advice}`
         )
       }
     })
 
-    if (isLogged) yield* log("Info", `running ${name}; writes wait until it has finished`)
+    if (isLogged) yield* log("Info", `running ${name}. ${describeWrites()}`)
     node.setRunningMigration({ machine: machine.name, name, position, sinceMillis })
     // Before the batch, whose callers continue within it.
     const end = Effect.sync(() => node.setRunningMigration(undefined))

@@ -25,7 +25,7 @@ export const Health = Schema.Struct({
    * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit. `Checking`: the node has
    * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
    * voter, and no majority has confirmed it. `MigrationPending`: it answers no call, because the migrations of its release
-   * are not applied yet. `Migrating`: it is up to date and answers reads, but runs a migration, for which writes wait.
+   * are not applied yet. `Migrating`: it is up to date and answers reads, but runs a migration. Writes wait for the leader's.
    */
   state: Schema.Literals([
     "Healthy",

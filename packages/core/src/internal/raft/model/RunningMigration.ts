@@ -3,7 +3,7 @@ import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 
 /**
- * A migration of a SQL machine that a node is running. All writes at that node wait for it.
+ * A migration of a SQL machine that a node is running. While the leader runs it, all writes wait.
  *
  * @category models
  * @since 0.1.0

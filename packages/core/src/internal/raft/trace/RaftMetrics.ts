@@ -44,7 +44,8 @@ export const lagSeconds = Metric.gauge("raft_lag_seconds", {
 })
 
 export const runningMigration = Metric.gauge("raft_running_migration", {
-  description: "Position in its list of the SQL migration that the node is running, or 0. Writes wait for it"
+  description:
+    "Position in its list of the SQL migration that the node is running, or 0. Writes wait for the leader's"
 })
 
 export const migrationSeconds = Metric.gauge("raft_running_migration_seconds", {

@@ -202,7 +202,8 @@ export class Connection implements ConnectionHandler {
 }
 
 const retirementOf = ({ leaderAt, reason }: FailedAnswer): Retirement => ({
-  problem: fromReason(reason).message,
+  // It may become the detail of a later `OutcomeUnknown`, which must not repeat this one.
+  problem: reason._tag === "OutcomeUnknown" ? reason.detail : fromReason(reason).message,
   state: reason._tag === "NotLeader" && reason.leader === null ? "Leaderless" : "Declined",
   leaderAt
 })
