@@ -133,7 +133,7 @@ export const limits = (): string =>
       [
         "free disk space that is [reserved for the log](../concepts/durability.md#disk-space) (`diskReserveBytes`)",
         limit("core/raft/ports/DiskReserve", "diskReserveBytes"),
-        "`QueryTooExpensive`; copies, backups and archiving fail"
+        "`QueryTooExpensive` or `Overloaded`; copies, backups and archiving fail"
       ],
       ["statements per SQL command", limit("sqlite/sql/Recording", "maxStatements"), "command fails"],
       ["database growth per SQL command", limit("sqlite/sql/Recording", "maxGrowthBytes"), "command fails"],

@@ -63,9 +63,7 @@ const checkIntegrity = Effect.fnUntraced(
     return finding === "ok" ? undefined : finding
   },
   Effect.scoped,
-  Effect.catchReason("StorageError", "DamagedStore", ({ detail }) => Effect.succeed(detail)),
-  // The check keeps its copy on the disk, so it gives way when the log needs that space.
-  (check, path) => Effect.raceFirst(check, Effect.forever(Effect.delay(checkSpace(path, 0), "1 second")))
+  Effect.catchReason("StorageError", "DamagedStore", ({ detail }) => Effect.succeed(detail))
 )
 
 /** Turns the result of {@link copyLastCommit} into the bytes of a snapshot. Fails with `DamagedStore` if its pages are damaged. */
@@ -73,11 +71,17 @@ export const serve = Effect.fnUntraced(function* (path: string, position: Uint8A
   yield* checkAndCompact(path)
   const file = yield* Disk.open(path, "r")
   const imageBytes = yield* file.sizeBytes
+  // The check keeps its copy on the disk, so it gives way when the log needs that space. That empties the copy for its readers too.
+  let noSpace: StorageError | undefined
+  const failAtReserve = Effect.delay(checkSpace(path, 0), "1 second").pipe(
+    Effect.forever,
+    Effect.tapError((error) => Effect.sync(() => (noSpace = error)))
+  )
   const read = (offset: number, buffer: Uint8Array) =>
     Effect.filterOrFail(
       file.read(offset, buffer),
       (chunk) => chunk.byteLength > 0,
-      () => ioFailed("read", path, `the copy ends before byte ${offset}`)
+      () => noSpace ?? ioFailed("read", path, `the copy ends before byte ${offset}`)
     )
   const buffer = new Uint8Array(1024 * 1024)
   let checksum = 0
@@ -89,7 +93,7 @@ export const serve = Effect.fnUntraced(function* (path: string, position: Uint8A
   const header = CopyFormat.header(imageBytes, checksum)
   const copy: Copy = {
     position,
-    checkIntegrity: checkIntegrity(path),
+    checkIntegrity: Effect.raceFirst(checkIntegrity(path), failAtReserve),
     sizeBytes: header.byteLength + imageBytes,
     read: (offset, maxBytes) =>
       Effect.suspend(() =>

@@ -14,10 +14,11 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import { Database } from "../sql/Database.ts"
+import * as Errors from "../sql/Errors.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import * as Copies from "./Copies.ts"
 import * as Disk from "./Disk.ts"
-import { attempt, damaged, isUnreadable, toStorageError } from "./FileErrors.ts"
+import { attempt, damaged, toStorageError } from "./FileErrors.ts"
 import * as Generation from "./Generation.ts"
 import * as Migrations from "./Migrations.ts"
 import * as Position from "./Position.ts"
@@ -74,7 +75,8 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
   // Not at once: the node stops when it fails, and the caller must first get its answer.
   const stop = (error: StorageError) => queueMicrotask(() => Deferred.doneUnsafe(failure, Effect.fail(error)))
   database.onFault = (cause) => {
-    if (!isUnreadable(cause)) return cause
+    // Other causes arise only while commands are evaluated or applied, and stop the node there as a failure of the machine.
+    if (!Errors.isFault(cause) || Errors.isShortage(cause)) return cause
     const error = toStorageError("SQLite", current.path)(cause)
     stop(error)
     return error

@@ -29,7 +29,7 @@ import * as Starvation from "../sql/Starvation.ts"
 import type { Handler, Prepared } from "../sql/Statements.ts"
 import { cpuStopwatch, stopwatch } from "../sql/Stopwatch.ts"
 import * as ChildQueue from "./ChildQueue.ts"
-import { isDamage, isFullDisk } from "./FileErrors.ts"
+import { isDamage, isFullDisk, isUnreadable } from "./FileErrors.ts"
 import type { Readers } from "./Generation.ts"
 
 /** The child ends after this time without a query. */
@@ -71,6 +71,8 @@ interface Call {
   prepared: Prepared
   /** The CPU time of its runs on the event loop. */
   cpuMillis: number
+  /** The free disk space when its snapshot was opened. */
+  freeBytes: number
   /** Its child, and the CPU time which that had used before. */
   inChild?: { readonly child: Child.Child; readonly beganCpuMillis: number }
 }
@@ -167,14 +169,13 @@ export const make = Effect.fnUntraced(function* (
   })
 
   /** Opens the last commit here and in the child. `undefined` if another commit came between the two, which never waits for them. */
-  const openTwice = Effect.fnUntraced(function* (child: Child.Child, wallMillis: number) {
+  const openTwice = Effect.fnUntraced(function* (child: Child.Child, call: Call, wallMillis: number) {
     const { path, readers } = current()
     yield* readers.pin
     const cannotOpen = (cause: unknown) =>
       new NoChild({ because: `this node cannot open a snapshot: ${messageOf(cause)}` })
-    const freeBytes = yield* Effect.try({ try: () => QuerySpace.readFreeBytes(path), catch: cannotOpen })
-    const floorBytes = QuerySpace.toFloorBytes(freeBytes)
-    if (freeBytes < floorBytes) return yield* new NoSpace()
+    call.freeBytes = yield* Effect.try({ try: () => QuerySpace.readFreeBytes(path), catch: cannotOpen })
+    const floorBytes = QuerySpace.toFloorBytes(call.freeBytes)
     // A child that does not close its connection in time is killed, which closes it too.
     yield* Effect.addFinalizer(() => Effect.exit(Effect.timeout(child.call("closeSnapshot"), "1 second")))
     const childsId = yield* Effect.catchTag(
@@ -192,7 +193,11 @@ export const make = Effect.fnUntraced(function* (
     return yield* Effect.try({
       try: () => {
         const snapshot = new Database(db)
-        snapshot.onFault = main.onFault
+        // A snapshot has no writes to lose, so its other faults end only this query.
+        snapshot.onFault = (cause) => {
+          if (isFullDisk(cause)) return QuerySpace.outOfSpace(call.freeBytes)
+          return isUnreadable(cause) ? main.onFault(cause) : cause
+        }
         snapshot.stats = main.stats
         snapshot.countMillis = main.countMillis
         db.exec("BEGIN")
@@ -203,11 +208,11 @@ export const make = Effect.fnUntraced(function* (
     })
   })
 
-  const openSnapshot = Effect.fnUntraced(function* (child: Child.Child, wallMillis: number) {
+  const openSnapshot = Effect.fnUntraced(function* (child: Child.Child, call: Call, wallMillis: number) {
     for (let attempts = 0; attempts < maxOpenings; attempts++) {
       yield* current().readers.isApplied.await
       const scope = yield* Scope.fork(yield* Effect.scope)
-      const snapshot = yield* Scope.provide(openTwice(child, wallMillis), scope)
+      const snapshot = yield* Scope.provide(openTwice(child, call, wallMillis), scope)
       if (snapshot !== undefined) return snapshot
       yield* Scope.close(scope, Exit.void)
     }
@@ -224,7 +229,7 @@ export const make = Effect.fnUntraced(function* (
       })
     yield* current().readers.resetLargeWal(host.commitAgain)
     const runs = new QueryRuns(false)
-    const snapshot = yield* openSnapshot(child, runs.nowMillis())
+    const snapshot = yield* openSnapshot(child, call, runs.nowMillis())
     while (true) {
       const answer = yield* host.inTimeSlice(() => {
         const beganCpuMillis = cpuStopwatch.now()
@@ -235,6 +240,8 @@ export const make = Effect.fnUntraced(function* (
       if (runs.pending === undefined) return yield* answer
       const { isFirstOnly, prepared, values } = runs.pending
       call.prepared = prepared
+      if (prepared.maySpill === true && call.freeBytes < QuerySpace.leastBytesForSort)
+        return yield* new NoSpace()
       const beganMillis = nowMillis()
       const record = () =>
         main.stats.recordComputed(call.method, prepared, nowMillis() - beganMillis, "InChild")
@@ -276,7 +283,7 @@ export const make = Effect.fnUntraced(function* (
         ),
         Effect.retry({ times: maxChildren - 1, while: ({ _tag }) => _tag === "ChildEnded" }),
         Effect.catchTags({
-          NoSpace: () => Effect.fail(QuerySpace.outOfSpace(methodOf(handler))),
+          NoSpace: () => Effect.fail(QuerySpace.outOfSpace(call.freeBytes, methodOf(handler))),
           NoChild: ({ because }) => askOnEventLoop(host, because),
           ChildBehind: askWithoutBlame,
           ChildEnded: ({ message }) => askOnEventLoop(host, `the child process was lost twice (${message})`)
@@ -300,7 +307,12 @@ export const make = Effect.fnUntraced(function* (
       if (tried !== undefined) return yield* tried
     }
     return yield* ticket.run(
-      askInTurn(host, handler, { method: handler.name!, prepared: slow.prepared, cpuMillis: 0 })
+      askInTurn(host, handler, {
+        method: handler.name!,
+        prepared: slow.prepared,
+        cpuMillis: 0,
+        freeBytes: Infinity
+      })
     )
   }, Effect.scoped)
 

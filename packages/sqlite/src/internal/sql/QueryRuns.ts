@@ -7,7 +7,7 @@ import { isBuiltIn } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Fiber from "effect/Fiber"
 import type { SQLInputValue, StatementSync } from "node:sqlite"
-import { outOfSpace } from "./QuerySpace.ts"
+import { needsGuard } from "./QuerySpace.ts"
 import type { RowBudget } from "./RowBudget.ts"
 import * as Starvation from "./Starvation.ts"
 import type { Handler, Prepared } from "./Statements.ts"
@@ -121,6 +121,10 @@ export class QueryRuns {
     const obstacle = this.findObstacle(prepared)
     const slowAt = budget.rows + slowRows
     try {
+      const { unwatched } = prepared
+      // Only the child can end such a statement at the disk's reserve, so it gets no trial on the event loop either.
+      if (unwatched !== undefined && (obstacle === undefined || this.giveUpAtMillis < Infinity))
+        if (budget.path !== undefined && needsGuard(unwatched, budget.path, connection.usedBytes())) abandon()
       if (obstacle === undefined) {
         if (prepared.readsVirtualTable || (prepared.isBareCount && isSlowCount(connection, prepared)))
           abandon()
@@ -191,9 +195,10 @@ export class QueryRuns {
   /** Adds to the error of the row budget which query has exceeded it, and why it was subject to it. */
   explain(cause: unknown, handler: Handler | undefined): unknown {
     if (!(cause instanceof QueryTooExpensive)) return cause
-    if (cause.bound === "diskReserveBytes") return outOfSpace(methodOf(handler))
+    const exceeded = { bound: cause.bound, limit: cause.limit, ...methodOf(handler) }
+    if (cause.bound === "diskReserveBytes") return new QueryTooExpensive(exceeded)
     const detail = this.staysBecause ?? this.stayedBecause ?? because.small
-    return new QueryTooExpensive({ bound: cause.bound, limit: cause.limit, detail, ...methodOf(handler) })
+    return new QueryTooExpensive({ ...exceeded, detail })
   }
 
   private find(key: string): Computed | undefined {

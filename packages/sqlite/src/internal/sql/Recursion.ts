@@ -6,15 +6,17 @@
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
-import type { RowBudget } from "./RowBudget.ts"
 import * as Rules from "./Rules.ts"
 
 const maxRows = 1_000_000
 
-const [start, step] = [`${Rules.reservedPrefix}start`, `${Rules.reservedPrefix}step`]
+const start = `${Rules.reservedPrefix}start`
 
-/** In a query, the rows of all recursions also count against its `budget`. */
-export const install = (db: DatabaseSync, budget?: RowBudget): void => {
+/** The function that is called for each row of a recursion. */
+export const step = `${Rules.reservedPrefix}step`
+
+/** In a query, the rows of all recursions also count against its `RowBudget`. */
+export const install = (db: DatabaseSync, budget?: { spend(): void; watchSpace(): void }): void => {
   /** For each recursion of the running statement, by its number. */
   const rows: Array<number> = []
   db.function(start, { directOnly: true }, (number) => {

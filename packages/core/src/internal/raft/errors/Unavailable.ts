@@ -155,6 +155,8 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
   override get message() {
     if (this.bound === "slowQueryCpuShare")
       return `Overloaded: the node is so busy that this query got too little CPU time to finish within ${this.limit} ms (${this.bound}); try again later`
+    if (this.bound === "diskReserveBytes")
+      return `Overloaded: this node's disk is nearly full, and the last ${this.limit / 2 ** 20} MiB are reserved for the log (${this.bound}); try another node, or free disk space`
     if (this.migration !== undefined) return `${describeWait(this.migration)}; try again when it has finished`
     return this.bound.endsWith("WaitMillis")
       ? `Overloaded: so many calls are waiting that this one does not get its turn within ${this.limit} ms (${this.bound}); try again later`
