@@ -91,7 +91,10 @@ it.live.each(["member list", "transfer"])(
     })
 )
 
-it.live.each(["add n3=n3.internal:7001 --learner", "replace n1=n1.internal:7001 n3=n3.internal:7001"])(
+it.live.each([
+  "add n3=n3.internal:7001 --learner",
+  "replace n1=n1.internal:7001 n3=n3.internal:7001 --remove n2"
+])(
   "`member %s` does not report that nothing has changed if it loses the leader after its first change",
   (command) =>
     Effect.gen(function* () {
