@@ -7,6 +7,7 @@ import type { NotYet } from "../../raft/Application.ts"
 import { formatRunningTime } from "../../raft/model/RunningMigration.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { PlannedMigration } from "../database/DiskState.ts"
+import { hashList } from "../database/MigrationHistory.ts"
 import { describeMigration } from "../definition/MigrationList.ts"
 import type { Host } from "./Host.ts"
 
@@ -81,6 +82,8 @@ export const wrap = (
       Effect.ensuring(end)
     )
     const failure = migrations().failures.find((each) => !earlierFailures.includes(each))
+    // The failure of one of this release's own migrations stops the node, which logs it.
+    if (failure !== undefined && hashList(machine.migrations!.list).includes(failure.hash)) return
     if (failure !== undefined)
       yield* log(
         "Warn",
