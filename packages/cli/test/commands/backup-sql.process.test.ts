@@ -90,7 +90,11 @@ scenario("a node whose database cannot grow stops, and has every acknowledged co
         assert(state instanceof Database)
         state.db.exec("PRAGMA max_page_count = 1")
       })
-      expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "unknown" })
+      // The leader meets it while it evaluates the command, which therefore never reaches the log.
+      expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({
+        outcome: "none",
+        reason: { _tag: "StorageFailure" }
+      })
       expect((yield* Effect.flip((yield* RaftNode).failure)).message).toContain("disk is full")
     }).pipe(running)
     expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged"])
