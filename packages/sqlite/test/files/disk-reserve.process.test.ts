@@ -1,4 +1,4 @@
-/** Work that a node can do without fails before it takes the disk's reserve, and the node goes on. */
+/** Work that a node can do without fails before it takes the disk's reserve, and the node keeps running. */
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { diskReserveBytes } from "@effect-raft/core/unstable"
 import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
@@ -256,7 +256,7 @@ describe("in the child process", () => {
       })
   )
 
-  it.live("a query that fills the disk in its snapshot fails, and the node goes on", () =>
+  it.live("a query that fills the disk in its snapshot fails, and the node continues", () =>
     Effect.gen(function* () {
       const club = yield* start
       let connections = 0

@@ -57,7 +57,7 @@ interface StoreRecord {
   pending: WriteBatch | undefined
   snapshot: SnapshotMeta | undefined
   identity: StoredIdentity | undefined
-  /** Requested but not acknowledged. A node goes on after some failed saves, so the store may contain any of them. */
+  /** Requested but not acknowledged. A node continues after some failed saves, so the store may contain any of them. */
   pendingIdentities: Array<StoredIdentity>
   /**
    * Snapshots whose commit did not finish, or that another of the same index replaced. The store may contain any of
