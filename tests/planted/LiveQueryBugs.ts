@@ -27,8 +27,8 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     name: "a live query checks allow only for its first answer",
     claim: "each answer is checked against the state that it is read from (the module Caller)",
     file: "machines/live/LiveQueries.ts",
-    find: "if (permission !== undefined) take(permission)",
-    replace: "if (permission !== undefined && held.last === undefined) take(permission)",
+    find: "const access = permission && take(permission)",
+    replace: "const access = permission && held.last === undefined ? take(permission) : undefined",
     unseen,
     test: "sqlite/test/sql/live-queries.slow",
     title: "a banned caller leaves"

@@ -184,6 +184,7 @@ const requirements: ReadonlyArray<Requirement> = [
         { _tag: "AwaitLeader", id: 6, otherThan: NodeId.make("n2") },
         { _tag: "Subscribe", id: 5, creditBytes: 0xffffffff, request: bytes(9, 7) },
         { _tag: "Credit", id: 5, creditBytes: 1 },
+        { _tag: "Update", id: 5, request: bytes(9, 8) },
         { _tag: "Cancel", id: 5 },
         { _tag: "Abandon", id: 1 }
       ]

@@ -10,6 +10,8 @@
 export { describeMigration } from "./internal/machines/definition/MigrationList.ts"
 export { type Channel, invalidCommand, apisDifferKey } from "./internal/machines/sessions/Channel.ts"
 export { shareChanges } from "./internal/machines/live/Answers.ts"
+export * as SharedQuerySets from "./internal/machines/live/SharedQuerySets.ts"
+export * as Starvation from "./internal/machines/model/Starvation.ts"
 export type { Action } from "./internal/raft/consensus/Action.ts"
 export * as Configurations from "./internal/raft/consensus/Configurations.ts"
 export * as NodeState from "./internal/raft/consensus/NodeState.ts"

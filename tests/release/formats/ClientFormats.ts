@@ -1,6 +1,9 @@
 /** The frames between native clients and nodes, and the records of sessions. */
+import * as RemoteQuerySet from "@effect-raft/core/internal/machines/live/RemoteQuerySet"
+import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
+import type { SetChange } from "@effect-raft/core/internal/machines/model/QuerySet"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import { CommandFailed, NoLeader, NotLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
+import { AccessDenied, CommandFailed, NoLeader, NotLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/internal/raft/model/ClusterIdentity"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
@@ -70,6 +73,7 @@ const requests: Each<ClientRequest> = {
   AwaitLeader: { _tag: "AwaitLeader", id: 6, otherThan: NodeId.make("n1") },
   Subscribe: { _tag: "Subscribe", id: 7, creditBytes: 65_536, request: bytes },
   Credit: { _tag: "Credit", id: 7, creditBytes: 32_768 },
+  Update: { _tag: "Update", id: 7, request: bytes },
   Cancel: { _tag: "Cancel", id: 7 },
   Abandon: { _tag: "Abandon", id: 7 }
 }
@@ -122,6 +126,25 @@ const sessionAnswers: Each<SessionRecord.SessionAnswer> = {
   Full: { _tag: "Full", bound: "maxSessions", limit: 10_000 }
 }
 
+const setChanges: Each<SetChange> = {
+  Add: { _tag: "Add", id: 1, query: bytes },
+  Remove: { _tag: "Remove", id: 1 },
+  WatchKey: { _tag: "WatchKey", key: "order-1" }
+}
+
+const setItems: Each<ReturnType<typeof RemoteQuerySet.item.decode>> = {
+  Part: {
+    _tag: "Part",
+    answers: [{ id: 1, answer: bytes }],
+    failures: [
+      { id: 2, reason: new AccessDenied({ kind: "PermissionDenied", detail: "no" }), hasEnded: false }
+    ],
+    index: 12,
+    includedKey: "order-1"
+  },
+  KeyUnused: { _tag: "KeyUnused", key: "order-1" }
+}
+
 /** The formats of examples, with a word before each name. */
 const all = <A>(
   word: string,
@@ -152,5 +175,8 @@ export const formats: Readonly<Record<string, Format>> = {
   ...all("request", requests, request),
   ...all("answer", answers, answer),
   ...all("session record", records, (record) => format(record, SessionRecord)),
-  ...all("session answer", sessionAnswers, (example) => format(example, SessionRecord.answerCodec))
+  ...all("session answer", sessionAnswers, (example) => format(example, SessionRecord.answerCodec)),
+  "query set request": format({ _tag: "QuerySet", after: 11 }, RemoteStreams.request),
+  ...all("query set update", setChanges, (example) => format(example, RemoteQuerySet.update)),
+  ...all("query set item", setItems, (example) => format(example, RemoteQuerySet.item))
 }

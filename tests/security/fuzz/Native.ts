@@ -1,5 +1,8 @@
 /** Speaks the native protocol below a client, which would not send most of this. */
+import * as RemoteQuerySet from "@effect-raft/core/internal/machines/live/RemoteQuerySet"
 import { request as streamRequest } from "@effect-raft/core/internal/machines/live/RemoteStreams"
+import { keyPattern } from "@effect-raft/core/internal/machines/model/IdempotencyKey"
+import type { SetChange } from "@effect-raft/core/internal/machines/model/QuerySet"
 import * as SessionRecord from "@effect-raft/core/internal/machines/sessions/SessionRecord"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/ClientFrame"
@@ -77,6 +80,33 @@ const sessionRecords = (values: Values, opened: Uint8Array, command: () => Uint8
   })
 }
 
+/** Opens query sets with odd indexes, and sends each some valid updates and then any. Their ids begin at `firstId`. */
+const querySets = (values: Values, queries: ReadonlyArray<Uint8Array>, firstId: number, count: number) => {
+  const numbers = values.derive(Schema.Natural).filter(Schema.is(Schema.Natural))
+  const anyId = () => values.pick(values.pick([[0, 1, 2], numbers]))
+  const keys = values
+    .derive(Schema.String)
+    .filter(Schema.is(Schema.String.check(Schema.isPattern(keyPattern))))
+  const changes: ReadonlyArray<() => SetChange> = [
+    () => ({ _tag: "Add", id: anyId(), query: values.pick(queries) }),
+    () => ({ _tag: "Remove", id: anyId() }),
+    () => ({ _tag: "WatchKey", key: values.pick(["key", ...keys]) })
+  ]
+  const intact = () => RemoteQuerySet.update.encode(values.pick(changes)())
+  return Array.from({ length: count }, (_, at): ReadonlyArray<ClientRequest> => {
+    const id = firstId + at
+    const request = streamRequest.encode({ _tag: "QuerySet", after: values.pick(numbers) })
+    const updates = [
+      ...Array.from({ length: 12 }, intact),
+      values.pick([intact(), ...values.damage(intact())])
+    ]
+    return [
+      { _tag: "Subscribe", id, request, creditBytes: values.pick([0, 1, 2 ** 20]) },
+      ...updates.map((update) => ({ _tag: "Update" as const, id, request: update }))
+    ]
+  })
+}
+
 /** Sends bodies of all kinds as each kind of request, and returns the reasons of the failures. */
 export const fuzz = Effect.fnUntraced(function* (port: number, values: Values, count: number) {
   const answers = yield* Queue.unbounded<ClientAnswer, Error>()
@@ -111,12 +141,16 @@ export const fuzz = Effect.fnUntraced(function* (port: number, values: Values, c
   const { commands, queries, streams } = Payloads.encoded(KvMachine.internals.machine, values, count)
   const [opened] = yield* exchange([{ _tag: "OpenSession", id: 0 }])
   const credits = [0, 1, 255].map((byte) => new Uint8Array(4).fill(byte))
+  const builtInStreams = [
+    streamRequest.encode({ _tag: "State", index: 1 }),
+    streamRequest.encode({ _tag: "QuerySet", after: 1 })
+  ]
   const bodies = [
     new Uint8Array(0),
     new TextEncoder().encode("n9"),
     ...commands,
     ...queries,
-    ...[...streams, ...values.damage(streamRequest.encode({ _tag: "State", index: 1 }))].map((request) =>
+    ...[...streams, ...builtInStreams.flatMap((request) => values.damage(request))].map((request) =>
       Buffer.concat([values.pick(credits), request])
     ),
     // Only a leader opens a session.
@@ -129,6 +163,12 @@ export const fuzz = Effect.fnUntraced(function* (port: number, values: Values, c
   ].map((item, at) => ({ ...item, id: at + 1 }))
   const decoded = items.map(({ bytes, id, kind }) => Result.try(() => ClientFrame.toRequest(id, kind, bytes)))
   const requests = decoded.filter(Result.isSuccess).map(({ success }) => success)
+  // The query behind each set gives it time to answer. The sets stay open during the other requests.
+  for (const set of querySets(values, queries, items.length + 1, 4 * count))
+    yield* exchange([
+      ...set,
+      { _tag: "Query", id: 0, query: values.pick(queries), consistency: "linearizable" }
+    ])
   for (let first = 0; first < requests.length; first += 256)
     yield* exchange(requests.slice(first, first + 256))
 

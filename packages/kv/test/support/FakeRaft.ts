@@ -144,6 +144,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const local = {
     read,
     follow,
+    followSet: follow,
     view: instance.view,
     outdated: Deferred.await(failure),
     isRetry: () => false,

@@ -5,7 +5,7 @@ import * as MigrationHistory from "@effect-raft/core/internal/machines/database/
 import * as MigrationReads from "@effect-raft/core/internal/machines/database/MigrationReads"
 import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
-import { SessionRecord } from "@effect-raft/core/unstable"
+import { SessionRecord, SharedQuerySets } from "@effect-raft/core/unstable"
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -84,6 +84,22 @@ it.live("a slow follower answers from the old schema, but admits no user whom th
     expect(ready.pollUnsafe()).toBeUndefined()
     yield* finish
     expect(yield* Fiber.join(afterwards)).toEqual(["AccessDenied", "AccessDenied"])
+  })
+)
+
+it.live("a page that has seen the migrated state does not get the old one from a slow follower", () =>
+  Effect.gen(function* () {
+    const { fast, slow } = yield* startSlowFollower
+    const takeFirst = Effect.fnUntraced(function* ({ Look }: typeof fast, after: number) {
+      const set = SharedQuerySets.make({ Look: { changes: Look.changes, render: String } })<null>()
+      yield* set.add("Look", {}, null)
+      const [state] = yield* Stream.runCollect(Stream.take(set.states(after), 1))
+      return { index: state!.index, book: yield* state!.results[0]!.answer }
+    })
+    const [before, after] = [yield* takeFirst(slow, 0), yield* takeFirst(fast, 0)]
+    expect([before.book, after.book]).toEqual([oldBook, newBook])
+    expect(yield* takeFirst(slow, before.index)).toEqual(before)
+    expect(yield* Effect.flip(takeFirst(slow, after.index))).toMatchObject({ reason: { _tag: "Lagging" } })
   })
 )
 

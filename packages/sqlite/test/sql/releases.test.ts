@@ -1,5 +1,7 @@
 /** Two releases of a SQL machine in one cluster, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import * as SharedQuerySets from "@effect-raft/core/internal/machines/live/SharedQuerySets"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as JsonCall from "@effect-raft/core/internal/service/http/JsonCall"
 import * as Calls from "@effect-raft/web/internal/Calls"
@@ -210,6 +212,36 @@ it.effect("a new client's query is answered by a new node, also a live one, and 
     expect(yield* cluster.drive(Effect.flip(atOldNodes.All({ limit: 1 })))).toMatchObject({
       reason: { _tag: "ApiMismatch" }
     })
+  })
+)
+
+it.effect("a new web server's page moves to a new node, and without one only its new query fails", () =>
+  Effect.gen(function* () {
+    const { cluster, connect } = yield* start("n3")
+    const follow = Effect.fnUntraced(function* (nodeIds: ReadonlyArray<string>) {
+      const { All } = New.internals.makeMethods(yield* connect(nodeIds))
+      const set = SharedQuerySets.make({
+        All: { changes: All.changes, render: () => "answered" }
+      })<number>()
+      for (const [label, payload] of [{}, { limit: 1 }].entries()) yield* set.add("All", payload, label)
+      const latest: Array<string> = []
+      yield* Effect.forkScoped(
+        Stream.runForEach(set.states(0), ({ results }) =>
+          Effect.forEach(results, ({ answer, label }) =>
+            Effect.match(answer, {
+              onSuccess: (text) => (latest[label] = text),
+              onFailure: (error) => (latest[label] = (error as RaftError).reason._tag)
+            })
+          )
+        )
+      )
+      yield* cluster.advance("3 seconds")
+      return latest
+    }, Effect.scoped)
+    for (let clients = 0; clients < 5; clients++)
+      assert.deepEqual(yield* follow(cluster.nodeIds), ["answered", "answered"])
+    for (const oldNodes of [["n1", "n2"], ["n1"]])
+      assert.deepEqual(yield* follow(oldNodes), ["answered", "ApiMismatch"])
   })
 )
 

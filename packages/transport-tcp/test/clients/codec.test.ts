@@ -27,6 +27,7 @@ const Request = Schema.Union([
   Schema.TaggedStruct("AwaitLeader", { id: Id, otherThan: NodeId }),
   Schema.TaggedStruct("Subscribe", { id: Id, creditBytes: Id, request: Schema.Uint8Array }),
   Schema.TaggedStruct("Credit", { id: Id, creditBytes: Id }),
+  Schema.TaggedStruct("Update", { id: Id, request: Schema.Uint8Array }),
   Schema.TaggedStruct("Cancel", { id: Id }),
   Schema.TaggedStruct("Abandon", { id: Id })
 ])
@@ -88,7 +89,7 @@ describe("the codec of the client protocol", () => {
   })
 
   it("refuses unknown kinds", () => {
-    for (const kind of [0, 11, 255]) {
+    for (const kind of [0, 12, 255]) {
       assert.throws(() => ClientFrame.toRequest(1, kind, new Uint8Array()), MalformedFrame)
       assert.throws(() => ClientFrame.answerOf(1, kind, new Uint8Array()), MalformedFrame)
     }

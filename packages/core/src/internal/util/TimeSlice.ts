@@ -112,12 +112,14 @@ export const makeShared = Effect.fnUntraced(function* (
 
   const timed = <A>(work: () => A): A => {
     const beganMillis = nowMillis()
+    // `work` may contain timed work, which must not count twice.
+    const spentBeforeMillis = spentMillis
     try {
       return work()
     } finally {
       const endMillis = nowMillis()
       const tookMillis = endMillis - beganMillis
-      spentMillis += tookMillis
+      spentMillis = spentBeforeMillis + tookMillis
       if (tookMillis >= slowStepMillis) restUntilMillis = endMillis + Math.min(tookMillis, maxRestMillis)
     }
   }
@@ -145,10 +147,8 @@ export const makeShared = Effect.fnUntraced(function* (
           yield* restMillis > 0 ? Effect.sleep(restMillis) : Effect.yieldNow
           spentMillis = 0
         }
-        const sliceBeganMillis = nowMillis() - spentMillis
         // This runs the waiting fiber, so its time counts before the next one is taken.
-        Deferred.doneUnsafe(mayRun, Effect.void)
-        spentMillis = nowMillis() - sliceBeganMillis
+        timed(() => Deferred.doneUnsafe(mayRun, Effect.void))
         yield* Queue.take(waiting)
       }
     }).pipe(

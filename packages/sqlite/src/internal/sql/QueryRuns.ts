@@ -3,13 +3,12 @@
  * the statement's rows are computed elsewhere, and the next run finds them. Cheap statements are simply repeated.
  */
 import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
-import { isBuiltIn } from "@effect-raft/core/unstable"
+import { isBuiltIn, Starvation } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Fiber from "effect/Fiber"
 import type { SQLInputValue, StatementSync } from "node:sqlite"
 import { needsGuard } from "./QuerySpace.ts"
 import type { RowBudget } from "./RowBudget.ts"
-import * as Starvation from "./Starvation.ts"
 import type { Handler, Prepared } from "./Statements.ts"
 import type { StatementStats } from "./StatementStats.ts"
 import { fromRows, get, type Step } from "./Steps.ts"

@@ -38,7 +38,8 @@ export const requestKinds = {
   Subscribe: 7,
   Credit: 8,
   Cancel: 9,
-  Abandon: 10
+  Abandon: 10,
+  Update: 11
 } as const
 
 /**
@@ -76,6 +77,8 @@ export const requestToItem = (request: ClientRequest): FrameItem => {
       }
     case "Credit":
       return { id: request.id, kind: requestKinds.Credit, bytes: withCredit(request.creditBytes, nothing) }
+    case "Update":
+      return { id: request.id, kind: requestKinds.Update, bytes: request.request }
     case "Cancel":
       return { id: request.id, kind: requestKinds.Cancel, bytes: nothing }
     case "Abandon":
@@ -152,6 +155,8 @@ export const toRequest = (id: number, kind: number, bytes: Uint8Array): ClientRe
       }
     case requestKinds.Credit:
       return { _tag: "Credit", id, creditBytes: creditIn(bytes) }
+    case requestKinds.Update:
+      return { _tag: "Update", id, request: bytes }
     case requestKinds.Cancel:
       return { _tag: "Cancel", id }
     case requestKinds.Abandon:

@@ -15,7 +15,7 @@ const deny = ({ id }: Caller, detail: string) =>
 export const notAnOperator = (caller: Caller): AccessDenied => deny(caller, "only an operator may do this")
 
 /** Why the client that has forwarded a web user may not do so. */
-const checkForwarding = (
+export const checkForwarding = (
   machine: Machine,
   at: Omit<StateAt<unknown>, "index">,
   { via }: Sender

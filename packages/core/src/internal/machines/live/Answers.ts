@@ -3,12 +3,13 @@ import * as Array from "effect/Array"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Hex from "effect/encoding/Hex"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../../RaftError.ts"
 import type { Channel } from "../sessions/Channel.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 
-type Changes<A = unknown> = (payload: object) => Stream.Stream<A, unknown>
+export type Changes<A = unknown> = (payload: object) => Stream.Stream<A, unknown>
 
 /** The parts of a query's method. `decode` fails with the query's error. */
 interface Source {
@@ -37,20 +38,26 @@ interface Audience<A> {
   last?: { readonly answer: Uint8Array; readonly rendered: A }
 }
 
-/**
- * Like `changes` with `Stream.map(render)`, but an answer is decoded and rendered once for all subscribers with its payload.
- * Each still has its own subscription and access check, and shares a result only if it has received the same bytes.
- *
- * @category functions
- * @since 0.1.0
- */
-export const shareChanges = <A>(changes: Changes, render: (answer: unknown) => A): Changes<A> => {
+/** A query whose answers are decoded and rendered once for all subscribers with the same payload. */
+export interface SharedQuery<A> {
+  readonly channel: Channel
+  /** Joins the subscribers of a payload. `render` shares a result only for the same bytes, and fails with a declared error. */
+  readonly join: (
+    payload: object
+  ) => Effect.Effect<
+    { readonly query: Uint8Array; readonly render: (answer: Uint8Array) => Effect.Effect<A, unknown> },
+    RaftError,
+    Scope.Scope
+  >
+}
+
+/** `undefined` if the application has replaced the method. */
+export const share = <A>(changes: Changes, render: (answer: unknown) => A): SharedQuery<A> | undefined => {
   const source = sources.get(changes)
-  // The application has replaced the method.
-  if (source === undefined) return (payload) => Stream.map(changes(payload), (answer) => render(answer))
+  if (source === undefined) return undefined
   const audiences = new Map<string, Audience<A>>()
 
-  const join = (key: string) =>
+  const joinAudience = (key: string) =>
     Effect.acquireRelease(
       Effect.sync(() => {
         const audience = audiences.get(key) ?? { subscribers: 0 }
@@ -74,11 +81,32 @@ export const shareChanges = <A>(changes: Changes, render: (answer: unknown) => A
           return rendered
         })
 
-  return Effect.fnUntraced(function* (payload: object) {
-    const query = yield* source.encode(payload)
-    const audience = yield* join(Hex.encode(query))
-    return Stream.mapEffect(follow(source.channel, query), (answer) => renderOnce(audience, answer))
-  }, Stream.unwrap)
+  return {
+    channel: source.channel,
+    join: Effect.fnUntraced(function* (payload) {
+      const query = yield* source.encode(payload)
+      const audience = yield* joinAudience(Hex.encode(query))
+      return { query, render: (answer: Uint8Array) => renderOnce(audience, answer) }
+    })
+  }
+}
+
+/**
+ * Like `changes` with `Stream.map(render)`, but an answer is decoded and rendered once for all subscribers with its payload.
+ * Each still has its own subscription and access check, and shares a result only if it has received the same bytes.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const shareChanges = <A>(changes: Changes, render: (answer: unknown) => A): Changes<A> => {
+  const shared = share(changes, render)
+  if (shared === undefined) return (payload) => Stream.map(changes(payload), (answer) => render(answer))
+  return (payload) =>
+    Stream.unwrap(
+      Effect.map(shared.join(payload), (joined) =>
+        Stream.mapEffect(follow(shared.channel, joined.query), joined.render)
+      )
+    )
 }
 
 /** Follows the encoded answer to an encoded query. */

@@ -5,6 +5,7 @@
  * Whether a caller may ask is a computation of its own, which is shared and kept current in the same way. A computation
  * runs again (`refresh`) only after something that it has read was written, and only if a subscriber waits for it or
  * asks. Nothing is queued for a subscriber: it is woken once, and takes the latest answer when it is ready.
+ * `QuerySets.ts` combines several subscriptions into states that are consistent with each other.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -20,8 +21,18 @@ import type { Structure } from "../definition/Definition.ts"
 import { isBuiltIn, type Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { Sender } from "../model/Sender.ts"
-import type { Overloaded, RaftErrorReason } from "../../../RaftError.ts"
+import { AccessDenied, type Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
 import { KeptAnswers } from "./KeptAnswers.ts"
+
+/** What a caller gets for a query: the encoded answer, or the refusal of its `allow` rule. */
+export type Outcome = Uint8Array | AccessDenied
+
+export interface Watch extends Subscription<Outcome> {
+  /** Whether `next` would have to run the query or its rule. */
+  readonly isOutdated: () => boolean
+  /** The answer that was taken last. Subscribers with the same run have the same array. */
+  readonly answer: () => Uint8Array | undefined
+}
 
 export interface LiveQueries {
   /**
@@ -30,6 +41,8 @@ export interface LiveQueries {
    * `onReady` is as in `Subscribe`.
    */
   readonly follow: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Subscription
+  /** Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. */
+  readonly watch: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Watch
   /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
   readonly run: (read: <A>(f: () => A) => Effect.Effect<A, RaftErrorReason>) => Effect.Effect<void>
   /** How often each query has run for subscribers, by its name. */
@@ -41,11 +54,11 @@ export interface LiveQueries {
 /** A query with its payload, or the check whether one caller may ask it. */
 interface Computation {
   readonly key: string
-  readonly compute: (at: StateAt<unknown>) => Uint8Array
+  readonly compute: (at: StateAt<unknown>) => Outcome
   subscribers: number
-  /** The subscribers that have taken `result`, and are to be woken when it differs. */
-  readonly waiting: Set<() => void>
-  result?: Result.Result<Uint8Array, unknown> | undefined
+  /** The subscribers that have taken `result`, and are to be woken when it differs. Each has its access check. */
+  readonly waiting: Map<() => void, Computation | undefined>
+  result?: Result.Result<Outcome, unknown> | undefined
   /** Set as long as `result` is current. */
   stopTracking?: (() => void) | undefined
 }
@@ -57,8 +70,25 @@ const allowed = new Uint8Array()
 const dependsOnCaller = new Uint8Array()
 
 const answerOf = ({ result }: Computation): Uint8Array | undefined => {
-  const bytes = result && Result.getOrUndefined(result)
-  return bytes === allowed || bytes === dependsOnCaller ? undefined : bytes
+  const outcome = result && Result.getOrUndefined(result)
+  return outcome instanceof Uint8Array && outcome !== allowed && outcome !== dependsOnCaller
+    ? outcome
+    : undefined
+}
+
+const isSame = (before: Outcome | undefined, after: Outcome): before is Outcome => {
+  if (before === undefined || before === dependsOnCaller || after === dependsOnCaller) return false
+  return before instanceof Uint8Array
+    ? after instanceof Uint8Array && Bytes.Equivalence(before, after)
+    : after instanceof AccessDenied && before.kind === after.kind && before.detail === after.detail
+}
+
+/** A denial is returned, so that what the rule has read is tracked. A rule that has thrown is a failure like any other. */
+const checkAccess = (machine: Machine, at: StateAt<unknown>, caller: Sender, asked: Tagged): Outcome => {
+  const admitted = Authorization.admit(machine, at, caller, () => asked)
+  if (!(admitted instanceof Error)) return allowed
+  if (admitted instanceof AccessDenied && admitted.isDefect !== true) return admitted
+  throw admitted
 }
 
 /** The shared run never learns a caller, so neither its answer nor its exception can leak one's data to another. */
@@ -89,7 +119,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
 
   const acquire = (key: string, compute: Computation["compute"]): Computation => {
     if (computations.size === 0) stopListening = applied.onChange(onChange)
-    const computation = computations.get(key) ?? { key, compute, subscribers: 0, waiting: new Set() }
+    const computation = computations.get(key) ?? { key, compute, subscribers: 0, waiting: new Map() }
     computations.set(key, computation)
     computation.subscribers += 1
     return computation
@@ -143,26 +173,25 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
   const countRun = ({ _tag }: Tagged): void => void runs.set(_tag, (runs.get(_tag) ?? 0) + 1)
 
   const wake = ({ waiting }: Computation): void => {
-    const subscribers = Array.from(waiting)
+    const subscribers = Array.from(waiting.keys())
     waiting.clear()
     for (const onReady of subscribers) onReady()
   }
 
   /** Runs the computation again if its result is outdated, and wakes its subscribers if the new result differs. */
-  const refresh = (computation: Computation): Result.Result<Uint8Array, unknown> => {
+  const refresh = (computation: Computation): Result.Result<Outcome, unknown> => {
     noticeChange()
     if (computation.stopTracking !== undefined) return computation.result!
     const at = applied.current
     const before = computation.result && Result.getOrUndefined(computation.result)
     const result = Result.try(() => {
-      let bytes!: Uint8Array
-      const run = () => void (bytes = computation.compute(at))
+      let outcome!: Outcome
+      const run = () => void (outcome = computation.compute(at))
       // Before the switch to this version, a query may read a migrated copy instead of the state.
       if (trackReads !== undefined && at.version === machine.version)
         computation.stopTracking = trackReads(at.state, run, makeInvalidate(computation))
       else run()
-      const areAnswers = before !== undefined && before !== dependsOnCaller && bytes !== dependsOnCaller
-      return areAnswers && Bytes.Equivalence(before, bytes) ? before : bytes
+      return isSame(before, outcome) ? before : outcome
     })
     computation.result = result
     computation.stopTracking ??= trackEveryChange(computation)
@@ -171,27 +200,44 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     return result
   }
 
-  const follow: LiveQueries["follow"] = (query, caller, onReady) => {
+  /**
+   * A query runs ahead of its subscribers only while one of them may ask it. Checking the first is enough: if it may not, all
+   * are woken, and each checks its own access before it takes the answer.
+   */
+  const refreshAhead = (computation: Computation): void => {
+    const permission = computation.waiting.values().next().value
+    if (permission === undefined || Result.getOrUndefined(refresh(permission)) === allowed)
+      refresh(computation)
+    else wake(computation)
+  }
+
+  const watch: LiveQueries["watch"] = (query, caller, onReady) => {
     const asked = machine.query.decode(query)
     // The request for a subscription does not carry the role of its caller.
     if (isBuiltIn(asked._tag))
       throw withoutStack(new Error(`${asked._tag} cannot be a live query; call it as an ordinary query`))
     const key = Hex.encode(query)
     const callerKey = JSON.stringify([key, caller?.kind, caller?.id, caller?.via])
-    const admit = (at: StateAt<unknown>) => Authorization.admitOrThrow(machine, at, caller, asked)
     const permission =
-      caller &&
-      acquire(`allow ${callerKey}`, (at) => {
-        admit(at)
-        return allowed
-      })
-    const shared = acquire(key, (at) => {
+      caller && acquire(`allow ${callerKey}`, (at) => checkAccess(machine, at, caller, asked))
+    const answerShared: Computation["compute"] = (at) => {
       countRun(asked)
       return applied.measure(asked._tag, () => answerForAll(machine, at, asked))
-    })
+    }
+    const answerPersonal: Computation["compute"] = (at) => {
+      countRun(asked)
+      return applied.measure(asked._tag, () =>
+        Versions.answer(machine, at, asked, {
+          caller: Authorization.admitOrThrow(machine, at, caller, asked)
+        })
+      )
+    }
+    // A denied subscriber has neither of these, so it makes no query run.
+    let shared: Computation | undefined
     let personal: Computation | undefined
     /** The answer that the subscriber has taken, and a newer one for which it was woken. Both count for its caller. */
     const held: { last?: Uint8Array | undefined; next?: Uint8Array | undefined } = {}
+    let denial: AccessDenied | undefined
     let refusal: Overloaded | undefined
     let isClosed = false
 
@@ -203,47 +249,73 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
       held[slot] = refusal === undefined ? answer : undefined
       if (refusal !== undefined) close()
     }
+    const leave = (computation: Computation | undefined): undefined => {
+      if (computation === undefined) return
+      computation.waiting.delete(listener)
+      release(computation)
+    }
+    const dropAnswer = (): void => {
+      hold("last", undefined)
+      hold("next", undefined)
+      shared = leave(shared)
+      personal = leave(personal)
+    }
     const close = (): void => {
       if (isClosed) return
       isClosed = true
-      hold("last", undefined)
-      hold("next", undefined)
-      for (const computation of [permission, shared, personal]) {
-        if (computation === undefined) continue
-        computation.waiting.delete(listener)
-        release(computation)
-      }
+      dropAnswer()
+      leave(permission)
     }
     const listener = (): void => {
       if (isClosed) return
-      hold("next", answerOf(shared) ?? (personal && answerOf(personal)))
+      hold("next", (shared && answerOf(shared)) ?? (personal && answerOf(personal)))
       onReady()
     }
-    const take = (computation: Computation): Uint8Array => {
-      if (refusal !== undefined) throw refusal
+    const take = (computation: Computation): Outcome => {
       computation.waiting.delete(listener)
-      const value = Result.getOrThrow(refresh(computation))
-      computation.waiting.add(listener)
-      return value
+      const outcome = Result.getOrThrow(refresh(computation))
+      computation.waiting.set(listener, computation === permission ? undefined : permission)
+      return outcome
     }
+    const takeAnswer = (): Uint8Array => {
+      const answer = take((shared ??= acquire(key, answerShared)))
+      if (answer === dependsOnCaller)
+        return take((personal ??= acquire(callerKey, answerPersonal))) as Uint8Array
+      personal = leave(personal)
+      return answer as Uint8Array
+    }
+    const isCurrent = (computation: Computation | undefined) =>
+      computation === undefined || computation.stopTracking !== undefined
+
     return {
       next: () => {
-        if (permission !== undefined) take(permission)
-        let latest = take(shared)
-        if (latest === dependsOnCaller) {
-          personal ??= acquire(callerKey, (at) => {
-            countRun(asked)
-            return applied.measure(asked._tag, () =>
-              Versions.answer(machine, at, asked, { caller: admit(at) })
-            )
-          })
-          latest = take(personal)
-        } else personal?.waiting.delete(listener)
-        const isSame = held.last !== undefined && Bytes.Equivalence(held.last, latest)
-        hold("next", undefined)
-        hold("last", latest)
         if (refusal !== undefined) throw refusal
-        return isSame ? undefined : latest
+        const access = permission && take(permission)
+        const before = denial ?? held.last
+        denial = access instanceof AccessDenied ? access : undefined
+        const latest = denial ?? takeAnswer()
+        if (latest instanceof Uint8Array) {
+          hold("next", undefined)
+          hold("last", latest)
+        } else dropAnswer()
+        if (refusal !== undefined) throw refusal
+        return isSame(before, latest) ? undefined : latest
+      },
+      answer: () => held.last,
+      isOutdated: () =>
+        (shared ?? denial) === undefined ||
+        !(isCurrent(permission) && isCurrent(shared) && isCurrent(personal)),
+      close
+    }
+  }
+
+  const follow: LiveQueries["follow"] = (query, caller, onReady) => {
+    const { close, next } = watch(query, caller, onReady)
+    return {
+      next: () => {
+        const outcome = next()
+        if (outcome instanceof AccessDenied) throw outcome
+        return outcome
       },
       close
     }
@@ -264,7 +336,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
       // The last subscriber may leave while `read` waits. Nothing would end the tracking of a run after that.
       for (const computation of yield* read(takeOutdated))
         yield* read(() => {
-          if (computation.waiting.size > 0) refresh(computation)
+          if (computation.waiting.size > 0) refreshAhead(computation)
         })
     }).pipe(
       Effect.forever({ disableYield: true }),
@@ -272,5 +344,5 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
       Effect.catch(() => Effect.sync(() => computations.forEach(wake)))
     )
 
-  return { follow, run, runs, onRemoved: () => void changed.openUnsafe() }
+  return { follow, watch, run, runs, onRemoved: () => void changed.openUnsafe() }
 }

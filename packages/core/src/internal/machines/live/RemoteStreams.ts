@@ -18,7 +18,12 @@ const AnswersRequest = Schema.TaggedStruct("Answers", { query: Schema.Uint8Array
 /** A stream that the machine defines itself. */
 const StreamRequest = Schema.TaggedStruct("Stream", { payload: Schema.Uint8Array })
 
-const requestCodec = BinaryCodec.fromSchema(Schema.Union([StateRequest, AnswersRequest, StreamRequest]))
+/** The transitions of a query set, none of which is older than the entry at `after`. Updates of the stream add the queries. */
+const QuerySetRequest = Schema.TaggedStruct("QuerySet", { after: Schema.Natural })
+
+const requestCodec = BinaryCodec.fromSchema(
+  Schema.Union([StateRequest, AnswersRequest, StreamRequest, QuerySetRequest])
+)
 
 export const request: typeof requestCodec = {
   encode: requestCodec.encode,

@@ -5,11 +5,14 @@ import type { Exit, Subscribe, Subscription, Tagged } from "../model/Handler.ts"
 import * as Authorization from "../definition/Authorization.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LiveQueries } from "./LiveQueries.ts"
+import type * as QuerySets from "./QuerySets.ts"
+import * as RemoteQuerySet from "./RemoteQuerySet.ts"
 import * as RemoteState from "./RemoteState.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 import { type Machine, stateQuery } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { Caller } from "../../../Caller.ts"
+import type { ApiMismatch } from "../../../RaftError.ts"
 import type { AfterCatchUp } from "./FirstAnswers.ts"
 
 /** Returns the encoded answer. Throws if the query is invalid, and `AccessDenied` or `Forbidden` if the caller may not ask it. */
@@ -56,18 +59,30 @@ const authorize = (
   return { caller: Authorization.admitOrThrow(machine, current, caller, asked) }
 }
 
-/** Refuses a live query that needs another release, so that its client asks another node. Any other waits for a linearizable read. */
-export const withLiveQueryChecks =
-  (
-    machine: Machine,
-    checkExact: (machine: Machine, kind: "query", bytes: Uint8Array) => Error | undefined,
-    afterCatchUp: AfterCatchUp,
-    open: Subscribe
-  ): Subscribe =>
-  (bytes, onReady) => {
-    const request = RemoteStreams.request.decode(Envelope.parse(bytes).body)
+/** What the subscriptions to a running node need beyond its state. */
+export interface LiveQueryHost {
+  readonly machine: Machine
+  readonly checkExact: (machine: Machine, kind: "query", bytes: Uint8Array) => ApiMismatch | undefined
+  readonly afterCatchUp: AfterCatchUp
+  readonly openQuerySet: QuerySets.Open
+}
+
+/**
+ * Adds query sets to `open`, and the checks of live queries. One that needs another release is refused, so that its client asks
+ * another node. Any other waits for a linearizable read.
+ */
+export const withLiveQueries =
+  ({ afterCatchUp, machine, openQuerySet, ...host }: LiveQueryHost, open: Subscribe): Subscribe =>
+  (bytes, onReady, maxItemBytes = Infinity) => {
+    const { body, caller } = Envelope.parse(bytes)
+    const request = RemoteStreams.request.decode(body)
+    const checkExact = (query: Uint8Array) => machine.api && host.checkExact(machine, "query", query)
+    if (request._tag === "QuerySet") {
+      const set = openQuerySet(request.after, caller, onReady)
+      return RemoteQuerySet.serve(set, { checkExact, maxItemBytes, onReady })
+    }
     if (request._tag !== "Answers") return open(bytes, onReady)
-    const mismatch = machine.api && checkExact(machine, "query", request.query)
+    const mismatch = checkExact(request.query)
     if (mismatch !== undefined) throw mismatch
     return afterCatchUp(open(bytes, onReady), onReady)
   }
@@ -88,6 +103,7 @@ export const subscribe = (
   const { body, caller } = Envelope.parse(bytes)
   const request = RemoteStreams.request.decode(body)
   if (request._tag === "Answers") return liveQueries.follow(request.query, caller, onReady)
+  if (request._tag === "QuerySet") throw new Error("only a running node serves query sets")
   const open = (admitted: Caller) =>
     request._tag === "Stream"
       ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller: admitted })

@@ -69,9 +69,9 @@ export const evaluatedMarker = 0x7e76657e
 
 /**
  * Opens a {@link Subscription}. `onReady` says that `next` may return an item again. It returns immediately and may be
- * called at any time, also while a command is applied.
+ * called at any time, also while a command is applied. An item above `maxItemBytes` ends the stream.
  */
-export type Subscribe = (request: Uint8Array, onReady: () => void) => Subscription
+export type Subscribe = (request: Uint8Array, onReady: () => void, maxItemBytes?: number) => Subscription
 
 /** A stream of items for one remote client. It continues when the state is restored from a snapshot. */
 export interface Subscription<Item = Uint8Array> {
@@ -82,6 +82,8 @@ export interface Subscription<Item = Uint8Array> {
    * that message, for example because the next item is no longer stored.
    */
   readonly next: () => Item | undefined
+  /** Only a query set has it. Takes an `Update` of its client, and returns how many queries it has now. If it throws, the stream ends. */
+  readonly update?: ((request: Uint8Array) => number) | undefined
   /** The stream has ended. Called once; nothing is called after it. */
   readonly close: () => void
 }

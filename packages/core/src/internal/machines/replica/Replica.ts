@@ -378,6 +378,7 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
           migrations = section.migrations ?? MigrationHistory.empty
           migrationIndex = section.migrationIndex
           lifecycle = "Present"
+          keys.onRestored()
         }
       }
     }

@@ -6,7 +6,6 @@ import { lastHandler, type Subscribe } from "../model/Handler.ts"
 import * as LogThrottle from "../../util/LogThrottle.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import { type Machine, intercept } from "../definition/Machine.ts"
-import type { Replica } from "./Replica.ts"
 
 /** The least time between two warnings about the same step. */
 const quietMillis = 60_000
@@ -74,11 +73,11 @@ export const timed = (machine: Machine, timeAny: Timer): Machine => {
 
 /** Times the opening of a replica's subscriptions, and each of their items. */
 export const timedSubscribe =
-  ({ machine, subscribe }: Replica, time: Timer): Subscribe =>
-  (request, onReady) => {
-    const { close, next } = time(`${machine.name}: a stream`, () => subscribe(request, onReady))
+  (machine: Machine, subscribe: Subscribe, time: Timer): Subscribe =>
+  (request, onReady, maxItemBytes) => {
+    const opened = time(`${machine.name}: a stream`, () => subscribe(request, onReady, maxItemBytes))
     const step = `${machine.name}: an item of a stream`
-    return { next: () => time(step, next), close }
+    return { ...opened, next: () => time(step, opened.next) }
   }
 
 const timedChunks = (chunks: Iterable<Uint8Array>, time: Timer): Iterable<Uint8Array> => ({

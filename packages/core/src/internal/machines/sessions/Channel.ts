@@ -27,6 +27,7 @@ import {
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { AnyDefinition } from "../definition/Machine.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
+import type { OpenOptions, Transition } from "../model/QuerySet.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { StorageError } from "../../raft/ports/RaftStorage.ts"
 
@@ -52,6 +53,7 @@ export interface Channel {
     readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
     /** The node runs a query for the first item. If it stops responding before that, the stream fails with `QueryStalled`. */
     readonly isQuery?: boolean | undefined
+    readonly onOpen?: OnOpen | undefined
   }) => Stream.Stream<Uint8Array, RaftError>
   /** `propose` and `query` for a fiber without `Caller.Current`, which save the lookup of the caller. */
   readonly withoutCaller?: Pick<Channel, "propose" | "query"> | undefined
@@ -60,6 +62,9 @@ export interface Channel {
   /** The group and node at the other end, as far as they are known, for the spans of methods. */
   readonly attributes?: (() => Readonly<Record<string, string>>) | undefined
 }
+
+/** Called each time the request for a stream was sent to a node. `send` updates the stream at that node. */
+export type OnOpen = (send: (update: Uint8Array) => void) => void
 
 /** See `CommandOptions`. */
 export interface ProposeOptions {
@@ -89,6 +94,8 @@ export interface LocalState {
   readonly read: <A>(f: (applied: AppliedState) => A, options?: ReadOptions) => Effect.Effect<A, RaftError>
   /** The encoded answer to a query, and then each new one. With a `caller`, while the machine's rules allow it to ask. */
   readonly follow: (query: Uint8Array, caller?: Caller) => Stream.Stream<Uint8Array, RaftError>
+  /** The transitions of a new query set, for a `caller` as in `follow`. */
+  readonly followSet: (options: OpenOptions, caller?: Caller) => Stream.Stream<Transition, RaftError>
   /** The applied state, at once. Only for a short check that must not wait behind reads. */
   readonly view: () => AppliedState
   /** Whether the caller has used the idempotency key of this valid command before. */

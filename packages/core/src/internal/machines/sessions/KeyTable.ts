@@ -10,7 +10,7 @@ import type { KeptKey, KeyStore } from "../model/KeyStore.ts"
 import { CommandFailed, IdempotencyKeyReused, Overloaded } from "../../../RaftError.ts"
 import { encodeKeyError, isRefusal, isSuccess } from "../definition/Codecs.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import { type IdempotencyKey, type KeyedCall, toCall } from "../model/IdempotencyKey.ts"
+import { type IdempotencyKey, type KeyedCall, toCall, toId } from "../model/IdempotencyKey.ts"
 import type { Section } from "../../raft/model/Snapshot.ts"
 import { MemoryKeys } from "./MemoryKeys.ts"
 
@@ -53,6 +53,11 @@ export class KeyTable {
   private readonly allowance: Allowance
   /** Stays empty if the keys are rows, which are in the snapshot of their state. */
   private memory = new MemoryKeys()
+  /** What {@link watch} waits for, by the id of the key. It is no part of the replicated state. */
+  private readonly watchers = new Map<
+    string,
+    { readonly call: KeyedCall; readonly listeners: Set<() => void> }
+  >()
   /** The sum of `KeyStore.sizeOf` for all keys. */
   bytes = 0
   /** Before this uptime, {@link expire} has nothing to do. */
@@ -72,6 +77,27 @@ export class KeyTable {
   has(key: IdempotencyKey | undefined, caller: Caller): boolean {
     if (key === undefined || this.bytes === 0) return false
     return this.store().get(toCall(key, caller).owner, key.key) !== undefined
+  }
+
+  /**
+   * Calls `listener` once, when a command with this key has run, or at once if one has. It may be called while an entry is applied,
+   * and must be fast. The returned function ends the wait.
+   */
+  watch(key: string, caller: Caller | undefined, listener: () => void): () => void {
+    const call = toCall({ key, digest: 0 }, caller)
+    const id = toId(call)
+    const watcher = this.watchers.get(id) ?? { call, listeners: new Set() }
+    this.watchers.set(id, watcher)
+    watcher.listeners.add(listener)
+    this.notifyIfKept(call)
+    return () => {
+      if (watcher.listeners.delete(listener) && watcher.listeners.size === 0) this.watchers.delete(id)
+    }
+  }
+
+  /** A snapshot has replaced the keys and the state, perhaps with commands that are watched. */
+  onRestored(): void {
+    for (const { call } of Array.from(this.watchers.values())) this.notifyIfKept(call)
   }
 
   /** The encoded reply to a call that must not be applied; `undefined` for a new one that has room. Changes nothing. */
@@ -100,6 +126,7 @@ export class KeyTable {
     store.insert(kept)
     this.bytes += store.sizeOf(kept)
     this.nextExpiryMillis = Math.min(this.nextExpiryMillis, expiresMillis)
+    if (this.watchers.size > 0) this.notify(toId(call))
   }
 
   /** Removes the oldest keys whose time is over. A key counts until it is removed. */
@@ -121,6 +148,18 @@ export class KeyTable {
     this.memory = new MemoryKeys(saved)
     this.bytes = totals?.usedBytes ?? 0
     this.nextExpiryMillis = this.bytes === 0 ? Infinity : 0
+  }
+
+  private notifyIfKept(call: KeyedCall): void {
+    if (this.bytes > 0 && this.store().get(call.owner, call.key) !== undefined) this.notify(toId(call))
+  }
+
+  private notify(id: string): void {
+    const listeners = this.watchers.get(id)?.listeners
+    if (listeners === undefined) return
+    this.watchers.delete(id)
+    for (const listener of listeners) listener()
+    listeners.clear()
   }
 
   private fitsAllowance(kept: KeptKey): boolean {

@@ -154,7 +154,7 @@ export class AnswerTooLarge extends Schema.TaggedError<AnswerTooLarge>()("Answer
  * @since 0.1.0
  */
 export class QueryTooExpensive extends Schema.TaggedError<QueryTooExpensive>()("QueryTooExpensive", {
-  /** The name of the limit: `maxQueryRows`, `queryTimeout` in milliseconds, or `diskReserveBytes`. */
+  /** The name of the limit: `maxQueryRows`, `queryTimeout` or `liveQueriesTime` in milliseconds, or `diskReserveBytes`. */
   bound: Schema.String,
   limit: Schema.Finite,
   /** The name of the query. */
@@ -166,6 +166,8 @@ export class QueryTooExpensive extends Schema.TaggedError<QueryTooExpensive>()("
     const query = this.method === undefined ? "The query" : `The query ${this.method}`
     if (this.bound === "diskReserveBytes")
       return `${query} was ended because this node's disk is nearly full, and the last ${this.limit / 2 ** 20} MiB are reserved for the log. Large sorts and temporary tables take disk space. Add an index, ask for fewer rows or columns, or free disk space`
+    if (this.bound === "liveQueriesTime")
+      return `${query} was ended because it is the most expensive live query of its page. While the state keeps changing, all of them must run together within ${this.limit} ms (${this.bound}). Show fewer live queries at once, or make them cheaper`
     const limit = this.bound === "queryTimeout" ? `${this.limit} ms` : this.limit
     const why = this.detail === undefined ? "" : ` That limit applies because ${this.detail}.`
     return `${query} has exceeded ${this.bound}, which is ${limit}.${why} Check its join conditions, add an index, or ask for less`

@@ -51,7 +51,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     maxQueuedRequests: positive(16_384),
     /** Pending requests of one remote client's connection. Further ones fail with `Overloaded`. */
     maxClientRequests: positive(8192),
-    /** Streams of one remote client's connection. Further ones fail with `Overloaded`. All users of a web process share them. */
+    /** Streams of one remote client's connection, and the live queries of its pages. Further ones fail with `Overloaded`. All users of a web process share them. */
     maxClientStreams: positive(65_536),
     /** Messages from peers that wait in the mailbox. Further ones are dropped, as a network might do. */
     maxQueuedMessages: positive(16_384),

@@ -71,6 +71,7 @@ const sizeOf = (request: ClientRequest): number => {
     case "Query":
       return request.query.byteLength
     case "Subscribe":
+    case "Update":
       return request.request.byteLength
     default:
       return 0

@@ -29,7 +29,7 @@ import {
   Unreachable
 } from "../../../RaftError.ts"
 import { isStopReason } from "../../raft/errors/Reason.ts"
-import type { Channel } from "../../machines/sessions/Channel.ts"
+import type { Channel, OnOpen } from "../../machines/sessions/Channel.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import { type ClientAnswer, type ConnectionHandler, creditOf } from "../ports/RaftClientTransport.ts"
 import { checkRequestSize } from "./Connection.ts"
@@ -54,7 +54,7 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
   const { awaitTurn } = yield* TimeSlice.startShared(TimeSlice.subscriberSliceMillis)
   const connected = yield* share(connect(dialer, settings.connectTimeoutMillis, nowMillis, awaitTurn))
 
-  const subscribe: Channel["subscribe"] = ({ isMiss, isQuery = false, request }) =>
+  const subscribe: Channel["subscribe"] = ({ isMiss, isQuery = false, onOpen, request }) =>
     Stream.suspend(() => {
       let unservedSinceMillis: number | undefined
       const misses = makeMisses(settings.endpoints.length, isMiss)
@@ -64,7 +64,7 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
           duration: Math.max(0, unservedSinceMillis + timeoutMillis - nowMillis()),
           orElse: () => Effect.fail(new Unserved({ hasServed: false }))
         })
-        return (yield* open(request(), isQuery)).pipe(
+        return (yield* open(request(), isQuery, onOpen)).pipe(
           misses.failOnMiss(() => new Unserved({ hasServed: true })),
           // After a miss, the other subscriptions stay on their connection.
           Stream.tapError(({ _tag }) => (_tag === "Unserved" ? invalidate : Effect.void))
@@ -174,7 +174,7 @@ const connect = Effect.fnUntraced(function* (
   sinceMillis = nowMillis()
   yield* Effect.addFinalizer(() => Effect.sync(() => leave("the client was closed")))
 
-  return Effect.fnUntraced(function* (bytes: Uint8Array, isQuery: boolean) {
+  return Effect.fnUntraced(function* (bytes: Uint8Array, isQuery: boolean, onOpen: OnOpen | undefined) {
     if (isQuery) yield* awaitTurn
     // Ids in messages have 32 bits.
     const id = (lastId = (lastId + 1) >>> 0)
@@ -189,6 +189,13 @@ const connect = Effect.fnUntraced(function* (
     if (isQuery) unanswered.add(items)
     if (failure !== undefined) Queue.failCauseUnsafe(items, Cause.fail(failure))
     else if (!send(request)) leave("the connection is closing")
+    onOpen?.((change) => {
+      if (failure !== undefined || !streams.has(id)) return
+      const update = { _tag: "Update", id, request: change } as const
+      const tooLarge = checkRequestSize(update, handshake)
+      if (tooLarge !== undefined) Queue.failCauseUnsafe(items, Cause.fail(fromReason(tooLarge)))
+      else if (!send(update)) leave("the connection is closing")
+    })
     /** Credit for items that were taken, which the node does not know of yet. */
     let takenBytes = 0
     // One write or one lost connection can wake thousands of live queries, so they continue in time slices.

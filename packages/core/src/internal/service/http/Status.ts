@@ -12,7 +12,9 @@ export const toStatus = ({ isRetryable, outcome, reason }: RaftError): number =>
     case "IdempotencyKeyReused":
       return 422
     case "Overloaded":
-      return ["idempotencyKeys", "liveQueryBytesPerCaller"].includes(reason.bound) ? 429 : 503
+      return ["idempotencyKeys", "liveQueryBytesPerCaller", "liveQueriesPerPage"].includes(reason.bound)
+        ? 429
+        : 503
     case "Unreachable":
       // Even if the nodes refuse this server for good, they may serve another one.
       return 503

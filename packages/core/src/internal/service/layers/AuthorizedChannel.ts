@@ -58,11 +58,12 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
         caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
       ),
     query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
-    subscribe: ({ request }) =>
+    subscribe: ({ onOpen, request }) =>
       Stream.unwrap(
         withCaller((caller) =>
           Effect.succeed(
             node.subscribe({
+              onOpen,
               request: caller === undefined ? request : () => Envelope.encode({ caller, body: request() })
             })
           )
@@ -73,6 +74,8 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
       return {
         ...local,
         follow: (query) => Stream.unwrap(withCaller((caller) => Effect.succeed(local.follow(query, caller)))),
+        followSet: (options) =>
+          Stream.unwrap(withCaller((caller) => Effect.succeed(local.followSet(options, caller)))),
         read: (f, options) =>
           withCaller((caller) =>
             caller === undefined ? local.read(f, options) : readAs(machine, local, caller)(f, options)

@@ -36,6 +36,7 @@ import type { Scheduler } from "../../machines/schedule/Scheduler.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import type { Subscribe } from "../../machines/model/Handler.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
+import type * as QuerySets from "../../machines/live/QuerySets.ts"
 import type { AfterCatchUp } from "../../machines/live/FirstAnswers.ts"
 
 export interface RunningNode
@@ -79,6 +80,7 @@ export interface RunningNode
   /** A replica's `subscribe`, with a warning for each slow step. */
   readonly subscribeTo: (replica: Replica) => Subscribe
   readonly afterCatchUp: (replica: Replica) => AfterCatchUp
+  readonly openQuerySet: (replica: Replica) => QuerySets.Open
   /** Subscribers have time slices of their own, so that a read does not wait behind thousands of them. */
   readonly awaitSubscriberTurn: Effect.Effect<void>
   /** Calls `read` at once, and reports it if it is slow. */

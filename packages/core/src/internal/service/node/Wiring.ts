@@ -30,9 +30,11 @@ import * as Host from "../../machines/host/Host.ts"
 import * as Machines from "../../machines/host/Machines.ts"
 import * as SlowQueries from "../../machines/host/SlowQueries.ts"
 import * as FirstAnswers from "../../machines/live/FirstAnswers.ts"
+import * as QuerySets from "../../machines/live/QuerySets.ts"
 import * as Requests from "../../machines/live/Requests.ts"
 import { withoutBuiltIns } from "../../machines/definition/Machine.ts"
 import * as Monitor from "../../machines/model/Monitor.ts"
+import * as Starvation from "../../machines/model/Starvation.ts"
 import * as Versions from "../../machines/definition/Versions.ts"
 import type { MachineId } from "../../raft/model/MachineId.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
@@ -80,12 +82,10 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   const { applier, peers, statusWatch } = raft
   const { application, calls, checks, migrationRequests, snapshots, tookEffect } = yield* Machines.make(node)
   const quotas = yield* Quotas.make(node, applier, calls)
-  const slices = yield* TimeSlice.makeShared(
-    node.nowMillis,
-    TimeSlice.sliceMillis,
-    node.config.heartbeatIntervalMillis / 2
-  )
-  const subscriberSlices = yield* TimeSlice.makeShared(node.nowMillis, TimeSlice.subscriberSliceMillis)
+  const makeSlices = (lengthMillis: number) =>
+    TimeSlice.makeShared(node.nowMillis, lengthMillis, node.config.heartbeatIntervalMillis / 2)
+  const slices = yield* makeSlices(TimeSlice.sliceMillis)
+  const subscriberSlices = yield* makeSlices(TimeSlice.subscriberSliceMillis)
   const readQueue = ReadQueue.make(slices, {
     timeoutMillis: node.config.requestTimeoutMillis,
     nowMillis: node.nowMillis,
@@ -111,6 +111,20 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     replicas.all.map((replica) => [
       replica,
       FirstAnswers.make(catchUp(replica.machine.id), supervisor.runFork)
+    ])
+  )
+  const querySets = new Map(
+    replicas.all.map((replica) => [
+      replica,
+      QuerySets.make({
+        ...replica,
+        afterCatchUp: firstAnswers.get(replica)!,
+        commitIndex: () => node.state().commitIndex,
+        nowMillis: node.nowMillis,
+        cpuMillis: () => Starvation.readCpuMillis() ?? node.nowMillis(),
+        // From this time on, `SlowSteps` warns of elections.
+        maxStepMillis: node.config.electionTimeoutMillis / 5
+      })
     ])
   )
   const running: RunningNode = {
@@ -144,13 +158,17 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     awaitSubscriberTurn: subscriberSlices.awaitTurn,
     timeRead: (read) => slowSteps.time("a read", read),
     afterCatchUp: (replica) => firstAnswers.get(replica)!,
-    subscribeTo: (replica) =>
-      Requests.withLiveQueryChecks(
-        replica.machine,
-        releases.checkExact,
-        running.afterCatchUp(replica),
-        SlowSteps.timedSubscribe(replica, slowSteps.time)
-      ),
+    openQuerySet: (replica) => querySets.get(replica)!,
+    subscribeTo: (replica) => {
+      const { machine, subscribe } = replica
+      const host = {
+        machine,
+        checkExact: releases.checkExact,
+        afterCatchUp: running.afterCatchUp(replica),
+        openQuerySet: running.openQuerySet(replica)
+      }
+      return SlowSteps.timedSubscribe(machine, Requests.withLiveQueries(host, subscribe), slowSteps.time)
+    },
     appendedMillis: (index) => raft.node.proposals.appendedMillis(index),
     owner: node.owner,
     config: node.config,

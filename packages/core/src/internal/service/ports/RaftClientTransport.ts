@@ -321,6 +321,13 @@ export interface CreditRequest {
   readonly creditBytes: number
 }
 
+/** Change what an open stream delivers. Only a query set takes updates; any other stream ends with `InvalidQuery`. */
+export interface UpdateRequest {
+  readonly _tag: "Update"
+  readonly id: number
+  readonly request: Uint8Array
+}
+
 /** End a stream. Items that were already sent may still arrive. */
 export interface CancelRequest {
   readonly _tag: "Cancel"
@@ -328,7 +335,7 @@ export interface CancelRequest {
 }
 
 /** Requests that concern a stream. They are not answered like others. */
-export type StreamRequest = SubscribeRequest | CreditRequest | CancelRequest
+export type StreamRequest = SubscribeRequest | CreditRequest | UpdateRequest | CancelRequest
 
 /**
  * Requests that are proposed as log entries.
@@ -361,13 +368,16 @@ export const isProposalRequest = (request: ClientRequest): request is ProposalRe
   request._tag === "Propose" || request._tag === "OpenSession" || request._tag === "Session"
 
 /**
- * Whether a request opens, continues or cancels a stream.
+ * Whether a request opens, continues, updates or cancels a stream.
  *
  * @category functions
  * @since 0.1.0
  */
 export const isStreamRequest = (request: ClientRequest): request is StreamRequest =>
-  request._tag === "Subscribe" || request._tag === "Credit" || request._tag === "Cancel"
+  request._tag === "Subscribe" ||
+  request._tag === "Credit" ||
+  request._tag === "Update" ||
+  request._tag === "Cancel"
 
 /** The role that a client needs for a request. Streams only read, so every role may open them. */
 export const neededRoles = {

@@ -135,6 +135,8 @@ export class ConnectionStreams {
   /** Streams that may have an item to send. */
   private ready: Array<ServedStream> = []
   private isQueued = false
+  /** Each query of a set counts like a stream. */
+  private queriesInSets = 0
 
   constructor(owner: StreamsOwner, client: Client, subscribe: Subscribe, onEnd?: OnEnd) {
     this.onEnd = onEnd
@@ -151,7 +153,24 @@ export class ConnectionStreams {
     // The node may have ended the stream in the meantime.
     if (stream === undefined) return
     if (request._tag === "Cancel") this.close(stream)
+    else if (request._tag === "Update") this.update(stream, request.request)
     else stream.addCredit(request.creditBytes)
+  }
+
+  private update(stream: ServedStream, request: Uint8Array): void {
+    const { maxClientStreams } = this.owner
+    const { update } = stream.subscription!
+    if (update === undefined)
+      return this.end(stream, new InvalidQuery({ detail: `stream ${stream.id} takes no updates` }))
+    try {
+      const queries = update(request)
+      this.queriesInSets += queries - stream.queries
+      stream.queries = queries
+    } catch (cause) {
+      return this.end(stream, invalidQuery(cause).reason)
+    }
+    if (this.streams.size + this.queriesInSets > maxClientStreams)
+      this.end(stream, new Overloaded({ bound: "maxClientStreams", limit: maxClientStreams }))
   }
 
   private subscribe(request: SubscribeRequest): void {
@@ -167,14 +186,14 @@ export class ConnectionStreams {
   private checkCapacity(id: number): RaftErrorReason | undefined {
     const { maxClientStreams } = this.owner
     if (this.streams.has(id)) return new InvalidQuery({ detail: `stream ${id} is open already` })
-    return this.streams.size < maxClientStreams
+    return this.streams.size + this.queriesInSets < maxClientStreams
       ? this.owner.refusal()
       : new Overloaded({ bound: "maxClientStreams", limit: maxClientStreams })
   }
 
   private open(stream: ServedStream, request: Uint8Array): RaftErrorReason | undefined {
     try {
-      stream.subscription = this.openSubscription(request, stream.onReady)
+      stream.subscription = this.openSubscription(request, stream.onReady, this.client.maxAnswerBytes)
       return undefined
     } catch (cause) {
       return invalidQuery(cause).reason
@@ -183,6 +202,7 @@ export class ConnectionStreams {
 
   private close(stream: ServedStream): void {
     this.streams.delete(stream.id)
+    this.queriesInSets -= stream.queries
     stream.close()
     if (this.streams.size === 0) this.owner.onAllClosed(this)
   }
@@ -263,6 +283,8 @@ const nothing = new Uint8Array(0)
 class ServedStream {
   readonly id: number
   subscription: Subscription | undefined
+  /** The number of its queries, if it is a query set. */
+  queries = 0
   private readonly enqueue: (stream: ServedStream) => void
   private creditBytes: number
   /** Whether the subscription may have an item. */

@@ -11,7 +11,8 @@ import {
   type Answer,
   type AskOptions,
   invalidQuery,
-  type LocalState
+  type LocalState,
+  type OnOpen
 } from "../../machines/sessions/Channel.ts"
 import * as Proposals from "../../raft/calls/Proposals.ts"
 import type { ProposalKind } from "../../raft/model/LogEntry.ts"
@@ -57,7 +58,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
         ),
         fromReason
       ),
-    follow: LocalSubscribers.make(node, replica),
+    ...LocalSubscribers.make(node, replica),
     view: replica.view,
     isRetry: (command, caller) => replica.keys.has(Envelope.parse(command).key, caller),
     apisDiffer: node.releases.apisDiffer
@@ -73,10 +74,10 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
       })
     },
     query: makeQuery(machine, local, node),
-    subscribe: ({ request }) =>
+    subscribe: ({ onOpen, request }) =>
       Stream.unwrap(
         Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) =>
-          subscribe(streams, node.subscribeTo(replica), bytes)
+          subscribe(streams, node.subscribeTo(replica), bytes, onOpen)
         )
       ),
     local: () => local,
@@ -91,7 +92,8 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
 const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
   const local: LocalState = {
     ...channel.local(),
-    follow: (query, caller) => Stream.unwrap(Effect.as(wait, channel.local().follow(query, caller)))
+    follow: (query, caller) => Stream.unwrap(Effect.as(wait, channel.local().follow(query, caller))),
+    followSet: (options, caller) => Stream.unwrap(Effect.as(wait, channel.local().followSet(options, caller)))
   }
   return {
     ...channel,
@@ -176,7 +178,8 @@ const id = 1
 const subscribe = (
   streams: ClientStreams,
   open: Subscribe,
-  request: Uint8Array
+  request: Uint8Array,
+  onOpen: OnOpen | undefined
 ): Stream.Stream<Uint8Array, RaftError> =>
   Stream.suspend(() => {
     let connection: ConnectionStreams
@@ -194,6 +197,7 @@ const subscribe = (
             open
           )
           connection.take({ _tag: "Subscribe", id, creditBytes: windowBytes, request })
+          onOpen?.((update) => connection.take({ _tag: "Update", id, request: update }))
         }),
         () => Effect.sync(() => connection.closeAll())
       )

@@ -7,15 +7,15 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
-import type { Caller } from "../../../Caller.ts"
 import { fromReason, type RaftError, ShuttingDown } from "../../../RaftError.ts"
 import { invalidQuery, type LocalState, tryEager } from "../../machines/sessions/Channel.ts"
+import type { Subscription } from "../../machines/model/Handler.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 
 type WakeUps = Queue.Queue<void, RaftError>
 
-export const make = (node: RunningNode, replica: Replica): LocalState["follow"] => {
+export const make = (node: RunningNode, replica: Replica): Pick<LocalState, "follow" | "followSet"> => {
   const subscribers = new Set<WakeUps>()
   let isWatching = false
 
@@ -44,16 +44,13 @@ export const make = (node: RunningNode, replica: Replica): LocalState["follow"] 
       return Effect.void
     })
 
-  const open = Effect.fnUntraced(function* (query: Uint8Array, caller: Caller | undefined) {
+  const open = Effect.fnUntraced(function* <Item>(subscribe: (wake: () => void) => Subscription<Item>) {
     yield* node.awaitSubscriberTurn
     const wakeUps: WakeUps = yield* Queue.dropping<void, RaftError>(1)
     const wake = () => void Queue.offerUnsafe(wakeUps, undefined)
     yield* Effect.acquireRelease(register(wakeUps), () => Effect.sync(() => subscribers.delete(wakeUps)))
     const answers = yield* Effect.acquireRelease(
-      Effect.try({
-        try: () => node.afterCatchUp(replica)(replica.liveQueries().follow(query, caller, wake), wake),
-        catch: invalidQuery
-      }),
+      Effect.try({ try: () => subscribe(wake), catch: invalidQuery }),
       ({ close }) => Effect.sync(close)
     )
     const takeAnswer = () => {
@@ -63,7 +60,7 @@ export const make = (node: RunningNode, replica: Replica): LocalState["follow"] 
         : Effect.fail(fromReason(reason))
     }
     // An answer is taken when the consumer asks for it, so a slow one gets only the latest.
-    const pull: Effect.Effect<Array.NonEmptyArray<Uint8Array>, RaftError> = Queue.peek(wakeUps).pipe(
+    const pull: Effect.Effect<Array.NonEmptyArray<Item>, RaftError> = Queue.peek(wakeUps).pipe(
       Effect.ensuring(node.awaitSubscriberTurn),
       Effect.andThen(Queue.take(wakeUps)),
       Effect.flatMap(takeAnswer),
@@ -72,5 +69,18 @@ export const make = (node: RunningNode, replica: Replica): LocalState["follow"] 
     return Stream.fromPull(Effect.succeed(pull))
   })
 
-  return (query, caller) => Stream.unwrap(open(query, caller))
+  return {
+    follow: (query, caller) =>
+      Stream.unwrap(
+        open((wake) => node.afterCatchUp(replica)(replica.liveQueries().follow(query, caller, wake), wake))
+      ),
+    followSet: ({ after, onOpen }, caller) =>
+      Stream.unwrap(
+        open((wake) => {
+          const set = node.openQuerySet(replica)(after, caller, wake)
+          onOpen(set.change)
+          return set
+        })
+      )
+  }
 }

@@ -1,0 +1,295 @@
+/**
+ * Makes the live queries of a set change together (see `model/QuerySet.ts`).
+ *
+ * The answers of a set are consistent whenever none of its queries is outdated, because nothing that they have read has changed
+ * since. So a transition needs no snapshot, only one synchronous step that leaves no query outdated. Usually that step is short:
+ * a write outdates few queries, and `LiveQueries` has run them already. Otherwise the set works in time slices. If writes keep
+ * undoing that work, it runs all that is left in one longer step, and if that step is too long, the most expensive queries fail.
+ */
+import {
+  AccessDenied,
+  Lagging,
+  Overloaded,
+  QueryTooExpensive,
+  type RaftErrorReason
+} from "../../../RaftError.ts"
+import { isStopReason } from "../../raft/errors/Reason.ts"
+import * as TimeSlice from "../../util/TimeSlice.ts"
+import * as Authorization from "../definition/Authorization.ts"
+import type { Machine } from "../definition/Machine.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
+import type { Subscription } from "../model/Handler.ts"
+import type { QueryResult, SetChange, Transition } from "../model/QuerySet.ts"
+import type { Sender } from "../model/Sender.ts"
+import * as Starvation from "../model/Starvation.ts"
+import { invalidQuery, UnconfirmedRead } from "../sessions/Channel.ts"
+import type { KeyTable } from "../sessions/KeyTable.ts"
+import type { AfterCatchUp } from "./FirstAnswers.ts"
+import type { LiveQueries, Watch } from "./LiveQueries.ts"
+
+/** What the sets of one machine need of their node. */
+export interface Host {
+  readonly machine: Machine
+  readonly view: () => AppliedState
+  readonly liveQueries: () => LiveQueries
+  readonly keys: Pick<KeyTable, "watch">
+  readonly checkRemoved: () => Error | undefined
+  readonly afterCatchUp: AfterCatchUp
+  readonly commitIndex: () => number
+  readonly nowMillis: () => number
+  readonly cpuMillis: () => number
+  /** How long the queries of a set may block the event loop together, not counting the most expensive one. */
+  readonly maxStepMillis: number
+}
+
+/** `next` throws if this node cannot serve the set at all. */
+export interface QuerySet extends Subscription<Transition> {
+  readonly change: (change: SetChange) => void
+  /** Reports a failure for a query instead of adding it. */
+  readonly refuse: (id: number, reason: RaftErrorReason) => void
+  /** Whether a coming transition reports the watched key. */
+  readonly isKeyIncluded: () => boolean
+}
+
+export type Open = (after: number, caller: Sender | undefined, onReady: () => void) => QuerySet
+
+interface Member {
+  readonly id: number
+  readonly query: Uint8Array
+  readonly watch: Watch
+  readonly close: () => void
+  /** Until its read is confirmed, a query is no part of the state. */
+  hasJoined: boolean
+  /** Its result has changed, though perhaps in a run for another subscriber. */
+  isWoken: boolean
+  /** How long its last run in this set has taken. */
+  costMillis: number | undefined
+}
+
+/** Each step looks at all queries of its set, outside of any time slice. */
+const maxQueries = 1024
+
+/** How often writes may undo the work of a time slice before the set stops yielding. */
+const maxSetbacks = 3
+
+/** How many long steps in a row may be slow for lack of CPU time before a query fails. */
+const maxStarvedSteps = 3
+
+/**
+ * Queries with the same payload share their answer, which `KeptAnswers` counts once. But a state is sent with a copy for each
+ * of them, so the copies need a limit of their own.
+ */
+const maxRepeatedBytes = 16 * 1024 * 1024
+
+const isDue = ({ hasJoined, isWoken, watch }: Member) => hasJoined && (isWoken || watch.isOutdated())
+const isUnmeasured = ({ costMillis, watch }: Member) => costMillis === undefined && watch.isOutdated()
+const byCost = (a: Member, b: Member) => (a.costMillis ?? 0) - (b.costMillis ?? 0)
+
+export const make =
+  (host: Host): Open =>
+  (after, caller, onReady) => {
+    const { machine, maxStepMillis, nowMillis } = host
+    const members = new Map<number, Member>()
+    /** For each query that has not joined: has an item when its read is confirmed. */
+    const joining = new Map<Member, Subscription<true>>()
+    /** The results since the last transition. Each is replaced until a step leaves no query outdated. */
+    let results = new Map<number, QueryResult>()
+    let isConfirmed = false
+    let isClosed = false
+    let includedKey: string | undefined
+    let stopWatchingKey: (() => void) | undefined
+    let progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
+
+    const remove = (id: number): void => {
+      const member = members.get(id)
+      results.delete(id)
+      if (member === undefined) return
+      members.delete(id)
+      joining.delete(member)
+      member.close()
+    }
+
+    const fail = (id: number, reason: RaftErrorReason): void => {
+      remove(id)
+      results.set(id, { reason, hasEnded: true })
+    }
+
+    const refuse: QuerySet["refuse"] = (id, reason) => {
+      fail(id, reason)
+      onReady()
+    }
+
+    const add = (id: number, query: Uint8Array): void => {
+      remove(id)
+      if (members.size >= maxQueries)
+        return refuse(id, new Overloaded({ bound: "liveQueriesPerPage", limit: maxQueries }))
+      let watch: Watch
+      try {
+        watch = host.liveQueries().watch(query, caller, () => {
+          member.isWoken = true
+          onReady()
+        })
+      } catch (cause) {
+        return refuse(id, invalidQuery(cause).reason)
+      }
+      const confirmation = host.afterCatchUp<true>({ next: () => true, close: watch.close }, onReady)
+      const { close } = confirmation
+      const member: Member = {
+        id,
+        query,
+        watch,
+        close,
+        hasJoined: false,
+        isWoken: true,
+        costMillis: undefined
+      }
+      members.set(id, member)
+      joining.set(member, confirmation)
+    }
+
+    const watchKey = (key: string): void => {
+      stopWatchingKey?.()
+      includedKey = stopWatchingKey = undefined
+      // A client that may not call for this user must not learn which keys the user has.
+      if (caller !== undefined && Authorization.checkForwarding(machine, host.view().current, caller)) return
+      stopWatchingKey = host.keys.watch(key, caller, () => {
+        includedKey = key
+        onReady()
+      })
+    }
+
+    /**
+     * A confirmed read is at least as new as all that the subscriber has seen, except during a migration: this node then answers
+     * from the old state, while a faster one may have shown the new one. An index that is not even committed comes from a
+     * different history, such as that before a backup was restored, and is ignored.
+     */
+    const checkNotBehind = (): void => {
+      const [{ appliedIndex }, commitIndex] = [host.view(), host.commitIndex()]
+      if (appliedIndex < after && after <= commitIndex)
+        throw new UnconfirmedRead(new Lagging({ appliedIndex, commitIndex }))
+    }
+
+    const admitConfirmed = (): void => {
+      for (const [member, confirmation] of joining) {
+        if (confirmation.next() === undefined) continue
+        if (!isConfirmed) checkNotBehind()
+        isConfirmed = member.hasJoined = true
+        joining.delete(member)
+      }
+    }
+
+    const take = (member: Member): void => {
+      member.isWoken = false
+      try {
+        const outcome = member.watch.next()
+        if (outcome === undefined) return
+        results.set(
+          member.id,
+          outcome instanceof AccessDenied ? { reason: outcome, hasEnded: false } : outcome
+        )
+      } catch (cause) {
+        const { reason } = invalidQuery(cause)
+        if (isStopReason(reason)) throw cause
+        fail(member.id, reason)
+      }
+    }
+
+    /** Takes the results of `due` in one step. `false` if the time was up before the last. */
+    const takeAll = (due: ReadonlyArray<Member>, limitMillis: number): boolean => {
+      const beganMillis = nowMillis()
+      let atMillis = beganMillis
+      for (const member of due) {
+        if (atMillis - beganMillis > limitMillis) return false
+        const [mustRun, startMillis] = [member.watch.isOutdated(), atMillis]
+        take(member)
+        atMillis = nowMillis()
+        if (mustRun) member.costMillis = atMillis - startMillis
+      }
+      return true
+    }
+
+    /** Ends the most expensive of `due`, and further ones until the others fit into one step. */
+    const shed = (due: ReadonlyArray<Member>, isStarved: boolean): void => {
+      const left = due.filter(({ id }) => members.has(id)).toSorted(byCost)
+      let countedMillis = Infinity
+      while (left.length > 1 && countedMillis > maxStepMillis) {
+        const { id, query } = left.pop()!
+        countedMillis = left.slice(0, -1).reduce((sum, { costMillis = 0 }) => sum + costMillis, 0)
+        const method = machine.query.decode(query)._tag
+        fail(
+          id,
+          isStarved
+            ? Starvation.toError(maxStepMillis)
+            : new QueryTooExpensive({ bound: "liveQueriesTime", limit: maxStepMillis, method })
+        )
+      }
+    }
+
+    const takeInLongStep = (due: ReadonlyArray<Member>): boolean => {
+      const [beganMillis, beganCpuMillis] = [nowMillis(), host.cpuMillis()]
+      if (takeAll(due, maxStepMillis)) return true
+      const isStarved = Starvation.isStarved(host.cpuMillis() - beganCpuMillis, nowMillis() - beganMillis)
+      if (!isStarved || ++progress.starvedSteps >= maxStarvedSteps) shed(due, isStarved)
+      return false
+    }
+
+    /** Whether no query is outdated afterwards. The cheap ones go first, so that one slow query does not end the step early. */
+    const bringUpToDate = (): boolean => {
+      const due = Array.from(members.values()).filter(isDue).toSorted(byCost)
+      if (due.length === 0) return true
+      // Each step takes some queries off the list. If the list is no shorter for that, writes have outdated as many again.
+      if (due.length >= progress.dueBefore) progress.setbacks++
+      progress.dueBefore = due.length
+      // All costs are measured in time slices first, so that it is known which query is the most expensive.
+      return progress.setbacks < maxSetbacks || due.some(isUnmeasured)
+        ? takeAll(due, TimeSlice.sliceMillis)
+        : takeInLongStep(due)
+    }
+
+    /** Counts the whole state, because a subscriber may combine several transitions into one. */
+    const limitRepeats = (): void => {
+      const seen = new Set<Uint8Array>()
+      let bytes = 0
+      for (const { id, watch } of Array.from(members.values())) {
+        const answer = watch.answer()
+        if (answer === undefined) continue
+        if (!seen.has(answer)) seen.add(answer)
+        else if ((bytes += answer.byteLength) > maxRepeatedBytes)
+          fail(id, new Overloaded({ bound: "liveQueryBytesPerCaller", limit: maxRepeatedBytes }))
+      }
+    }
+
+    const next = (): Transition | undefined => {
+      const removed = host.checkRemoved()
+      if (removed !== undefined) throw removed
+      admitConfirmed()
+      if (!bringUpToDate()) {
+        onReady()
+        return undefined
+      }
+      progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
+      if (results.size === 0 && includedKey === undefined) return undefined
+      if (members.size > 1) limitRepeats()
+      const transition = { index: isConfirmed ? host.view().appliedIndex : after, results, includedKey }
+      results = new Map()
+      includedKey = undefined
+      return transition
+    }
+
+    return {
+      next,
+      change: (change) => {
+        if (isClosed) return
+        if (change._tag === "Add") add(change.id, change.query)
+        else if (change._tag === "Remove") remove(change.id)
+        else watchKey(change.key)
+      },
+      refuse,
+      isKeyIncluded: () => includedKey !== undefined,
+      close: () => {
+        isClosed = true
+        stopWatchingKey?.()
+        for (const id of Array.from(members.keys())) remove(id)
+      }
+    }
+  }

@@ -1,0 +1,129 @@
+/**
+ * The subscriber's end of query sets, for a web server: one set for each page, at the node of this process or at a cluster.
+ * It remembers the queries and the key, so that a set can be opened again after its node has failed. All sets share the
+ * decoding and rendering of equal answers.
+ */
+import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import { fromReason, type RaftError } from "../../../RaftError.ts"
+import { keyPattern } from "../model/IdempotencyKey.ts"
+import type { OpenOptions, QueryResult, SetChange, Transition } from "../model/QuerySet.ts"
+import * as Answers from "./Answers.ts"
+import * as RemoteQuerySet from "./RemoteQuerySet.ts"
+
+/** The new result of the query that was added with `label`. */
+export interface Result<Label, A> {
+  readonly label: Label
+  /** Decodes and renders the answer when it is run. It fails with a declared error or a `RaftError`. */
+  readonly answer: Effect.Effect<A, unknown>
+  /** The query has left the set, because of a limit or an exception. */
+  readonly hasEnded: boolean
+}
+
+/** See `Transition`. */
+export interface State<Label, A> extends Omit<Transition, "results"> {
+  /** The set was opened anew, so earlier results no longer belong to the state. Each query gets a new one, now or later. */
+  readonly isFirst: boolean
+  readonly results: ReadonlyArray<Result<Label, A>>
+}
+
+export interface SharedQuerySet<Label, A> {
+  /** Adds a query until the Scope closes. It is a defect if the application has replaced the query's method. */
+  readonly add: (name: string, payload: object, label: Label) => Effect.Effect<void, RaftError, Scope.Scope>
+  /** Call it before the command with this key is sent. Then no state includes that command without saying so. */
+  readonly watchKey: (key: string) => void
+  /** Opens the set for `Caller.Current`. Only one such stream may run at a time. A slow consumer skips states. */
+  readonly states: (after: number) => Stream.Stream<State<Label, A>, RaftError>
+}
+
+interface Query<Label, A> {
+  readonly label: Label
+  readonly query: Uint8Array
+  readonly render: (answer: Uint8Array) => Effect.Effect<A, unknown>
+}
+
+const toResult = <Label, A>({ label, render }: Query<Label, A>, result: QueryResult): Result<Label, A> =>
+  result instanceof Uint8Array
+    ? { label, answer: Effect.suspend(() => render(result)), hasEnded: false }
+    : { label, answer: Effect.fail(fromReason(result.reason)), hasEnded: result.hasEnded }
+
+/** Takes the queries of one machine's service by their names, and returns a function that makes an empty set. */
+export const make = <A>(
+  methods: Readonly<
+    Record<string, { readonly changes: Answers.Changes; readonly render: (answer: unknown) => A }>
+  >
+) => {
+  const shared = new Map(
+    Object.entries(methods).map(([name, { changes, render }]) => [name, Answers.share(changes, render)])
+  )
+  const channel = Array.from(shared.values()).find((query) => query !== undefined)?.channel
+
+  const follow = (options: OpenOptions): Stream.Stream<Transition, RaftError> => {
+    if (channel === undefined) return Stream.never
+    return channel.local === undefined
+      ? RemoteQuerySet.follow(channel, options)
+      : channel.local().followSet(options)
+  }
+
+  return <Label>(): SharedQuerySet<Label, A> => {
+    const queries = new Map<number, Query<Label, A>>()
+    let lastId = 0
+    let watchedKey: string | undefined
+    /** Changes the set at its node, while it is open. */
+    let change: ((change: SetChange) => void) | undefined
+
+    const add = Effect.fnUntraced(function* (name: string, payload: object, label: Label) {
+      const method = shared.get(name)
+      if (method === undefined || method.channel !== channel)
+        return yield* Effect.die(
+          new Error(
+            `a page's live queries are answered together by the machine, so ${name}.changes must be the machine's own method, not a replacement`
+          )
+        )
+      const query = { ...(yield* method.join(payload)), label }
+      const id = ++lastId
+      yield* Effect.addFinalizer(() =>
+        Effect.sync(() => {
+          queries.delete(id)
+          change?.({ _tag: "Remove", id })
+        })
+      )
+      queries.set(id, query)
+      change?.({ _tag: "Add", id, query: query.query })
+    })
+
+    const watchKey = (key: string): void => {
+      // A command with an invalid key is refused.
+      if (key === watchedKey || !keyPattern.test(key)) return
+      watchedKey = key
+      change?.({ _tag: "WatchKey", key })
+    }
+
+    const states = (after: number) => {
+      let isFirst = true
+      const onOpen: OpenOptions["onOpen"] = (changeOpened) => {
+        isFirst = true
+        change = changeOpened
+        if (watchedKey !== undefined) change({ _tag: "WatchKey", key: watchedKey })
+        for (const [id, { query }] of queries) change({ _tag: "Add", id, query })
+      }
+      const toState = ({ includedKey, index, ...transition }: Transition): State<Label, A> => {
+        const results: Array<Result<Label, A>> = []
+        for (const [id, result] of transition.results) {
+          const query = queries.get(id)
+          if (query !== undefined) results.push(toResult(query, result))
+        }
+        const state = { index, includedKey, isFirst, results }
+        isFirst = false
+        return state
+      }
+      return follow({ after, onOpen }).pipe(
+        Stream.map(toState),
+        Stream.ensuring(Effect.sync(() => (change = undefined)))
+      )
+    }
+
+    return { add, watchKey, states }
+  }
+}

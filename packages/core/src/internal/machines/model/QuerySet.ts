@@ -1,0 +1,38 @@
+/**
+ * A query set is a group of live queries of one caller that change together, as those of a web page do. Its subscriber sends
+ * changes to the set, and receives transitions. `live/QuerySets.ts` computes them in the node.
+ */
+import type { RaftErrorReason } from "../../../RaftError.ts"
+
+/** The subscriber chooses the id of a query, and does not use it twice. */
+export type SetChange =
+  | { readonly _tag: "Add"; readonly id: number; readonly query: Uint8Array }
+  | { readonly _tag: "Remove"; readonly id: number }
+  /** Replaces the watched idempotency key, which is that of the subscriber's pending command. */
+  | { readonly _tag: "WatchKey"; readonly key: string }
+
+export interface QueryFailure {
+  readonly reason: RaftErrorReason
+  /** `false` for a denial, which is a part of the state. After a limit or an exception, the query has left the set. */
+  readonly hasEnded: boolean
+}
+
+/** An encoded answer, which may be a declared error, or why there is none. */
+export type QueryResult = Uint8Array | QueryFailure
+
+/** The step from one state of a set to the next. Together with all earlier results, it describes the machine after one entry. */
+export interface Transition {
+  /** The index of that entry. It never falls. */
+  readonly index: number
+  /** The new results, by the ids of their queries. A query that was added has none until its read is confirmed. */
+  readonly results: ReadonlyMap<number, QueryResult>
+  /** The watched key, in the first transition whose state includes its command. */
+  readonly includedKey: string | undefined
+}
+
+export interface OpenOptions {
+  /** The index of the latest state that the subscriber has seen, at any node. */
+  readonly after: number
+  /** Gets the function that changes the new set, which is empty. */
+  readonly onOpen: (change: (change: SetChange) => void) => void
+}
