@@ -2,7 +2,6 @@
  * Follows docs/guides/operate/deploy.md with the template, Caddy and S3. CI has no Docker, so a container is a process with the files,
  * the environment and the commands that the Dockerfile and the page give it. Neither Caddy nor the client repeats a request.
  */
-import { once } from "node:events"
 import * as NodeFs from "node:fs"
 import * as NodeTls from "node:tls"
 import { parseEnv } from "node:util"
@@ -12,10 +11,10 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import * as Yaml from "effect/encoding/Yaml"
-import { WebSocket } from "ws"
 import manifest from "../../examples/shop/package.json" with { type: "json" }
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
+import * as PageSocket from "../support/PageSocket.ts"
 import * as Shell from "../support/Shell.ts"
 import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Programs from "./Programs.ts"
@@ -112,17 +111,16 @@ const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Termin
 })
 
 /** Does what the page does when it loads. */
-const checkPage = async (origin: string) => {
-  expect(await (await fetch(origin)).text()).toContain("/assets/")
-  const session = await fetch(`${origin}/session`, { method: "PUT", headers: { origin } })
+const checkPage = Effect.fnUntraced(function* (origin: string) {
+  expect(yield* Effect.promise(async () => (await fetch(origin)).text())).toContain("/assets/")
+  const session = yield* Effect.promise(() =>
+    fetch(`${origin}/session`, { method: "PUT", headers: { origin } })
+  )
   const [cookie = "", ...attributes] = session.headers.get("set-cookie")!.split("; ")
   expect(attributes).toEqual(expect.arrayContaining(["Secure", "HttpOnly"]))
-  const socket = new WebSocket(`${origin}/shop`, { origin, headers: { cookie } })
-  await once(socket, "open")
-  socket.send(JSON.stringify({ _tag: "Request", id: "1", tag: "Seats", payload: {}, headers: [] }))
-  expect(String(await once(socket, "message"))).toContain('"values":[[]]')
-  socket.close()
-}
+  const socket = yield* PageSocket.connect(`${origin}/shop`, { origin, cookie })
+  expect(yield* socket.subscribe("Seats")).toMatchObject({ value: [] })
+}, Effect.scoped)
 
 Command.scenario(
   "the template is deployed as the guide says, and a release under writes fails no request",
@@ -147,7 +145,7 @@ Command.scenario(
       yield* paste(manifest.scripts.build.replace("vite build && ", ""))
       yield* Effect.forEach(containers, ({ awaitStatus }) => awaitStatus(200))
       const origin = yield* startCaddy(terminal)
-      yield* Effect.promise(() => checkPage(origin))
+      yield* checkPage(origin)
 
       const hold = yield* Http.logInToShop(origin)
       let seats = 0

@@ -44,6 +44,45 @@ export const watchFlicker = async (page: Page) => {
   }
 }
 
+/**
+ * Compares the seats with the orders in every frame and after every change of the page. The returned function lists what has
+ * disagreed: the seat of an order must be a ticket, and an order that the page has confirmed must be listed.
+ */
+export const watchOrders = async (page: Page) => {
+  const watched = await page.evaluateHandle(() => {
+    const seen = { framesWithOrders: 0, conflicts: [] as Array<string> }
+    const check = () => {
+      const ordered = Array.from(
+        document.querySelectorAll(".ticket"),
+        ({ textContent }) => /seat (\w+)/.exec(textContent)![1]!
+      )
+      for (const name of ordered) {
+        const label = document.querySelector(`#hall [aria-label^="${name},"]`)!.ariaLabel!
+        if (!label.endsWith("your ticket")) seen.conflicts.push(`${label} beside its order`)
+      }
+      for (const [, name] of document.body.textContent.matchAll(/You have ordered (\w+)/g))
+        if (!ordered.includes(name!)) seen.conflicts.push(`${name} is confirmed without an order`)
+      return ordered.length > 0
+    }
+    const onFrame = () => {
+      if (check()) seen.framesWithOrders++
+      requestAnimationFrame(onFrame)
+    }
+    onFrame()
+    new MutationObserver(check).observe(document.body, {
+      subtree: true,
+      childList: true,
+      attributes: true,
+      characterData: true
+    })
+    return seen
+  })
+  return async () => {
+    await page.waitForFunction((seen) => seen.framesWithOrders > 0, watched)
+    return [...new Set((await watched.jsonValue()).conflicts)]
+  }
+}
+
 /** Closes the page's socket in place of the first reply to each command. Returns the idempotency keys of those commands. */
 export const loseReplies = async (page: Page) => {
   const lost = new Set<string>()

@@ -21,7 +21,7 @@ import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Http from "../support/Http.ts"
 import { root, type Running, scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Registry from "./Registry.ts"
-import { buy, checkBundle, checkOut, hold, loseReplies, seat, watchFlicker } from "./ShopPage.ts"
+import { buy, checkBundle, checkOut, hold, loseReplies, seat, watchFlicker, watchOrders } from "./ShopPage.ts"
 
 const packed = NodePath.join(root, "packed")
 
@@ -278,6 +278,7 @@ const sellThroughFaults = async (open: Open, cluster: Running, directory: string
   const bob = await open(301 + (leader % 3))
   const lost = await loseReplies(bob)
   const flickers = await Promise.all([...tabs, bob].map(watchFlicker))
+  const conflicts = await Promise.all([...tabs, bob].map(watchOrders))
   let annsServer = leader
   const base = Number(new URL(ann.url()).port) - 300 - leader
   ann.on("websocket", (socket) => (annsServer = Number(new URL(socket.url()).port) - base - 300))
@@ -338,6 +339,7 @@ const sellThroughFaults = async (open: Open, cluster: Running, directory: string
   for (const tab of tabs) await seat(tab, "C4, your ticket").waitFor()
   await seat(bob, "C4, sold").waitFor()
   for (const listFlickers of flickers) expect(await listFlickers()).toEqual([])
+  for (const listConflicts of conflicts) expect(await listConflicts()).toEqual([])
 
   // A logout reaches the other tabs, and a copy of the cookie is worthless afterwards.
   const cookies = await ann.context().cookies()

@@ -3,12 +3,12 @@ import * as Caller from "@effect-raft/core/Caller"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { describe, expect, it } from "@effect/vitest"
-import { Context, Effect, Layer, Queue, Schedule, Schema } from "effect"
+import { Context, Effect, Layer, Schedule, Schema } from "effect"
 import { HttpRouter, HttpServer } from "effect/http"
-import { once } from "node:events"
 import { createConnection } from "node:net"
 import { WebSocket } from "ws"
 import { addresses, temporaryDirectory } from "../support/Command.ts"
+import * as PageSocket from "../support/PageSocket.ts"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import * as WebServer from "@effect-raft/web/WebServer"
 
@@ -93,24 +93,7 @@ const start = Effect.fnUntraced(function* (
       return `${response.status} ${await response.text()}`
     })
 
-  const connect = Effect.fnUntraced(function* (user: string) {
-    const messages = yield* Queue.unbounded<string>()
-    const socket = new WebSocket(url, { headers: { user } })
-    yield* Effect.addFinalizer(() => Effect.sync(() => socket.terminate()))
-    socket.on("message", (data: Buffer) => Queue.offerUnsafe(messages, data.toString()))
-    socket.on("close", () => Queue.offerUnsafe(messages, "closed"))
-    yield* Effect.promise(() => once(socket, "open"))
-    let id = 0
-    const next = Effect.timeout(Queue.take(messages), "5 seconds")
-    const send = (message: object) => socket.send(JSON.stringify(message))
-    const request = (tag: string, payload = {}) => send({ _tag: "Request", id: id++, tag, payload })
-    const ask = (tag: string, payload = {}) =>
-      Effect.andThen(
-        Effect.sync(() => request(tag, payload)),
-        next
-      )
-    return { socket, next, send, request, ask }
-  })
+  const connect = (user: string) => PageSocket.connect(url, { user })
 
   /** Sends all of Eve's requests at once, on one connection. */
   const pipeline = Effect.fnUntraced(function* (path: string, count: number) {
@@ -127,6 +110,9 @@ const start = Effect.fnUntraced(function* (
   return { http, connect, pipeline }
 })
 
+const toText = Effect.map((received: unknown) => JSON.stringify(received))
+const refusal = (status: number) => ({ exit: { cause: [{ error: { status } }] } })
+
 const awaitMatch = <E>(read: Effect.Effect<string, E>, pattern: RegExp) =>
   Effect.timeout(
     Effect.repeat(read, { schedule: Schedule.spaced(20), until: (text) => pattern.test(text) }),
@@ -138,11 +124,11 @@ describe.each(["node", "layerClient"])("through %s", (via) => {
     Effect.gen(function* () {
       const { connect, http, pipeline } = yield* start(via)
       const [ann, eve] = [yield* connect("ann"), yield* connect("eve")]
-      expect(yield* ann.ask("Mine")).toContain("secret")
-      expect(yield* eve.ask("Mine")).toContain('["own"]')
-      expect(yield* ann.ask("Of", { user: "ann" })).toContain("secret")
-      expect(yield* eve.ask("Of", { user: "ann" })).toContain(":403")
-      for (const answer of [yield* eve.ask("Broken"), yield* http("eve", "Broken")]) {
+      expect(yield* ann.subscribe("Mine")).toMatchObject({ value: "secret" })
+      expect(yield* eve.subscribe("Mine")).toMatchObject({ value: "own" })
+      expect(yield* ann.subscribe("Of", { user: "ann" })).toMatchObject({ value: "secret" })
+      expect(yield* eve.subscribe("Of", { user: "ann" })).toMatchObject({ error: { status: 403 } })
+      for (const answer of [yield* toText(eve.subscribe("Broken")), yield* http("eve", "Broken")]) {
         expect(answer).toContain(":500")
         expect(answer).not.toContain("secret")
       }
@@ -168,18 +154,18 @@ describe.each(["node", "layerClient"])("through %s", (via) => {
 
       const events = yield* pipeline("Mine/changes", 1)
       yield* awaitMatch(events, /data:/)
-      expect(yield* eve.ask("LogOut", { key: "out", input: forged })).toContain("web eve")
+      expect(yield* eve.request("LogOut", { key: "out", input: forged })).toMatchObject({
+        exit: { value: "web eve" }
+      })
       yield* awaitMatch(events, /:403/)
-      // An answer from before the logout may still wait for her acknowledgement.
-      const acknowledge = Effect.sync(() => eve.send({ _tag: "Ack", requestId: 0 }))
-      yield* awaitMatch(Effect.andThen(acknowledge, eve.next), /:403/)
+      // Her note has changed before the logout.
+      yield* awaitMatch(toText(eve.next(0)), /:403/)
       // A known key skips `allow`, but only for its own call.
       expect(yield* http("eve", "Put", { text: "again" })).toContain('"outcome":"none"')
 
       expect(yield* http("ann", "Mine")).toBe('200 "secret"')
-      ann.send({ _tag: "Ack", requestId: 0 })
       yield* http("ann", "Put", { text: "later" }, "second")
-      expect(yield* ann.next).toContain("later")
+      expect(yield* ann.next(0)).toMatchObject({ value: "later" })
     })
   )
 
@@ -187,10 +173,10 @@ describe.each(["node", "layerClient"])("through %s", (via) => {
     Effect.gen(function* () {
       const { connect } = yield* start(via, { callsPerSocket: 2000 })
       const eve = yield* connect("eve")
-      for (let count = 0; count < 1024; count++) eve.request("Mine")
-      yield* Effect.replicateEffect(eve.next, 1024)
-      expect(yield* eve.ask("Mine")).toContain(":429")
-      expect(yield* (yield* connect("ann")).ask("Mine")).toContain("secret")
+      const ids = Array.from({ length: 1024 }, () => eve.startQuery("Mine"))
+      for (const id of ids) expect(yield* eve.next(id)).toMatchObject({ value: "own" })
+      expect(yield* eve.subscribe("Mine")).toMatchObject(refusal(429))
+      expect(yield* (yield* connect("ann")).subscribe("Mine")).toMatchObject({ value: "secret" })
     })
   )
 })
@@ -203,9 +189,9 @@ it.live("large inputs count by their size", () =>
       { Put: () => Effect.never }
     )
     const eve = yield* connect("eve")
-    eve.request("Put", { key: "key", input: { text: "x".repeat(300_000) } })
-    expect(yield* eve.ask("Mine", { padding: "x".repeat(5000) })).toContain('["own"]')
-    expect(yield* eve.ask("Mine")).toContain(":429")
+    eve.startRequest("Put", { key: "key", input: { text: "x".repeat(300_000) } })
+    expect(yield* eve.subscribe("Mine", { padding: "x".repeat(5000) })).toMatchObject({ value: "own" })
+    expect(yield* eve.subscribe("Mine")).toMatchObject(refusal(429))
     expect(yield* http("eve", "Put", { text: "" })).toMatch(/^429/)
   })
 )
@@ -216,7 +202,7 @@ it.live("pipelined requests run one at a time, and few may wait", () =>
     yield* awaitMatch(yield* pipeline("Mine", 3), /("own".*){3}/s)
     yield* Effect.scoped(Effect.flatMap(pipeline("Mine/changes", 5), (events) => awaitMatch(events, /data:/)))
     const eve = yield* connect("eve")
-    for (let count = 0; count < 2; count++) yield* awaitMatch(eve.ask("Mine"), /"own"/)
+    for (let count = 0; count < 2; count++) yield* awaitMatch(toText(eve.subscribe("Mine")), /"own"/)
     yield* awaitMatch(yield* pipeline("Mine", 100), /closed/)
   })
 )
@@ -227,17 +213,17 @@ it.live("unfinished messages and unread answers close the connections that hold 
     const [ann, writer, reader] = [yield* connect("ann"), yield* connect("eve"), yield* connect("eve")]
     const text = "x".repeat(1_000_000)
     writer.socket.send(text, { fin: false })
-    expect(yield* writer.next).toBe("closed")
+    yield* writer.closed
 
     yield* http("eve", "Put", { text })
     reader.socket.pause()
-    for (let count = 0; count < 15; count++) reader.request("Mine")
-    // Without reading, only a write notices the end.
+    for (let count = 0; count < 15; count++) reader.startQuery("Mine")
+    // Without reading, only a write notices the end. This one also asks for the next state.
     const probe = Effect.sync(() => {
-      reader.send({ _tag: "Ping" })
+      reader.socket.send(PageSocket.acknowledgeStates)
       return reader.socket.readyState === WebSocket.OPEN ? "open" : "closed"
     })
     yield* awaitMatch(probe, /closed/)
-    expect(yield* ann.ask("Mine")).toContain("secret")
+    expect(yield* ann.subscribe("Mine")).toMatchObject({ value: "secret" })
   })
 )

@@ -127,7 +127,7 @@ it.effect.each(["messages", "control frames"])(
         else socket.pong()
       const last = yield* Effect.forkChild(send('{"_tag":"Ping"}'))
       yield* waitUntil(() => warnings.length > 0)
-      expect(yield* honest.request("Mine", {})).toMatchObject({ values: [[]] })
+      expect(yield* honest.subscribe("Mine")).toMatchObject({ value: [] })
       expect([last.pollUnsafe(), warnings]).toEqual([
         undefined,
         [expect.stringContaining("slowed down a socket")]
@@ -147,18 +147,16 @@ it.effect.each([Rpcs.whoAmI, "Unknown"])(
       const countNotes = Effect.flatMap(get("/notes/Mine", ann), (response) =>
         Effect.promise(async () => ((await response.json()) as Array<string>).length)
       )
-      const { frames, socket } = yield* connect(ann)
-      const send = (id: number | string, method: string, payload = {}) =>
-        socket.send(JSON.stringify({ _tag: "Request", id, tag: method, payload }))
+      const { next, socket, startQuery, startRequest } = yield* connect(ann)
       socket.once("message", () => socket.pause())
-      send("large", "Mine")
+      startQuery("Mine")
       yield* waitUntil(() => socket.isPaused)
 
-      for (let id = 0; id < 200; id++) send(id, tag)
-      send("last", "Add", { key: "key", input: { text: "a" } })
+      for (let count = 0; count < 200; count++) startRequest(tag, {})
+      const last = startRequest("Add", { key: "key", input: { text: "a" } })
       expect(yield* Effect.replicateEffect(countNotes, 5)).toEqual([7, 7, 7, 7, 7])
       socket.resume()
-      yield* waitUntil(() => frames.some((frame) => frame.includes('"last"')))
+      yield* next(last)
       expect(yield* countNotes).toBe(8)
     })
 )
@@ -196,7 +194,7 @@ it.effect(
     Effect.gen(function* () {
       const { cluster, connect, get, upload, url, warnings } = yield* start({ connections: 10 })
       const [subscribed, idle, stalled] = [yield* connect(ann), yield* connect(ann), yield* upload("eve", 1)]
-      yield* subscribed.request("Mine", {})
+      yield* subscribed.subscribe("Mine")
       const events = (yield* get("/notes/Mine/changes", ann)).body!.getReader()
       const nextEvent = Effect.promise(async () => new TextDecoder().decode((await events.read()).value))
       yield* Effect.andThen(nextEvent, cluster.advance("2 seconds"))

@@ -6,5 +6,5 @@ export const shop = MachineAtoms.make(contract, { urls: ["/shop"] })
 export const heldSeats = shop.live("HeldSeats", {})
 
 export const holdSeat = shop.command("Hold", ({ seat }, update) =>
-  update("HeldSeats", {}, (seats) => [...seats, seat])
+  update("HeldSeats", {}, (seats) => (seats.includes(seat) ? seats : [...seats, seat]))
 )

@@ -33,6 +33,7 @@ const describe = (
 
 export const Page = () => {
   const answer = useAtomValue(shop.live("Seats", {}))
+  // Both answers come from one state of the shop, so they always agree.
   const orders = AsyncResult.getOrElse(useAtomValue(shop.live("Orders", {})), () => [])
   const isConnected = useAtomValue(shop.isConnected)
   const hold = useAtomValue(holdSeat)
@@ -101,13 +102,19 @@ export const Page = () => {
           {myHolds.length > 1 ? `Buy ${myHolds.length} seats` : "Buy"}
         </button>
       </div>
-      {orders
-        .filter(({ status }) => status === "failed")
-        .map(({ orderId, seat }) => (
-          <p key={orderId} role="alert">
-            The payment of order {orderId} has failed, so {seat} was released.
-          </p>
-        ))}
+      <div id="orders">
+        {orders.map(({ orderId, seat, status }) =>
+          status === "failed" ? (
+            <p key={orderId} role="alert">
+              The payment of order {orderId} has failed, so {seat} was released.
+            </p>
+          ) : (
+            <p key={orderId} className="ticket">
+              Order {orderId}: seat {seat}, {status}
+            </p>
+          )
+        )}
+      </div>
       <footer>
         <p role="status">{isConnected ? "Live" : "Connecting…"}</p>
         <button onClick={() => void onLogOut()}>Log out</button>

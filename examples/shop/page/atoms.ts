@@ -21,12 +21,15 @@ const urls = [...new Set([location.origin, ...servers])].map((url) => `${url}/sh
 export const shop = MachineAtoms.make(contract, { urls })
 
 // Optimistic updates: the page shows the result at once, and takes it back if the command fails.
+// They also run on newer answers, in which somebody else may have the seat.
 export const holdSeat = shop.command("Hold", ({ seat }, update) =>
-  update("Seats", {}, (seats) => [...seats, { seat, status: "held", isMine: true }])
+  update("Seats", {}, (seats) =>
+    seats.some((each) => each.seat === seat) ? seats : [...seats, { seat, status: "held", isMine: true }]
+  )
 )
 export const buySeat = shop.command("Checkout", ({ seat }, update) =>
   update("Seats", {}, (seats) =>
-    seats.map((each) => (each.seat === seat ? { ...each, status: "paying" } : each))
+    seats.map((each) => (each.seat === seat && each.isMine ? { ...each, status: "paying" } : each))
   )
 )
 

@@ -5,6 +5,7 @@
  * @since 0.1.0
  */
 import type { Contract, Failure, Input, Methods, Success } from "@effect-raft/core/Contract"
+import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
@@ -14,13 +15,17 @@ import * as Atom from "effect/reactivity/Atom"
 import type { ApiError } from "./ApiError.ts"
 import * as Commands from "./internal/page/Commands.ts"
 import * as Connection from "./internal/page/Connection.ts"
-import * as LiveQuery from "./internal/page/LiveQuery.ts"
+import * as LiveQueries from "./internal/page/LiveQueries.ts"
 import type { Group } from "./internal/page/OpenSocket.ts"
+import * as View from "./internal/page/View.ts"
 import * as Rpcs from "./internal/Rpcs.ts"
 
 /**
- * Changes the answer of a live query until the server's answer includes the command, if the page shows that query. `apply` may
- * run several times, and must not modify its argument.
+ * Changes the answer of a live query until the page's state includes the command, if the page shows that query. `apply` runs again
+ * on each newer state, and must not modify its argument. It does not run while the query has no answer, as after a declared error.
+ * If it throws, the query shows that defect for as long as the update lasts.
+ *
+ * `read` returns the answer of another live query in the same state, without optimistic updates, or `undefined` if the page has none.
  *
  * @category models
  * @since 0.1.0
@@ -29,7 +34,15 @@ export type Update<Queries> = <Name extends keyof Queries>(
   query: Name,
   payload: Input<Queries[Name]>,
   // Without NoInfer, a literal in the result would be widened to `string`.
-  apply: NoInfer<(answer: Success<Queries[Name]>) => Success<Queries[Name]>>
+  apply: NoInfer<
+    (
+      answer: Success<Queries[Name]>,
+      read: <Other extends keyof Queries>(
+        query: Other,
+        payload: Input<Queries[Other]>
+      ) => Success<Queries[Other]> | undefined
+    ) => Success<Queries[Name]>
+  >
 ) => void
 
 /**
@@ -43,10 +56,10 @@ export interface MachineAtoms<C, Q> {
    * The current answer of a query; equal arguments give the same atom. It is `waiting` while it has optimistic updates or has
    * lost its server. When the page finds that its login has changed, the atom starts again without an answer.
    *
-   * A query that has failed is asked again with backoff: at least every 5 seconds after a declared error, 401 or 403, and otherwise
-   * every minute. While it is denied, the page also checks for a new login, at least every 30 seconds.
-   *
-   * Each live query is updated by itself, so two of them can show different states for a moment.
+   * All live queries of a registry show the same committed state, and change in one batch. That state never goes back, also when
+   * the page moves to another server. A declared error, 401 or 403 is a part of it, and ends as soon as its cause does. While a query
+   * is denied, the page also checks for a new login, at least every 30 seconds. After a limit or an exception, the query is asked
+   * again with backoff, at least once a minute.
    */
   readonly live: <Name extends keyof Q>(
     name: Name,
@@ -61,8 +74,9 @@ export interface MachineAtoms<C, Q> {
    * A command belongs to the caller of the page's latest socket, and fails with 401 if the login changes before it has run. On a page
    * that has tried all its `urls` and never had a socket, it fails with 503.
    *
-   * The function can resolve before a live query shows the command. A query that `optimistic` updates
-   * shows other users' changes only when its pending commands have ended.
+   * The function resolves when the live queries include the command, also if it has failed with a declared error. The changes of
+   * `optimistic` end in the same batch. If the page loses all servers between the reply and that state, it resolves with the reply
+   * after those two minutes.
    */
   readonly command: <Name extends keyof C>(
     name: Name,
@@ -98,28 +112,56 @@ const toSocketUrl = (url: string): string => {
   throw new Error(`MachineAtoms.make: "${url}" is invalid; expected a URL such as "wss://example.com/board"`)
 }
 
+/** A listener that throws must not end the fiber that has changed its atom, because that fiber serves all the others too. */
+const runBatch = (changes: () => void) => {
+  try {
+    Atom.batch(changes)
+  } catch (error) {
+    Effect.runFork(Effect.logError("A listener of a live query has thrown", error))
+  }
+}
+
+const showsDenial = ({ shown }: View.Query) =>
+  AsyncResult.isFailure(shown) && Connection.isDenial(Cause.squash(shown.cause))
+
+type Apply = (answer: unknown, read: (query: string, payload: unknown) => unknown) => unknown
+
+interface Target {
+  readonly group: Group
+  readonly decoders: ReturnType<typeof LiveQueries.makeDecoders>
+  readonly urls: ReadonlyArray<string>
+}
+
 /** The socket, answers and pending commands, which `reconnect` discards. It connects when `ready` opens. */
-const openSession = (group: Group, urls: ReadonlyArray<string>, ready: Latch.Latch) => {
-  const queries = new Map<object, LiveQuery.LiveQuery>()
+const openSession = ({ decoders, group, urls }: Target, ready: Latch.Latch) => {
   const statusListeners = new Set<() => void>()
-  // In a microtask, because a query may be closed while the registry rebuilds atoms.
-  const reportStatus = () => queueMicrotask(() => statusListeners.forEach((listener) => listener()))
-  const connection = Connection.make(group, urls, {
-    onChange: reportStatus,
-    onCallerChange: () => queries.forEach((query) => query.reset())
-  })
-  const fiber = Effect.runFork(ready.whenOpen(connection.run))
   const closed = Latch.makeUnsafe()
+  const reportStatus = () => statusListeners.forEach((listener) => listener())
+  const isDenied = () => Array.from(view.queries.values()).some(showsDenial)
+  const view: View.View = View.make((changes) => {
+    if (Latch.isOpen(closed)) return
+    runBatch(() => {
+      changes()
+      reportStatus()
+    })
+    if (isDenied()) connection.checkLogin()
+  })
+  const connection = Connection.make(group, urls, {
+    onChange: () => runBatch(reportStatus),
+    onCallerChange: view.reset,
+    isDenied
+  })
+  const { send, sentKey } = Commands.makeSender(connection, view, closed)
+  const queries = LiveQueries.make(connection, view, decoders, sentKey)
+  const fiber = Effect.runFork(ready.whenOpen(connection.run))
   return {
-    connection,
-    queries,
     statusListeners,
-    reportStatus,
-    send: Commands.makeSender(connection, closed),
-    isConnected: () => connection.isOpen() && ![...queries.values()].some((query) => query.isStale()),
+    addQuery: queries.add,
+    send,
+    isConnected: () => connection.isOpen() && !view.isStale(),
     close: () => {
-      for (const query of queries.values()) query.close()
       closed.openUnsafe()
+      queries.close()
       fiber.interruptUnsafe()
     }
   }
@@ -156,13 +198,13 @@ export const make = <C extends Contract>(
   const urls = options.urls.map(toSocketUrl)
   if (urls.length === 0) throw new Error("MachineAtoms.make: urls is empty; name at least one server")
   const group = Rpcs.make(contract)
+  const decoders = LiveQueries.makeDecoders(contract)
 
   /** Also adds nested constructor defaults, which RpcClient would compute anew for each attempt. */
   const validate = (kind: "commands" | "queries", name: string, payload: unknown) => {
     if (contract[kind]?.[name] === undefined) throw new Error(`${name} is not among the contract's ${kind}`)
-    const made: Effect.Effect<unknown, SchemaIssue.Issue> = group.requests
-      .get(name)!
-      .payloadSchema.makeEffect(payload as never)
+    const { fields } = group.requests.get(name)!.payloadSchema as ReturnType<typeof Rpcs.toQuery>
+    const made: Effect.Effect<unknown, SchemaIssue.Issue> = fields.input.makeEffect(payload)
     return Effect.runSyncExit(
       Effect.mapError(made, (issue) =>
         Connection.makeError(400, "none", SchemaIssue.makeFormatterDefault()(issue))
@@ -185,7 +227,7 @@ export const make = <C extends Contract>(
 
   const session: Atom.Atom<ReturnType<typeof openSession>> = Atom.readable((get) => {
     get(otherTabs)
-    const opened = openSession(group, urls, get(ready))
+    const opened = openSession({ group, decoders, urls }, get(ready))
     get.addFinalizer(opened.close)
     return opened
   }).pipe(Atom.keepAlive)
@@ -194,17 +236,7 @@ export const make = <C extends Contract>(
     const atom: Atom.Atom<unknown> = Atom.readable((get) => {
       const input = validate("queries", name, payload)
       if (Exit.isFailure(input)) return AsyncResult.failure(input.cause)
-      const { connection, queries, reportStatus } = get(session)
-      const query = LiveQuery.make(connection, name, input.value, (result) => {
-        get.setSelf(result)
-        reportStatus()
-      })
-      queries.set(atom, query)
-      get.addFinalizer(() => {
-        query.close()
-        queries.delete(atom)
-        reportStatus()
-      })
+      get.addFinalizer(get(session).addQuery(atom, name, input.value, (result) => get.setSelf(result)))
       return AsyncResult.initial(true)
     })
     return atom
@@ -213,18 +245,18 @@ export const make = <C extends Contract>(
   // Not an `Atom.fn`, whose calls interrupt each other or share a result.
   const command = (name: string, optimistic?: (payload: unknown, update: unknown) => void) =>
     Atom.readable(({ registry }) => async (input: unknown) => {
-      const request = validate("commands", name, { key: Commands.makeKey(), input })
-      if (Exit.isFailure(request)) return request
-      const { queries, send } = registry.get(session)
+      const valid = validate("commands", name, input)
+      if (Exit.isFailure(valid)) return valid
+      const { send } = registry.get(session)
       // Collected first, so that an exception in `optimistic` leaves no update behind.
-      const updates: Array<{ atom: object; apply: (answer: unknown) => unknown }> = []
-      optimistic?.(input, (query: string, payload: unknown, apply: (answer: unknown) => unknown) => {
-        updates.push({ atom: answers([query, payload]), apply })
+      const updates: Array<View.Update> = []
+      optimistic?.(input, (query: string, payload: unknown, apply: Apply) => {
+        updates.push({
+          atom: answers([query, payload]),
+          apply: (answer, read) => apply(answer, (other, ofOther) => read(answers([other, ofOther])))
+        })
       })
-      const ends = updates.map(({ apply, atom }) => queries.get(atom)?.update(apply))
-      const exit = await Effect.runPromiseExit(send(name, request.value as Commands.Request))
-      for (const end of ends) end?.(Exit.isSuccess(exit))
-      return exit
+      return await Effect.runPromiseExit(send(name, { key: Commands.makeKey(), input: valid.value }, updates))
     })
 
   const isConnected = Atom.readable((get) => {

@@ -10,6 +10,7 @@ import { connect, type Socket } from "node:net"
 import { WebSocket } from "ws"
 import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
+import * as PageSocket from "../../../tests/support/PageSocket.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
 
@@ -70,9 +71,12 @@ const doors: Record<
 > = {
   sockets: (url, connection, onAnswer) => {
     const socket = new WebSocket(url, { createConnection: () => connection })
-    socket.on("open", () => socket.send('{"_tag":"Request","id":0,"tag":"Total","payload":{}}'))
+    socket.on("open", () => {
+      socket.send(PageSocket.openStates)
+      socket.send(PageSocket.toQuery(0, "Total"))
+    })
     socket.on("message", (data: Buffer) => {
-      socket.send('{"_tag":"Ack","requestId":0}')
+      socket.send(PageSocket.acknowledgeStates)
       onAnswer(data.toString())
     })
     return () => socket.terminate()

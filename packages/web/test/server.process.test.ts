@@ -18,9 +18,9 @@ it.effect.each(["node", "client"] as const)(
     Effect.gen(function* () {
       const { add, connect, get } = yield* serve({ via })
       yield* add("secret", ann)
-      expect(yield* (yield* connect(ann)).request("Mine", {})).toMatchObject({ values: [["secret"]] })
-      const { request } = yield* connect(bob)
-      expect(yield* request("Mine", ann, { headers: [["user", "ann"]] })).toMatchObject({ values: [[]] })
+      expect(yield* (yield* connect(ann)).subscribe("Mine")).toMatchObject({ value: ["secret"] })
+      const { request, subscribe } = yield* connect(bob)
+      expect(yield* subscribe("Mine", ann, { headers: [["user", "ann"]] })).toMatchObject({ value: [] })
       expect(yield* readText(yield* get("/notes/Mine?user=ann", bob))).toBe("[]")
       for (const name of ["Clear", "~SqlWrite", "~refuse", "constructor"])
         expect(yield* request(name, { key, input: {} })).toMatchObject(failure(400))
@@ -60,8 +60,8 @@ it.effect("a page sees a large answer arrive in fragments", () =>
     const { add, connect } = yield* serve()
     const text = "x".repeat(500_000)
     yield* add(text, ann)
-    const { frames, request } = yield* connect(ann)
-    expect(yield* request("Mine", {})).toMatchObject({ values: [[text]] })
+    const { frames, subscribe } = yield* connect(ann)
+    expect(yield* subscribe("Mine")).toMatchObject({ value: [text] })
     expect(Math.max(...frames.map(({ length }) => length))).toBeLessThan(17_000)
   })
 )
@@ -74,9 +74,7 @@ it.effect(
       // JSON takes six bytes for each of these characters.
       const text = "\u0001".repeat(150_000)
       yield* Effect.replicateEffect(add(text, ann), 35)
-      const { closed, request } = yield* connect(ann)
-      const answer = yield* Effect.raceFirst(request("Mine", {}), closed)
-      expect(answer).toHaveProperty("values.0.length", 35)
+      expect(yield* (yield* connect(ann)).subscribe("Mine")).toHaveProperty("value.length", 35)
     })
 )
 
@@ -121,7 +119,7 @@ it.effect.each([undefined, "https://notes.example"])(
 
 it.effect("invalid input fails alone, but an oversized frame closes the socket", () =>
   Effect.gen(function* () {
-    const { closed, request, send, socket } = yield* (yield* serve()).connect(ann)
+    const { closed, request, send, socket, subscribe } = yield* (yield* serve()).connect(ann)
     const deep = "[".repeat(100_000) + "]".repeat(100_000)
     const payload = `{"key":"${key}","input":{"text":"a","extra":${deep}}}`
     expect(yield* send(`{"_tag":"Request","id":"deep","tag":"Add","payload":${payload}}`)).toMatchObject(
@@ -130,10 +128,10 @@ it.effect("invalid input fails alone, but an oversized frame closes the socket",
     for (const input of [{ text: 1 }, null])
       expect(yield* request("Add", { key, input })).toMatchObject(failure(400))
     expect(yield* request("Add", { key, input: { text: "x".repeat(1_100_000) } })).toMatchObject(failure(413))
-    expect(yield* request("Mine", { text: "x".repeat(20_000) })).toMatchObject(failure(413))
+    expect(yield* subscribe("Mine", { text: "x".repeat(20_000) })).toMatchObject(failure(413))
     for (const unkeyed of [null, { key }, { key: 1, input: {} }])
       expect(yield* request("Add", unkeyed)).toMatchObject(failure(400))
-    expect(yield* request("Mine", {})).toMatchObject({ values: [[]] })
+    expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
     socket.send("x".repeat(2_200_000))
     expect(yield* closed).toBe(1009)
   })
@@ -150,26 +148,27 @@ it.effect(
       yield* connect(bob)
       expect(yield* Effect.flip(connect(bob))).toBe(503)
 
-      yield* first.request("Mine", {})
-      expect(yield* first.request("Mine", {})).toMatchObject(failure(429))
+      yield* first.subscribe("Mine")
+      expect(yield* first.subscribe("Mine")).toMatchObject(failure(429))
       const events = yield* get("/notes/Mine/changes", ann)
-      expect(yield* second.request("Mine", {})).toMatchObject(failure(429))
-      yield* first.send('{"_tag":"Interrupt","requestId":0}')
-      expect(yield* second.request("Mine", {})).toMatchObject({ values: [[]] })
+      expect(yield* second.subscribe("Mine")).toMatchObject(failure(429))
+      yield* first.interrupt(0)
+      expect(yield* second.subscribe("Mine")).toMatchObject({ value: [] })
       expect(events.status).toBe(200)
     })
 )
 
 it.effect("a client that asks and never reads is disconnected", () =>
   Effect.gen(function* () {
-    const { add, connect, get } = yield* serve()
-    yield* add("x".repeat(900_000), ann)
-    const { closed, socket } = yield* connect(ann)
-    socket.pause()
-    for (let id = 0; id < 50; id++) {
-      socket.send(JSON.stringify({ _tag: "Request", id, tag: "Mine", payload: {} }))
-      yield* readText(yield* get("/notes/Mine"))
-    }
+    const { add, connect, get } = yield* serve({ config: { maxLiveQueryBytes: "1 GiB" } })
+    // A socket is sent one state at a time, so this one must exceed the limit for unsent bytes by itself.
+    yield* Effect.replicateEffect(add("\u0001".repeat(150_000), ann), 35)
+    const { closed, socket, startQuery } = yield* connect(ann)
+    const paused = new Promise((resolve) => socket.once("message", () => resolve(socket.pause())))
+    startQuery("Mine")
+    yield* Effect.promise(() => paused)
+    socket.send('{"_tag":"Ping"}')
+    yield* readText(yield* get("/notes/Mine"))
     socket.resume()
     expect(yield* closed).toBe(1006)
   })
@@ -178,13 +177,13 @@ it.effect("a client that asks and never reads is disconnected", () =>
 it.effect("a socket and a stream expire, and no response may be cached or buffered", () =>
   Effect.gen(function* () {
     const { cluster, connect, get } = yield* serve({ maxConnectionAge: "10 seconds" })
-    const { closed, request } = yield* connect(ann)
+    const { closed, subscribe } = yield* connect(ann)
     const events = yield* get("/notes/Mine/changes", ann)
     expect(events.headers.get("x-accel-buffering")).toBe("no")
     for (const { headers } of [events, yield* get("/notes/Mine"), yield* get("/notes")])
       expect(headers.get("cache-control")).toBe("no-store")
     yield* cluster.advance("8 seconds")
-    expect(yield* request("Mine", {})).toMatchObject({ values: [[]] })
+    expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
     yield* cluster.advance("2 seconds")
     yield* closed
     expect(yield* readText(events)).toContain("has expired")
@@ -194,11 +193,9 @@ it.effect("a socket and a stream expire, and no response may be cached or buffer
 it.effect("a node without a quorum limits the calls that wait, and sends its pages away", () =>
   Effect.gen(function* () {
     const { add, cluster, connect, leader } = yield* serve({ size: 3, limits: { callsPerCaller: 1 } })
-    const { closed, send, socket } = yield* connect(ann)
+    const { closed, send, startRequest } = yield* connect(ann)
     yield* cluster.isolate(leader)
-    socket.send(
-      JSON.stringify({ _tag: "Request", id: 0, tag: "Add", payload: { key, input: { text: "a" } } })
-    )
+    startRequest("Add", { key, input: { text: "a" } })
     yield* send('{"_tag":"Ping"}')
     expect((yield* add("b", ann)).status).toBe(429)
     yield* cluster.advance("10 seconds")

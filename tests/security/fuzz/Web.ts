@@ -1,10 +1,12 @@
 /** What a stranger can send to a web port, as the bytes of whole connections. An HTTP client would refuse to send most of it. */
 import type { Contract } from "@effect-raft/core/Contract"
 import { payloadOf } from "@effect-raft/web/internal/Endpoints"
+import * as Rpcs from "@effect-raft/web/internal/Rpcs"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import type { Scope } from "effect/Scope"
 import { createConnection } from "node:net"
+import * as PageSocket from "../../support/PageSocket.ts"
 import { toJson } from "./Routes.ts"
 import type { Values } from "./Values.ts"
 
@@ -82,11 +84,32 @@ export const derive = (
     const query = fields.map(([name, value]) => `${name}=${encodeURIComponent(toJson(value, 1000))}`)
     return toRequest(`GET /${id}/${tag}${values.pick(["", "/changes"])}?${query.join("&")}`)
   })
+  const toCall = (tag: string, payload: unknown, requestId = 1) =>
+    toJson({ _tag: "Request", id: requestId, tag, payload })
   const toMessage = ({ input, tag }: (typeof calls)[number], key: string | number) =>
-    toJson({ _tag: "Request", id: 1, tag, payload: tag in commands ? { key: `${key}`, input } : input })
+    toCall(tag, tag in commands ? { key: `${key}`, input } : { id: 1, input })
   const messages = [...calls.map(toMessage), ...oddTexts.map((key) => toMessage(calls[0]!, key))]
   const frames = messages.map((message) => toFrame(message))
-  const controls = ["Ack", "Interrupt", "Ping", "Eof"].map((_tag) => toFrame(toJson({ _tag, requestId: 1 })))
+  const openStates = toFrame(PageSocket.openStates)
+  const controls = ["Ack", "Interrupt", "Ping", "Eof"].flatMap((_tag) =>
+    [1, PageSocket.statesId].map((requestId) => toFrame(toJson({ _tag, requestId })))
+  )
+
+  // A stream of states sends nothing until its socket has a query, so each is followed by one.
+  const queryCalls = calls.filter(({ tag }) => tag in queries)
+  const anyQuery = () => toFrame(toMessage(values.pick(queryCalls), 0))
+  const oddStates = values
+    .derive(Rpcs.StatesRequest)
+    .map((payload) => toFrame(toCall(Rpcs.states, payload, 2)))
+  // These have their own request id, so that they can repeat the id of another query.
+  const oddQueries = Object.entries(queries).flatMap(([tag, method]) =>
+    values.derive(Rpcs.toQuery(payloadOf(method))).map((payload) => toFrame(toCall(tag, payload, 3)))
+  )
+  const sockets = [
+    frames.map((frame) => toSocket(openStates, frame)),
+    oddStates.map((frame) => toSocket(frame, anyQuery())),
+    oddQueries.map((frame) => toSocket(frame, openStates))
+  ]
 
   const routes = [
     ...target.routes,
@@ -117,21 +140,21 @@ export const derive = (
   )
 
   const repeat = (make: () => Uint8Array) => Array.from({ length: count / 2 }, make)
-  const anyFrame = () => values.pick(values.pick([frames, controls]))
+  const anyFrame = () => values.pick(values.pick([frames, controls, [openStates], oddStates, oddQueries]))
   const upload = (headers: object) => toRequest(`POST /${id}/${calls[0]!.tag}`, headers, " ".repeat(40_000))
   const uploads = [{}, { expect: "100-continue" }, { ...upgrade, upgrade: "h2c" }].map(upload)
   const aborted = [
     repeat(() => values.pick(values.damage(values.pick(requests)))),
     repeat(() => values.damage(values.pick(uploads))[0]!),
     repeat(() => toSocket(values.pick(values.damage(anyFrame())))),
-    repeat(() => toSocket(anyFrame(), anyFrame(), anyFrame(), anyFrame())),
+    repeat(() => toSocket(...Array.from({ length: 6 }, anyFrame))),
     repeat(() => toSocket(toFrame(values.pick(messages), values.pick([0, 1, 0x82, 0x83, 0x88, 0x89, 0xc1])))),
     repeat(() =>
       Buffer.concat([toValid(values.pick(routes), { connection: "keep-alive" }), values.pick(otherUpgrades)])
     )
   ]
   return [
-    ...[requests, frames.map((frame) => toSocket(frame)), oddPaths, oddHeaders, otherUpgrades]
+    ...[requests, ...sockets, oddPaths, oddHeaders, otherUpgrades]
       .flatMap((kind) => values.sample(kind, count))
       .map((bytes) => ({ bytes })),
     ...aborted.flat().map((bytes) => ({ bytes, abort: values.pick(["end", "resetAndDestroy"] as const) }))

@@ -4,6 +4,7 @@
  */
 import { createConnection, type Socket } from "node:net"
 import { WebSocket } from "ws"
+import * as PageSocket from "../../support/PageSocket.ts"
 
 const [name, port, seconds, ...cookies] = process.argv.slice(2)
 const cookieOf = (at: number) => cookies[at % cookies.length] ?? `session=invented${at}`
@@ -70,10 +71,11 @@ const attacks: Record<string, () => void> = {
       resize(0)
       for (let at = 0; at < 4; at++)
         openSocket(at, "notes", (webSocket) => {
+          webSocket.send(PageSocket.openStates)
           for (let id = 0; id < 250; id++)
-            webSocket.send(
-              JSON.stringify({ _tag: "Request", id, tag: "Page", payload: { text: `${at} ${id}` } })
-            )
+            webSocket.send(PageSocket.toQuery(id, "Page", { text: `${at} ${id}` }))
+          const acknowledging = setInterval(() => webSocket.send(PageSocket.acknowledgeStates), 100)
+          webSocket.on("close", () => clearInterval(acknowledging))
           setTimeout(() => webSocket.terminate(), 9000)
         }).on("error", () => {})
       setTimeout(resize, 1500, 2_000_000)

@@ -23,7 +23,7 @@ import { payloadOf } from "./Endpoints.ts"
 import * as Errors from "./Errors.ts"
 import type { Failures } from "./Failures.ts"
 
-/** How long a live query waits for its node to be up to date again. Then the caller is better served by another one. */
+/** How long an event stream waits for its node to be up to date again. Then the caller is better served by another one. */
 const resubscribe = { interval: "250 millis", times: 40 } as const
 
 /** Why `machine` cannot serve `contract`, if so. */
@@ -98,7 +98,7 @@ const isOutdated = (error: unknown) =>
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 
-/** Both functions take the JSON of a payload, and fail with an error of the contract or an `ApiError`. */
+/** `call` and `subscribe` take the JSON of a payload, and fail with an error of the contract or an `ApiError`. */
 export const make = (
   service: object,
   name: string,
@@ -132,23 +132,18 @@ export const make = (
   const toJson = Schema.encodeUnknownSync(
     Schema.fromJsonString(Schema.toCodecJson((schemas.success ?? Schema.Void) as Schema.Codec<unknown>))
   )
-  const changes = shareChanges(method.changes, toJson)
+  const sharedChanges = shareChanges(method.changes, toJson)
 
   /** The answers are JSON text, which all subscribers share. */
-  const subscribe = (
-    caller: Caller.Caller,
-    json: unknown,
-    onOutdated: Effect.Effect<unknown> = Effect.void
-  ) =>
+  const subscribe = (caller: Caller.Caller, json: unknown) =>
     validate(json).pipe(
       Effect.map((input) =>
-        changes(input).pipe(
+        sharedChanges(input).pipe(
           Stream.retry(($) =>
             $(Schedule.spaced(resubscribe.interval)).pipe(
               Schedule.while(({ attempt, input: error }) => attempt <= resubscribe.times && isOutdated(error))
             )
           ),
-          Stream.tapError((error) => (isOutdated(error) ? onOutdated : Effect.void)),
           Stream.catch((error) => Stream.fromEffect(fail(error)))
         )
       ),
@@ -157,5 +152,5 @@ export const make = (
       Stream.catchDefect((defect) => Stream.fromEffect(hideDefect(name, defect)))
     )
 
-  return { call, subscribe }
+  return { call, subscribe, validate, fail, toJson, changes: method.changes }
 }

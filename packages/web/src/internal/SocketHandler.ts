@@ -10,20 +10,24 @@ import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as Rpc from "effect/rpc/Rpc"
 import type { RequestEncoded } from "effect/rpc/RpcMessage"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as Socket from "effect/socket/Socket"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
+import { ApiError } from "../ApiError.ts"
 import { type Admission, maxBodyBytes, Server } from "./Admission.ts"
 import * as Calls from "./Calls.ts"
 import * as Errors from "./Errors.ts"
 import * as Rpcs from "./Rpcs.ts"
 import * as SocketProtocol from "./SocketProtocol.ts"
+import * as SocketQueries from "./SocketQueries.ts"
 
 class Connection extends Context.Service<
   Connection,
   {
     readonly caller: Caller
+    readonly queries: SocketQueries.SocketQueries
     readonly endMillis: number
     readonly close: Effect.Effect<unknown>
     calls: number
@@ -34,7 +38,14 @@ class Connection extends Context.Service<
 const maxQueryBytes = 16 * 1024
 
 const Command = Rpcs.toCommand(Schema.Unknown)
-const isCommandPayload = Schema.is(Command)
+const Query = Rpcs.toQuery(Schema.Unknown)
+
+/** The inputs are validated later, because that may take long. */
+const payloads = {
+  command: { isValid: Schema.is(Command), expected: "a command must be { key, caller, input }" },
+  query: { isValid: Schema.is(Query), expected: "a query must be { id, input }" },
+  states: { isValid: Schema.is(Rpcs.StatesRequest), expected: `${Rpcs.states} must be { after, key }` }
+}
 
 const otherCaller = Errors.make(401, "The login has changed since this command was made, so it was refused.")
 
@@ -51,12 +62,13 @@ interface Metadata {
 const makeRouter = ({ commands = {}, queries = {} }: Contract, service: object, maxCommandBytes: number) => {
   const findRefusal = (name: string, payload: unknown, bytes: number) => {
     const isCommand = Object.hasOwn(commands, name)
-    if (!isCommand && !Object.hasOwn(queries, name) && name !== Rpcs.whoAmI)
+    const isQuery = Object.hasOwn(queries, name)
+    if (!isCommand && !isQuery && name !== Rpcs.states && name !== Rpcs.whoAmI)
       return Calls.apisDiffer(service)
         ? Calls.deployInProgress
         : Errors.make(400, `This server has no method ${name.slice(0, 100)}; reload the page`)
-    if (isCommand && !isCommandPayload(payload))
-      return Errors.make(400, "The payload of a command must be { key, caller, input }")
+    const { expected, isValid } = payloads[isCommand ? "command" : isQuery ? "query" : "states"]
+    if (name !== Rpcs.whoAmI && !isValid(payload)) return Errors.make(400, `The payload of ${expected}`)
     const maxBytes = isCommand ? maxCommandBytes : maxQueryBytes
     return bytes > maxBytes
       ? Errors.make(413, `The input is too large; at most ${maxBytes} bytes are allowed`)
@@ -107,30 +119,39 @@ export const make = Effect.fnUntraced(function* (
     return connection
   })
 
-  const textQueries = Record.map(queries, (method) => ({ ...method, success: Schema.String }))
-  const group = Rpcs.make({ commands, queries: { ...textQueries, [refuse]: {} } }, () => Schema.Any)
+  const makeQueries = SocketQueries.make(contract, service, admission)
+  const group = Rpcs.make(contract, () => Schema.Any, Schema.String).add(
+    Rpc.make(refuse, { payload: ApiError, error: ApiError })
+  )
   const handlers = yield* group.toHandlers({
     ...Record.map(commands, (method, name) => {
       const { call } = Calls.make(service, name, method, admission.failures)
       return ({ caller: madeBy, input, key }: typeof Command.Type, { headers }: Metadata) =>
-        Effect.flatMap(admit, ({ caller }) =>
-          madeBy === undefined || madeBy === caller.id
-            ? admission.runCommand(caller, Number(headers[sizeHeader]), call(caller, input, key))
-            : Effect.fail(otherCaller)
-        )
+        Effect.flatMap(admit, ({ caller, queries: live }) => {
+          if (madeBy !== undefined && madeBy !== caller.id) return Effect.fail(otherCaller)
+          // Only an admitted command is watched, because in a separate web process each new key holds states back briefly.
+          const watchAndCall = Effect.suspend(() => {
+            live.watchKey(key)
+            return call(caller, input, key)
+          })
+          return admission.runCommand(caller, Number(headers[sizeHeader]), watchAndCall)
+        })
     }),
-    ...Record.map(queries, (method, name) => {
-      const { subscribe } = Calls.make(service, name, method, admission.failures)
-      return (input: unknown, { headers }: Metadata) =>
-        admit.pipe(
-          Effect.tap(({ caller }) => admission.countSubscription(caller, Number(headers[sizeHeader]))),
-          Effect.tap(admission.awaitTurn),
-          Effect.map((connection) => subscribe(connection.caller, input, connection.close)),
-          Stream.unwrap
-        )
-    }),
+    ...Record.map(
+      queries,
+      (_, name) =>
+        ({ id, input }: typeof Query.Type, { headers }: Metadata) =>
+          admit.pipe(
+            Effect.tap(({ caller }) => admission.countSubscription(caller, Number(headers[sizeHeader]))),
+            Effect.tap(admission.awaitTurn),
+            Effect.flatMap((connection) => connection.queries.add(name, id, input)),
+            Effect.andThen(Effect.never)
+          )
+    ),
+    [Rpcs.states]: (request: typeof Rpcs.StatesRequest.Type) =>
+      Stream.unwrap(Connection.useSync((connection) => connection.queries.states(request))),
     [Rpcs.whoAmI]: () => Connection.useSync(({ caller }) => caller.id),
-    [refuse]: (refusal: unknown) => Stream.fail(refusal)
+    [refuse]: (refusal: ApiError) => Effect.fail(refusal)
   } as never) as Effect.Effect<Context.Context<unknown>>
 
   const { protocol, serve } = yield* SocketProtocol.make({
@@ -157,7 +178,8 @@ export const make = Effect.fnUntraced(function* (
     yield* admission.awaitTurn
     const endMillis = (yield* Clock.currentTimeMillis) + admission.maxAgeMillis
     const ended = yield* Deferred.make<void>()
-    const connection = { caller, endMillis, close: Deferred.succeed(ended, undefined), calls: 0 }
+    const close = Deferred.succeed(ended, undefined)
+    const connection = { caller, queries: makeQueries(caller), endMillis, close, calls: 0 }
     const { setBusy } = yield* Server
     setBusy(request.source, () => connection.calls > 0)
     const served = Effect.provideService(serve, Connection, connection).pipe(

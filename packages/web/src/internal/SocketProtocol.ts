@@ -37,7 +37,7 @@ const decodeMessage = Schema.decodeUnknownOption(
   )
 )
 
-/** The values of a chunk are JSON text already, see `Calls.subscribe`. */
+/** The values of a chunk are JSON text already, see `SocketQueries.ts`. */
 const encode = (message: FromServerEncoded): string =>
   message._tag === "Chunk"
     ? `{"_tag":"Chunk","requestId":${JSON.stringify(message.requestId)},"values":[${message.values.join(",")}]}`

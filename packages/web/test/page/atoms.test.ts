@@ -6,28 +6,6 @@ import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
 
-it("optimistic updates stay, once each, until an answer includes all of their commands", async () => {
-  const { add, shown } = await openPage()
-  const results = Promise.all([add("a"), add("b")])
-  await socket().answer("Cards", ["x", "a"])
-  await socket().succeed("Add", { count: 1 })
-  await socket().succeed("Add", { count: 2 })
-  await socket().answer("Cards", ["x", "a"], 0)
-  await socket().answer("Cards", ["x", "a", "b"], 1)
-  assert.deepEqual(await results, [1, 2])
-  assert.deepEqual(shown, ["x", "x a?", "x a? b?", "x a b"])
-})
-
-it("a refused update gives way to the winner in one step", async () => {
-  const { add, shown } = await openPage()
-  const result = add("a")
-  await advance()
-  await socket().failWith("Add", { _tag: "Fail", error: "Taken" })
-  await socket().answer("Cards", ["x", "theirs"])
-  assert.equal(await result, "Taken")
-  assert.deepEqual(shown, ["x", "x a?", "x theirs"])
-})
-
 it("after a lost reply, the next server gets the same key and defaults, before the next command", async () => {
   const { add } = await openPage()
   void add("a", { label: {} })
@@ -39,7 +17,8 @@ it("after a lost reply, the next server gets the same key and defaults, before t
     ["ws://a/board", "wss://b/board"]
   )
   assert.deepEqual(sent(), [sent()[0], sent()[0]])
-  await socket().succeed("Add", { count: 1 })
+  await socket().reply("Add", { count: 1 })
+  await socket().answer("Cards", ["x", "a"], { includes: true })
   const { input, key } = sent()[2]!
   assert.deepEqual(input, { title: "b" })
   assert.notEqual(key, sent()[0]!.key)
@@ -61,11 +40,11 @@ it("a refusal has no effect only if no earlier attempt may have had one", async 
   await advance()
   await socket().refuse("Add", 503)
   await advance(1_000)
-  await socket().refuse("Add", 409)
+  await socket().refuse("Add", 429)
   await socket().failWith("Add", { _tag: "Interrupt", fiberId: 1 })
   await advance(1_000)
-  await socket().refuse("Add", 409)
-  assert.deepEqual(await results, ["409 none", "409 unknown"])
+  await socket().refuse("Add", 429)
+  assert.deepEqual(await results, ["429 none", "429 unknown"])
 })
 
 it("without a server, commands fail after two minutes, are undone, and are never sent again", async () => {
@@ -111,16 +90,19 @@ it("with a frozen server, the page keeps its answer, and is not live until the n
   assert.deepEqual(shown, ["x", "y"])
 })
 
-it.each(["Cards", "Add"])("a server that answers pings, but %s only with 503, is left", async (name) => {
-  void (await openPage()).add("a")
-  await advance()
-  for (let failure = 0; failure < 3; failure++) {
-    assert.lengthOf(ScriptedSocket.all, 1)
-    await socket().refuse(name, 503)
-    await advance(1_000)
+it.each(["Cards", "Add", "~states"])(
+  "a server that answers pings, but %s only with 503, is left",
+  async (name) => {
+    void (await openPage()).add("a")
+    await advance()
+    for (let failure = 0; failure < 3; failure++) {
+      assert.lengthOf(ScriptedSocket.all, 1)
+      await socket().refuse(name, 503)
+      await advance(1_000)
+    }
+    assert.lengthOf(ScriptedSocket.all[1]!.requests(name), 1)
   }
-  assert.lengthOf(ScriptedSocket.all[1]!.requests(name), 1)
-})
+)
 
 it("a query that no server answers does not keep the page moving", async () => {
   await openPage()
@@ -156,10 +138,10 @@ it("a logout drops commands and answers before the cookie changes, and then in o
 it("a denial replaces the answer at once, and the next socket asks again", async () => {
   const { add, shown } = await openPage()
   void add("a")
-  await socket().refuse("Cards", 403)
+  await socket().deny("Cards", 403)
   await dropSocket()
   await socket().answer("Cards", ["y"])
-  assert.deepEqual(shown, ["x", "x a?", "403 none", "y"])
+  assert.deepEqual(shown, ["x", "x a?", "403 none", "y a?"])
 })
 
 it("a page of the previous release ignores new fields, and fails only the calls that have changed", async () => {
@@ -167,7 +149,7 @@ it("a page of the previous release ignores new fields, and fails only the calls 
   const results = Promise.all([add("a"), add("b"), add("c")])
   await advance()
   await socket().refuse("Add", 400)
-  await socket().succeed("Add", "another type")
+  await socket().reply("Add", "another type")
   await socket().succeed("Add", { count: 1, added: true })
   assert.deepEqual(await results, ["400 none", "500 unknown", 1])
   assert.isTrue(isConnected())

@@ -33,7 +33,7 @@ it.each(["bob", null])(
     assert.deepEqual([await sentBefore, await queued], ["401 unknown", "401 none"])
     assert.deepEqual(listCallers(), ["ann", "ann", "ann", login])
     await next.answer("Cards", ["theirs"])
-    assert.deepEqual(shown, ["x", "x a?", "x a? b?", "loading", "theirs"])
+    assert.deepEqual(shown, ["x", "x a?", "x a? b?", "loading", "theirs c?"])
   }
 )
 
@@ -66,7 +66,7 @@ it.each(["Cards", "Add"])("when %s is denied, the page finds a renewed token", a
   void add("a")
   await advance()
   ScriptedSocket.login = "ann"
-  await socket().refuse(name, 401)
+  await (name === "Add" ? socket().refuse(name, 401) : socket().deny(name, 401))
   await advance(2_000)
   assert.equal(socket().caller, "ann")
   await socket().answer("Cards", ["y"])
@@ -76,13 +76,14 @@ it.each(["Cards", "Add"])("when %s is denied, the page finds a renewed token", a
 it("a page that stays denied keeps its socket, and checks its login less and less often", async () => {
   const { registry } = await openPage()
   const first = socket()
+  await first.deny("Cards", 403)
   for (let second = 0; second < 120; second++) {
-    await first.refuse("Cards", 403)
     await advance(1_000)
     assert.isTrue(registry.get(board.isConnected))
   }
   assert.isAtLeast(ScriptedSocket.all.length, 6)
   assert.isAtMost(ScriptedSocket.all.length, 14)
+  assert.lengthOf(first.requests("Cards"), 1)
   assert.deepEqual(
     ScriptedSocket.all.slice(0, -1).filter(({ readyState }) => readyState === 1),
     [first]

@@ -2,37 +2,44 @@
 import { assert, it } from "vitest"
 import * as Fragments from "../../src/internal/Fragments.ts"
 import { dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
-import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
+import { advance, ScriptedSocket, toApiError } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
 
-const toApiError = (status: number) => ({ _tag: "ApiError", status, outcome: "none", message: "" })
-
 it.each([
-  { failure: "a declared error", error: "Missing", maxSeconds: 5 },
-  { failure: "403", error: toApiError(403), maxSeconds: 5 },
-  { failure: "429", error: toApiError(429), maxSeconds: 60 },
-  { failure: "500", error: toApiError(500), maxSeconds: 60 }
-])(
-  "after $failure, a live query is asked again with backoff, and recovers",
-  async ({ error, maxSeconds }) => {
-    const { shown } = await openPage()
-    const first = socket()
-    const failAndCountSeconds = async () => {
-      const requests = first.requests("Cards").length
-      await first.failWith("Cards", { _tag: "Fail", error })
-      let seconds = 0
-      for (; first.requests("Cards").length === requests && seconds < 100; seconds += 0.5) await advance(500)
-      return seconds
-    }
-    for (let failure = 0; failure < 6; failure++) await failAndCountSeconds()
-    assert.approximately(await failAndCountSeconds(), 0.75 * maxSeconds, 0.25 * maxSeconds + 0.5)
-    await first.answer("Cards", ["y"])
-    assert.deepEqual(shown.slice(2), ["y"])
-    // The answer has reset the backoff.
-    assert.isAtMost(await failAndCountSeconds(), 1.5)
+  { failure: "a refusal with 429", fail: () => socket().refuse("Cards", 429) },
+  {
+    failure: "an exception",
+    fail: () => socket().state({ Cards: { error: toApiError(500), hasEnded: true } })
+  },
+  { failure: "an answer that the page cannot decode", fail: () => socket().answer("Cards", 1) }
+])("after $failure, a live query is asked again with backoff, and recovers", async ({ fail }) => {
+  const { shown } = await openPage()
+  const failAndCountSeconds = async () => {
+    const requests = socket().requests("Cards").length
+    await fail()
+    let seconds = 0
+    for (; socket().requests("Cards").length === requests && seconds < 100; seconds += 0.5) await advance(500)
+    return seconds
   }
-)
+  for (let failure = 0; failure < 6; failure++) await failAndCountSeconds()
+  assert.approximately(await failAndCountSeconds(), 45, 15.5)
+  await socket().answer("Cards", ["y"])
+  assert.deepEqual(shown.slice(2), ["y"])
+  // An answer alone does not reset the backoff, but half a minute without a failure does.
+  assert.isAtLeast(await failAndCountSeconds(), 29)
+  await advance(30_000)
+  assert.isAtMost(await failAndCountSeconds(), 1.5)
+})
+
+it("a declared error ends with the next state, and its query is not asked again", async () => {
+  const { shown } = await openPage()
+  await socket().state({ Cards: { error: "Missing", hasEnded: false } })
+  await advance(20_000)
+  await socket().answer("Cards", ["y"])
+  assert.deepEqual(shown, ["x", "Missing", "y"])
+  assert.lengthOf(socket().requests("Cards"), 1)
+})
 
 it("a command that an overloaded server refuses is repeated rarely, and the page stays there", async () => {
   const result = (await openPage()).add("a")
@@ -63,7 +70,11 @@ const trickle = async (frames: ReadonlyArray<string>) => {
 const large = "x".repeat(500_000)
 const splitAnswer = () =>
   Fragments.split(
-    JSON.stringify({ _tag: "Chunk", requestId: socket().requests("Cards")[0]!.id, values: [[large]] })
+    JSON.stringify({
+      _tag: "Chunk",
+      requestId: socket().requests("~states")[0]!.id,
+      values: [{ index: 2, results: [{ id: socket().requests("Cards")[0]!.payload.id, value: [large] }] }]
+    })
   )
 
 it("an answer that takes half a minute arrives, and so does the reply that waits behind it", async () => {
@@ -74,6 +85,16 @@ it("an answer that takes half a minute arrives, and so does the reply that waits
   assert.lengthOf(shown.at(-1)!, large.length)
   await socket().succeed("Add", { count: 1 })
   assert.equal(await result, 1)
+})
+
+it("a command that has run waits for a state that takes half a minute, without moving", async () => {
+  const result = (await openPage()).add("a")
+  await advance()
+  await socket().reply("Add", { count: 1 })
+  await trickle(splitAnswer())
+  await socket().state({}, { includes: true })
+  assert.equal(await result, 1)
+  assert.lengthOf(ScriptedSocket.all, 1)
 })
 
 it("a command whose upload takes a minute is sent once", async () => {
@@ -137,7 +158,7 @@ it.each([4_000, 9_000])("a page connects over a link whose handshakes take %i ms
   await advance(millis + 500)
   assert.lengthOf(ScriptedSocket.all, sockets + 1)
   ScriptedSocket.login = "bob"
-  await socket().refuse("Cards", 401)
+  await socket().deny("Cards", 401)
   await advance(2 * millis + 3_000)
   assert.equal(shown.at(-1), "loading")
 })

@@ -1,6 +1,6 @@
 import { Caller, StateMachine } from "@effect-raft/core"
 import { assert, it } from "@effect/vitest"
-import { Context, Effect, Exit, Layer, Schema, Stream } from "effect"
+import { Context, Effect, Exit, Layer, Schema } from "effect"
 import { HttpRouter, HttpServer } from "effect/http"
 import { AsyncResult, AtomRegistry } from "effect/reactivity"
 import { afterEach, vi } from "vitest"
@@ -62,15 +62,15 @@ it.live(
       const shown: Array<string> = []
       registry.subscribe(cards, (result) => shown.push(AsyncResult.getOrElse(result, () => []).join("")))
       yield* AtomRegistry.getResult(registry, cards)
+      // That has resumed this fiber within the batch of the first state, which would also swallow the next changes.
+      yield* Effect.yieldNow
 
       const add = registry.get(
         board.command("Add", ({ title }, update) => update("Cards", {}, (all) => [...all, title]))
       )
       const exits = yield* Effect.promise(() => Promise.all(["a", "b", "c"].map((title) => add({ title }))))
       assert.deepEqual(exits, [Exit.void, Exit.void, Exit.void])
-      yield* Stream.runDrain(
-        Stream.takeWhile(AtomRegistry.toStream(registry, cards), ({ waiting }) => waiting)
-      )
+      assert.isFalse(registry.get(cards).waiting)
       assert.equal(replies, 6)
       assert.deepEqual(
         shown.filter((text, at) => text !== shown[at - 1]),

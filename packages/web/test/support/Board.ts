@@ -1,4 +1,4 @@
-/** A page with one live query and one command, whose server is a `ScriptedSocket`. */
+/** A page with live queries and one command, whose server is a `ScriptedSocket`. */
 import { Cause, Effect, Exit, Schema } from "effect"
 import { AsyncResult, AtomRegistry } from "effect/reactivity"
 import { afterEach, assert, beforeEach, onTestFinished, vi } from "vitest"
@@ -15,7 +15,10 @@ export const contract = {
       error: Schema.Literal("Taken")
     }
   },
-  queries: { Cards: { success: Schema.Array(Schema.String), error: Schema.Literal("Missing") } }
+  queries: {
+    Cards: { success: Schema.Array(Schema.String), error: Schema.Literal("Missing") },
+    Count: { success: Schema.Int }
+  }
 }
 export const board = MachineAtoms.make(contract, { urls: ["http://a/board", "wss://b/board"] })
 const addCard = board.command("Add", ({ title }, update) =>
@@ -26,7 +29,7 @@ const addCard = board.command("Add", ({ title }, update) =>
 export const useScriptedSockets = () => {
   beforeEach(() => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"] })
-    const network = { all: [], isDown: false, login: "ann", openMillis: () => 0 }
+    const network = { all: [], index: 0, isDown: false, login: "ann", openMillis: () => 0 }
     vi.stubGlobal("WebSocket", Object.assign(ScriptedSocket, network))
   })
   afterEach(() => {
@@ -38,7 +41,7 @@ export const useScriptedSockets = () => {
 export const socket = () => ScriptedSocket.all.at(-1)!
 export const sent = () =>
   ScriptedSocket.all.flatMap((each) => each.requests("Add")).map(({ payload }) => payload)
-const describeError = (cause: Cause.Cause<unknown>) => {
+export const describeError = (cause: Cause.Cause<unknown>) => {
   const error = Cause.squash(cause) as ApiError | string
   return typeof error === "string" ? error : `${error.status} ${error.outcome}`
 }

@@ -7,8 +7,18 @@ interface Message {
   readonly id: string | number
   readonly requestId?: string | number
   readonly tag: string
-  readonly payload: { readonly key: string; readonly caller: string | null; readonly input: unknown }
+  readonly payload: {
+    readonly key: string
+    readonly caller: string | null
+    readonly input: unknown
+    readonly id: number
+    readonly after: number
+  }
 }
+
+type Result = { readonly value: unknown } | { readonly error: unknown; readonly hasEnded: boolean }
+
+export const toApiError = (status: number) => ({ _tag: "ApiError", status, outcome: "none", message: "" })
 
 /** Fibers yield through `setImmediate`, which stays real. */
 export const advance = async (millis = 0) => {
@@ -25,11 +35,15 @@ export class ScriptedSocket extends EventTarget {
   static login: string | null = null
   /** How long the handshakes of TCP, TLS and the upgrade take. */
   static openMillis = (_url: string) => 0
+  /** That of the last state that any server has sent. */
+  static index = 0
   readonly caller = ScriptedSocket.login
   readonly url: string
   readonly sent: Array<Message> = []
   readyState = 0
   isFrozen = false
+  /** The stream that has had a state. */
+  private answeredStream: Message | undefined
 
   constructor(url: string) {
     super()
@@ -74,16 +88,42 @@ export class ScriptedSocket extends EventTarget {
     return advance()
   }
 
-  answer(tag: string, value: unknown, at = -1) {
-    return this.deliver({ _tag: "Chunk", requestId: this.requests(tag).at(at)!.id, values: [value] })
+  /** Sends a state with results by the names of their queries. With `includes`, it has the last command of this socket. */
+  state(results: Readonly<Record<string, Result>>, { includes = false } = {}) {
+    const stream = this.requests(Rpcs.states).at(-1)!
+    const state = {
+      index: ++ScriptedSocket.index,
+      isFirst: this.answeredStream !== stream,
+      ...(includes && { includedKey: this.sent.findLast(({ payload }) => payload?.key)!.payload.key }),
+      results: Object.entries(results).map(([tag, result]) => ({
+        id: this.requests(tag).at(-1)!.payload.id,
+        ...result
+      }))
+    }
+    this.answeredStream = stream
+    return this.deliver({ _tag: "Chunk", requestId: stream.id, values: [state] })
+  }
+
+  answer(tag: string, value: unknown, options?: { readonly includes: boolean }) {
+    return this.state({ [tag]: { value } }, options)
+  }
+
+  deny(tag: string, status: number) {
+    return this.state({ [tag]: { error: toApiError(status), hasEnded: false } })
   }
 
   exit(tag: string, exit: object) {
     return this.deliver({ _tag: "Exit", requestId: this.requests(tag).at(-1)!.id, exit })
   }
 
-  succeed(tag: string, value: unknown) {
+  reply(tag: string, value: unknown) {
     return this.exit(tag, { _tag: "Success", value })
+  }
+
+  /** The reply to a command, and a state that includes it. */
+  async succeed(tag: string, value: unknown) {
+    await this.reply(tag, value)
+    await this.state({}, { includes: true })
   }
 
   failWith(tag: string, reason: object) {
@@ -91,9 +131,6 @@ export class ScriptedSocket extends EventTarget {
   }
 
   refuse(tag: string, status: number) {
-    return this.failWith(tag, {
-      _tag: "Fail",
-      error: { _tag: "ApiError", status, outcome: "none", message: "" }
-    })
+    return this.failWith(tag, { _tag: "Fail", error: toApiError(status) })
   }
 }

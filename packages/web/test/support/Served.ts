@@ -3,10 +3,9 @@ import * as Caller from "@effect-raft/core/Caller"
 import type * as RaftConfig from "@effect-raft/core/RaftConfig"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { Context, Deferred, Effect, Exit, Layer, Queue, Random, Schema, Scope } from "effect"
+import { Context, Effect, Exit, Latch, Layer, Random, Schema, Scope } from "effect"
 import { HttpRouter, HttpServer } from "effect/http"
-import { WebSocket } from "ws"
-import * as Fragments from "../../src/internal/Fragments.ts"
+import * as PageSocket from "../../../../tests/support/PageSocket.ts"
 import * as MachineWeb from "../../src/MachineWeb.ts"
 import * as WebServer from "../../src/WebServer.ts"
 
@@ -50,36 +49,6 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
-/** Fails with the status of a refused upgrade. */
-const connect = Effect.fnUntraced(function* (url: string, headers: Record<string, string>) {
-  const messages = yield* Queue.unbounded<unknown>()
-  const opened = yield* Deferred.make<void, number>()
-  const closed = yield* Deferred.make<number>()
-  const frames: Array<string> = []
-  const join = Fragments.makeJoiner()
-  const socket = new WebSocket(url, { headers })
-  yield* Effect.addFinalizer(() => Effect.sync(() => socket.terminate()))
-  socket
-    .on("open", () => Deferred.doneUnsafe(opened, Effect.void))
-    .on("error", ({ message }) => Deferred.doneUnsafe(opened, Effect.fail(Number(message.slice(-3)))))
-    .on("close", (code) => Deferred.doneUnsafe(closed, Effect.succeed(code)))
-    .on("message", (data: Buffer) => {
-      frames.push(data.toString())
-      const message = join(data.toString())
-      if (message !== undefined) Queue.offerUnsafe(messages, JSON.parse(message))
-    })
-  yield* Deferred.await(opened)
-  const send = (text: string) =>
-    Effect.andThen(
-      Effect.sync(() => socket.send(text)),
-      Queue.take(messages)
-    )
-  let id = 0
-  const request = (tag: string, payload: unknown, more = {}) =>
-    send(JSON.stringify({ _tag: "Request", id: id++, tag, payload, headers: [], ...more }))
-  return { socket, frames, send, request, closed: Deferred.await(closed) }
-})
-
 interface Options extends Partial<MachineWeb.Options> {
   readonly via?: "node" | "client"
   readonly connections?: number
@@ -99,8 +68,16 @@ export const serve = Effect.fnUntraced(function* ({
   const cluster = yield* RaftTest.make(Notes, { size, config, app: Layer.empty })
   const leader = yield* cluster.awaitLeader()
   yield* cluster.at(Notes, leader).Clear()
-  const machine: Context.Context<Notes> =
-    via === "node" ? cluster.app(leader) : Context.make(Notes, cluster.remote(Notes, leader))
+  const notes = via === "node" ? Context.get(cluster.app(leader), Notes) : cluster.remote(Notes, leader)
+  /** A note with this text stays on its way to the node until the test releases it. */
+  const heldBack = { text: "held back", arrived: Latch.makeUnsafe(), released: Latch.makeUnsafe() }
+  const holdBack = Effect.andThen(heldBack.arrived.open, heldBack.released.await)
+  const addUnlessHeld: typeof notes.Add = (payload, ...rest) =>
+    Effect.andThen(payload.text === heldBack.text ? holdBack : Effect.void, notes.Add(payload, ...rest))
+  const machine = Context.add(via === "node" ? cluster.app(leader) : Context.empty(), Notes, {
+    ...notes,
+    Add: addUnlessHeld
+  })
   const routes = MachineWeb.layer("notes", { commands: { Add }, queries: { Mine } }, Notes, {
     caller: ({ headers }) => Effect.succeed(Caller.web(headers["user"] ?? null)),
     ...options
@@ -115,9 +92,10 @@ export const serve = Effect.fnUntraced(function* ({
   return {
     cluster,
     leader,
+    heldBack,
     url,
     stop: Scope.close(scope, Exit.void),
-    connect: (headers = {}) => connect(`${url}/notes`, headers),
+    connect: (headers = {}) => PageSocket.connect(`${url}/notes`, headers),
     get: (path: string, headers = {}) => Effect.promise(() => fetch(url + path, { headers })),
     add: (text: string, more: Record<string, string>) =>
       Effect.promise(async () => {

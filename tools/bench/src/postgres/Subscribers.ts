@@ -2,6 +2,7 @@
  * Subscribers of the live query `Notes`, each on its own WebSocket. They speak the protocol of `MachineAtoms` directly and
  * send no pings: thousands of whole clients would take the CPU from the servers.
  */
+import * as Rpcs from "@effect-raft/web/internal/Rpcs"
 import * as Effect from "effect/Effect"
 import type { FromServerEncoded } from "effect/rpc/RpcMessage"
 import * as Schedule from "effect/Schedule"
@@ -45,11 +46,19 @@ export const make = Effect.gen(function* () {
       }
       socket.on("error", ({ message }) => fail(message))
       socket.on("close", (code) => fail(`closed with code ${code}`))
-      socket.on("open", () => send({ _tag: "Request", id: 1, tag: "Notes", payload: { owner } }))
+      socket.on("open", () => {
+        send({ _tag: "Request", id: 0, tag: Rpcs.states, payload: { after: 0 } })
+        send({ _tag: "Request", id: 1, tag: "Notes", payload: { id: 1, input: { owner } } })
+      })
       socket.on("message", (frame: Buffer) => {
         const message = JSON.parse(frame.toString()) as FromServerEncoded
         if (message._tag !== "Chunk") return fail(frame.toString())
-        for (const notes of message.values) onVersion?.((notes as ReadonlyArray<Api.Note>)[0]!.version)
+        for (const result of (message.values as ReadonlyArray<Rpcs.State>).flatMap(
+          ({ results }) => results
+        )) {
+          if ("error" in result) return fail(frame.toString())
+          onVersion?.((result.value as ReadonlyArray<Api.Note>)[0]!.version)
+        }
         send({ _tag: "Ack", requestId: message.requestId })
         resume(Effect.void)
       })

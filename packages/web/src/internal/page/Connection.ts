@@ -47,9 +47,16 @@ const neverConnected = makeError(
 export const toError = (cause: Cause.Cause<unknown>): unknown => {
   const error = Cause.squash(cause)
   if (Cause.hasInterruptsOnly(cause) || Predicate.isTagged(error, "RpcClientError")) return noReply
-  if (Cause.hasFails(cause)) return error
-  const message = `The page may be from a different release than the server; reload it. ${String(error)}`
-  return makeError(500, "unknown", message)
+  return Cause.hasFails(cause) ? error : toDecodeError(cause)
+}
+
+export const toDecodeError = (cause: Cause.Cause<unknown>): ApiError => {
+  const detail = String(Cause.squash(cause))
+  return makeError(
+    500,
+    "unknown",
+    `The page may be from a different release than the server; reload it. ${detail}`
+  )
 }
 
 /** The jitter keeps the pages of a stopped server from arriving at the next one together. */
@@ -76,12 +83,14 @@ interface Listeners {
   readonly onChange: () => void
   /** A socket has a different caller than the one before it. Runs before anything is sent on that socket. */
   readonly onCallerChange: () => void
+  /** Whether a live query shows a denial. The page keeps looking for a new login meanwhile. */
+  readonly isDenied: () => boolean
 }
 
 export const make = (
   group: OpenSocket.Group,
   urls: ReadonlyArray<string>,
-  { onCallerChange, onChange }: Listeners
+  { isDenied, onCallerChange, onChange }: Listeners
 ) => {
   let current: OpenSocket.OpenSocket | undefined
   const firstCaller = Deferred.makeUnsafe<string | null, ApiError>()
@@ -108,7 +117,7 @@ export const make = (
     for (let checks = 0; ; checks++) {
       yield* denied.await
       yield* backOff(checks, loginChecks)
-      yield* denied.close
+      if (!isDenied()) yield* denied.close
       const probe = yield* Effect.scoped(open(url))
       if (probe !== undefined && probe.caller !== caller) return
     }
@@ -151,7 +160,10 @@ export const make = (
   const findCaller = () =>
     current === undefined ? Deferred.await(firstCaller) : Effect.succeed(current.caller)
 
-  return { run, awaitSocket, isOpen, findCaller, checkLogin: Effect.asVoid(denied.open) }
+  const checkLogin = () => void denied.openUnsafe()
+  const move = () => void current?.ended.openUnsafe()
+
+  return { run, awaitSocket, isOpen, findCaller, checkLogin, move }
 }
 
 export type Connection = ReturnType<typeof make>

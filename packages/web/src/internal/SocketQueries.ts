@@ -1,0 +1,114 @@
+/** The live queries of a socket. They are one query set of the core, whose states become the messages of `Rpcs.states`. */
+import * as Caller from "@effect-raft/core/Caller"
+import type { Contract } from "@effect-raft/core/Contract"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import { SharedQuerySets } from "@effect-raft/core/unstable"
+import type * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { ApiError } from "../ApiError.ts"
+import type { Admission } from "./Admission.ts"
+import * as Calls from "./Calls.ts"
+import * as Errors from "./Errors.ts"
+import * as Rpcs from "./Rpcs.ts"
+
+interface Label {
+  readonly name: string
+  /** Chosen by the page. */
+  readonly id: number
+}
+
+type Result = SharedQuerySets.Result<Label, string>
+
+const isApiError = Schema.is(ApiError)
+
+/** An error that the contract lacks becomes a 500 here, although the core counts it as an answer. */
+const isPartOfState = (error: unknown) => !isApiError(error) || error.status === 401 || error.status === 403
+
+const alreadyOpen = Errors.make(400, `This socket has a stream ${Rpcs.states} already; end it first`)
+
+export type SocketQueries = ReturnType<ReturnType<typeof make>>
+
+/** Returns the function that makes the queries of a new socket. */
+export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, failures }: Admission) => {
+  const methods = Record.map(queries, (method, name) => {
+    const calls = Calls.make(service, name, method, failures)
+    const error = Schema.fromJsonString(Schema.toCodecJson(Rpcs.toResults(method).error))
+    return { ...calls, render: calls.toJson, errorToJson: Schema.encodeUnknownSync(error) }
+  })
+  const makeSet = SharedQuerySets.make(methods)
+
+  const renderError = (cause: Cause.Cause<unknown>, { hasEnded, label: { id, name } }: Result) => {
+    const { errorToJson, fail } = methods[name]!
+    return Effect.failCause(cause).pipe(
+      Effect.catch(fail),
+      Effect.catchDefect((defect) => failures.hideDefect(name, defect)),
+      Effect.flip,
+      Effect.map(
+        (error) =>
+          `{"id":${id},"error":${errorToJson(error)},"hasEnded":${hasEnded || !isPartOfState(error)}}`
+      )
+    )
+  }
+
+  /** The answers are JSON text, which all sockets share. Each may be large, so each has a time slice of its own. */
+  const renderState = Effect.fnUntraced(function* (state: SharedQuerySets.State<Label, string>) {
+    const rendered: Array<string> = []
+    for (const result of state.results) {
+      if (rendered.length > 0) yield* awaitTurn
+      const exit = yield* Effect.exit(result.answer)
+      rendered.push(
+        Exit.isSuccess(exit)
+          ? `{"id":${result.label.id},"value":${exit.value}}`
+          : yield* renderError(exit.cause, result)
+      )
+    }
+    const { includedKey, index, isFirst } = state
+    const fields = JSON.stringify({ index, isFirst: isFirst || undefined, includedKey }).slice(1, -1)
+    return `{${fields},"results":[${rendered.join(",")}]}`
+  })
+
+  const failStates = (cause: Cause.Cause<RaftError>) =>
+    Effect.failCause(cause).pipe(
+      Effect.catch((error) => failures.failPublicly(Rpcs.states, error)),
+      Effect.catchDefect((defect) => failures.hideDefect(Rpcs.states, defect)),
+      Stream.fromEffect
+    )
+
+  return (caller: Caller.Caller) => {
+    const set = makeSet<Label>()
+    let isOpen = false
+
+    const open = Effect.acquireRelease(
+      Effect.suspend(() => (isOpen ? Effect.fail(alreadyOpen) : Effect.succeed((isOpen = true)))),
+      () => Effect.sync(() => (isOpen = false))
+    )
+
+    return {
+      /** Adds a query until the Scope closes. */
+      add: (name: string, id: number, json: unknown) => {
+        const { fail, validate } = methods[name]!
+        return validate(json).pipe(
+          Effect.flatMap((input) => Effect.catch(set.add(name, input, { name, id }), fail)),
+          Effect.catchDefect((defect) => failures.hideDefect(name, defect))
+        )
+      },
+      watchKey: set.watchKey,
+      states: ({ after, key }: typeof Rpcs.StatesRequest.Type): Stream.Stream<string, ApiError> => {
+        // Before the wait for a time slice, during which the page may send its next command.
+        if (key !== undefined) set.watchKey(key)
+        const states = set
+          .states(after)
+          .pipe(
+            Stream.mapEffect(renderState),
+            Stream.provideService(Caller.Current, caller),
+            Stream.catchCause(failStates)
+          )
+        return Stream.unwrap(open.pipe(Effect.andThen(awaitTurn), Effect.as(states)))
+      }
+    }
+  }
+}

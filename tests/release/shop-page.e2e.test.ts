@@ -1,0 +1,93 @@
+/** The page of the template in a browser, on three nodes. `packed.e2e.test.ts` takes the same page through faults. */
+import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
+import * as Ports from "@effect-raft/cli/cluster/Ports"
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as NodeFs from "node:fs"
+import { type BrowserContext, chromium } from "playwright-core"
+import manifest from "../../examples/shop/package.json" with { type: "json" }
+import * as Chromium from "../../tools/vitest/Chromium.ts"
+import * as Command from "../support/Command.ts"
+import * as Http from "../support/Http.ts"
+import * as Shell from "../support/Shell.ts"
+import { buy, seat, watchOrders } from "./ShopPage.ts"
+
+/** While `pause` lasts, the tab's commands do not reach the server, as on a slow link. */
+const openTab = async (context: BrowserContext, url: string) => {
+  const page = await context.newPage()
+  page.setDefaultTimeout(Chromium.timeoutMillis)
+  let paused = Promise.resolve()
+  await page.routeWebSocket(/\/shop$/, (client) => {
+    const server = client.connectToServer()
+    client.onMessage((frame) => {
+      if (String(frame).includes('"tag":"Hold"')) void paused.then(() => server.send(frame))
+      else server.send(frame)
+    })
+  })
+  await page.goto(url)
+  const pause = () => {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    paused = promise
+    return resolve
+  }
+  return { page, pause, listConflicts: await watchOrders(page) }
+}
+
+/** One guest has a tab at each URL. Each tab buys a seat while a hold of the other is pending, and then they take turns. */
+const buyInTwoTabs = async (context: BrowserContext, leader: string, follower: string) => {
+  const tabs = [await openTab(context, leader), await openTab(context, follower)] as const
+  for (const [row, [buyer, other]] of [
+    ["A", tabs],
+    ["B", [tabs[1], tabs[0]]]
+  ] as const) {
+    const resume = other.pause()
+    await seat(other.page, `${row}8, free`).click()
+    await seat(other.page, `${row}8, your hold`).waitFor()
+    await buy(buyer.page, `${row}1`)
+    await other.page.getByText(`seat ${row}1, paid`).waitFor()
+    resume()
+    await other.page.getByText(`${row}8 is yours`).waitFor()
+    await other.page.locator("#buy").click()
+    await buyer.page.getByText(`seat ${row}8, paid`).waitFor()
+  }
+  for (let number = 1; number <= 8; number++) await buy(tabs[number % 2]!.page, `C${number}`)
+  return Promise.all(tabs.map(({ listConflicts }) => listConflicts()))
+}
+
+Command.scenario(
+  "the template never paints a seat as free beside its own order, at the leader or at a follower",
+  () =>
+    Effect.gen(function* () {
+      const { directory, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
+      NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
+      yield* paste(`export NODE_ENV=production\n${manifest.scripts.build}`)
+
+      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
+      const timing = ["--election-timeout", "2000", "--heartbeat", "200"]
+      const cluster = yield* Command.start(
+        ["up", "--program", "bundle/main.mjs", "--base-port", `${base}`, ...timing],
+        "",
+        {
+          shell: 'cd "$DIRECTORY" && exec "$@"',
+          env: { DIRECTORY: directory }
+        }
+      )
+      yield* cluster.waitForOutput(/leader n\d /)
+      const leader = Number(/leader n(\d) /.exec(cluster.stdout())![1])
+      const toUrl = (n: number) => `http://127.0.0.1:${base + 300 + n}`
+      const urls = [toUrl(leader), toUrl(1 + (leader % 3))] as const
+      for (const url of urls) yield* Effect.andThen(Http.awaitListening(url), Http.awaitReady(url))
+
+      const browser = yield* Effect.acquireRelease(
+        Effect.promise(() => chromium.launch(Chromium.find())),
+        (launched) => Effect.promise(() => launched.close())
+      )
+      const context = yield* Effect.promise(() =>
+        browser.newContext({ viewport: { width: 360, height: 720 }, reducedMotion: "reduce" })
+      )
+      const conflicts = yield* Effect.promise(() => buyInTwoTabs(context, ...urls))
+      expect(conflicts).toEqual([[], []])
+      cluster.kill("SIGINT")
+      yield* cluster.ended
+    })
+)
