@@ -98,6 +98,11 @@ export const limits = (): string =>
         limit("node/http/HttpServer", "requestMillis"),
         "HTTP 408"
       ],
+      [
+        "milliseconds for [the live queries of a page together](web.md#time-for-live-queries) (`liveQueriesTime`), by default",
+        format(settings.electionTimeoutMillis / 5),
+        "the most expensive query fails"
+      ],
       ["admin request body", limit("node/http/Guard", "maxBodyBytes"), "HTTP 413"],
       ["etcd request size", limit("etcd/server/Handlers", "maxRequestBytes"), "refused"],
       ["etcd watches per node", limit("etcd/services/Watchers", "maxWatches"), "refused"],
