@@ -13,6 +13,7 @@ import { migrationBugs } from "./MigrationBugs.ts"
 import { nodeBugs } from "./NodeBugs.ts"
 import { onDiskBugs } from "./OnDiskBugs.ts"
 import { overloadBugs } from "./OverloadBugs.ts"
+import { pageBugs } from "./PageBugs.ts"
 import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
 import { sessionBugs } from "./SessionBugs.ts"
@@ -35,6 +36,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...migrationBugs,
   ...jobBugs,
   ...liveQueryBugs,
+  ...pageBugs,
   ...overloadBugs,
   ...replayBugs,
   ...archiveBugs

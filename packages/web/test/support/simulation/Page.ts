@@ -1,0 +1,132 @@
+/** A simulated user in front of a real page. It records what the page shows, in the listeners of the atoms. */
+import type { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Cause, Clock, Effect, Exit } from "effect"
+import { AsyncResult, type Atom, AtomRegistry } from "effect/reactivity"
+import type { ApiError } from "../../../src/ApiError.ts"
+import * as MachineAtoms from "../../../src/MachineAtoms.ts"
+import type { Coverage } from "./Coverage.ts"
+import { contract, rooms } from "./Rooms.ts"
+
+/** A room, or the query `Version`. */
+export type Query = number | "version"
+
+/** The posts of a room, in which an optimistic update is the negated id of its post; a version; or why there is neither. */
+export type Shown = ReadonlyArray<number> | number | "closed" | "denied" | "exception" | "nothing"
+
+export interface Post {
+  readonly id: number
+  readonly to: ReadonlyArray<number>
+  readonly isOptimistic: boolean
+  /** Set when the command has resolved. */
+  result?:
+    | { readonly _tag: "Posted"; readonly version: number }
+    | { readonly _tag: "Refused"; readonly version: number }
+    | ApiError
+}
+
+export interface Observation {
+  readonly millis: number
+  readonly shown: ReadonlyMap<Query, Shown>
+  /** The commands that were called, and have not resolved. */
+  readonly pending: ReadonlyArray<Post>
+  /** The command whose promise has resolved just now. */
+  readonly resolved: Post | undefined
+}
+
+type Result = AsyncResult.AsyncResult<ReadonlyArray<number> | number, "Closed" | ApiError>
+
+const toShown = (result: Result): Shown => {
+  if (!AsyncResult.isFailure(result)) return AsyncResult.isSuccess(result) ? result.value : "nothing"
+  const error = Cause.squash(result.cause) as "Closed" | ApiError
+  if (error === "Closed") return "closed"
+  if (error.status === 403) return "denied"
+  // A page shows 503 for a query that a full server has refused.
+  return error.status === 503 ? "nothing" : "exception"
+}
+
+export interface Options {
+  readonly name: string
+  readonly user: string
+  readonly servers: ReadonlyArray<string>
+  readonly nextId: () => number
+  readonly rng: Rng
+  readonly coverage: Coverage
+}
+
+export const open = Effect.fnUntraced(function* ({ coverage, name, nextId, rng, servers, user }: Options) {
+  const clock = yield* Clock.Clock
+  const atoms = MachineAtoms.make(contract, {
+    urls: servers.map((server) => `ws://${server}/rooms?user=${user}`)
+  })
+  const registry = yield* Effect.acquireRelease(Effect.sync(AtomRegistry.make), (made) =>
+    Effect.sync(() => made.dispose())
+  )
+  const mounted = new Map<Query, { readonly atom: Atom.Atom<Result>; readonly unmount: () => void }>()
+  const pending = new Set<Post>()
+  const posts: Array<Post> = []
+  const observations: Array<Observation> = []
+  let isClosed = false
+
+  const read = () => new Map(Array.from(mounted, ([query, { atom }]) => [query, toShown(registry.get(atom))]))
+
+  const observe = (resolved?: Post): void => {
+    const millis = clock.currentTimeMillisUnsafe()
+    observations.push({ millis, shown: read(), pending: Array.from(pending), resolved })
+  }
+
+  const mount = (query: Query): void => {
+    if (mounted.size > 0) coverage.count("a query that joins others")
+    const atom: Atom.Atom<Result> =
+      query === "version" ? atoms.live("Version", {}) : atoms.live("Room", { room: query })
+    mounted.set(query, { atom, unmount: registry.subscribe(atom, () => observe()) })
+    observe()
+  }
+
+  const unmount = (query: Query): void => {
+    coverage.count("a query that leaves")
+    mounted.get(query)!.unmount()
+    mounted.delete(query)
+  }
+
+  const postPlainly = atoms.command("Post")
+  const postOptimistically = atoms.command("Post", ({ id, to }, update) => {
+    for (const room of to) update("Room", { room }, (ids) => [...ids, -id])
+  })
+
+  /** Posts to one room or two, and completes when the command resolves. */
+  const post = Effect.callback<void>((resume) => {
+    const to = Array.from(new Set([rng.oneOf(rooms), rng.oneOf(rooms)]))
+    const made: Post = { id: nextId(), to, isOptimistic: rng.happens(0.8) }
+    posts.push(made)
+    pending.add(made)
+    const send = registry.get(made.isOptimistic ? postOptimistically : postPlainly)
+    void send({ id: made.id, to }).then((exit) => {
+      made.result = Exit.isSuccess(exit)
+        ? { _tag: "Posted", version: exit.value }
+        : (Cause.squash(exit.cause) as NonNullable<Post["result"]>)
+      pending.delete(made)
+      if (!isClosed) observe(made)
+      return resume(Effect.void)
+    })
+  })
+
+  yield* Effect.addFinalizer(() => Effect.sync(() => (isClosed = true)))
+  registry.mount(atoms.isConnected)
+
+  return {
+    name,
+    user,
+    posts,
+    observations,
+    read,
+    post,
+    toggle: (query: Query) => (mounted.has(query) ? unmount(query) : mount(query)),
+    /** Whether the page claims to be up to date. */
+    isIdle: () =>
+      pending.size === 0 &&
+      registry.get(atoms.isConnected) &&
+      Array.from(mounted.values()).every(({ atom }) => !registry.get(atom).waiting)
+  }
+})
+
+export type Page = Effect.Success<ReturnType<typeof open>>
