@@ -27,8 +27,7 @@ interface Cursor {
   readonly key: ReadonlyArray<Value>
 }
 
-const encoder = new TextEncoder()
-const addText = (digest: number, text: string): number => digestOf(encoder.encode(text), digest)
+const addText = (digest: number, text: string): number => digestOf(Buffer.from(text), digest)
 
 const addRow = (digest: number, row: ReadonlyArray<Value>): number => {
   let text = ""

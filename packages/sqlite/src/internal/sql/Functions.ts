@@ -45,7 +45,8 @@ const timeFunctions = {
   strftime: [1],
   timediff: [0, 1]
 }
-const timeKeywords = { current_date: "date", current_time: "time", current_timestamp: "datetime" }
+/** Where their results are in "2026-03-01 01:30:00.000Z". */
+const timeKeywords = { current_date: [0, 10], current_time: [11, 19], current_timestamp: [0, 19] }
 
 /** SQLite reads an argument as a C string, also a blob, and ignores its case. */
 const wordOf = (value: SQLOutputValue | undefined): string => {
@@ -94,7 +95,12 @@ export const replace = (db: DatabaseSync, environment: Environment): void => {
       return callBuiltIn(name, values)
     })
   }
-  for (const [name, same] of Object.entries(timeKeywords)) db.function(name, () => callBuiltIn(same, [now()]))
+  for (const [name, range] of Object.entries(timeKeywords))
+    db.function(name, () =>
+      now()
+        .replace("T", " ")
+        .slice(...range)
+    )
   db.function("random", random)
   db.function("randomblob", (length) => {
     const bytes = Math.max(1, Math.trunc(Number(length)) || 1)
