@@ -40,7 +40,6 @@
  * | 8 | the digest of the call (float64) |
  * | … | the key in ASCII |
  */
-import { memoize } from "effect/Function"
 import { withoutStack } from "../../util/ErrorText.ts"
 import { maxIdBytes } from "../../../Caller.ts"
 import { ByteSlab } from "../../util/ByteSlab.ts"
@@ -139,17 +138,16 @@ const toNumbers = (header: SessionHeader): ReadonlyArray<number> => {
   }
 }
 
-const encodeCaller = memoize(({ id, kind, mayUseReserve }: Sender): Uint8Array => {
-  const text = encoder.encode(id ?? "")
-  if (text.byteLength > maxIdBytes) throw new Error(idTooLong)
-  const field = text.byteLength | (kind === "web" ? webFlag : mayUseReserve === true ? reserveFlag : 0)
-  const header = new Uint8Array(idStart + text.byteLength)
+const encodeCaller = ({ id, kind, mayUseReserve }: Sender): Uint8Array => {
+  // A character takes at most three bytes.
+  const header = slab.take(idStart + 3 * (id?.length ?? 0))
+  const idBytes = id === null ? 0 : encoder.encodeInto(id, header.subarray(idStart)).written
+  if (idBytes > maxIdBytes) throw new Error(idTooLong)
   const view = viewOf(header)
   view.setUint32(0, callerMarker, true)
-  view.setUint16(4, field, true)
-  header.set(text, idStart)
-  return header
-})
+  view.setUint16(4, idBytes | (kind === "web" ? webFlag : mayUseReserve === true ? reserveFlag : 0), true)
+  return header.subarray(0, idStart + idBytes)
+}
 
 const encodeKey = ({ digest, key }: IdempotencyKey): Uint8Array => {
   const text = encoder.encode(key)

@@ -40,6 +40,8 @@ export const makeDecoder = (
   const { ast } = Schema.toCodecJson(Schema.Struct(input))
   const decode = makeParser(Schema.make<Field>(PayloadLimits.limitText(ast)))
   const check = PayloadLimits.makeCheck(payload.fields)
+  // Only the method's own Schema has such checks, or its class.
+  const mayCheckSeveralFields = payload.ast._tag !== "Objects" || payload.ast.checks !== undefined
   const checkLimits = (value: unknown): Effect.Effect<void, Invalid> => {
     try {
       check?.(value)
@@ -55,8 +57,8 @@ export const makeDecoder = (
     yield* checkLimits(json)
     const fields = yield* decode(json, options)
     yield* checkLimits(fields)
-    // The method's own Schema has the checks that concern several fields.
-    yield* Effect.mapErrorEager(payload.makeEffect(fields as Record<string, unknown>), toInvalid)
+    if (mayCheckSeveralFields)
+      yield* Effect.mapErrorEager(payload.makeEffect(fields as Record<string, unknown>), toInvalid)
     // A Struct without fields keeps every key.
     return Record.isEmptyRecord(input) ? {} : (fields as object)
   })

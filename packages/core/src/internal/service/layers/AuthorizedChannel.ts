@@ -11,6 +11,7 @@ import {
   tryEager
 } from "../../machines/sessions/Channel.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
+import type { Tagged } from "../../machines/model/Handler.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
@@ -23,16 +24,16 @@ import { admit, checkProposal } from "../../machines/definition/Authorization.ts
 export const withAuthorization = (machine: Machine, node: LocalChannel, session: Channel): Channel => {
   const { command: codec } = machine
 
-  const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
+  const proposeAs = (caller: Caller.Caller, command: Uint8Array, options?: ProposeOptions, call?: Tagged) => {
     const { isRetry, read, view } = node.local()
-    const check = (applied: AppliedState) =>
+    const check = (applied: AppliedState, known?: Tagged) =>
       tryEager(
         () =>
           checkProposal(
             machine,
             applied,
             caller,
-            () => codec.decode(command),
+            () => known ?? codec.decode(command),
             () => isRetry(command, caller)
           ),
         invalidCommand
@@ -47,15 +48,15 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
       Effect.flatMap(Effect.flatten(read(check)), (denial) =>
         denial === undefined ? send() : Effect.fail(fromReason(denial))
       )
-    return Effect.flatMapEager(check(view()), (denial) => (denial === undefined ? send() : confirm()))
+    return Effect.flatMapEager(check(view(), call), (denial) => (denial === undefined ? send() : confirm()))
   }
 
   return {
     ...session,
     withoutCaller: session,
-    propose: (command, options) =>
+    propose: (command, options, call) =>
       withCaller((caller) =>
-        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
+        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options, call)
       ),
     query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
     subscribe: ({ onOpen, request }) =>
