@@ -201,12 +201,16 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
         yield* countRequest
         if (isDraining) yield* closeAfterResponse
         if (request.url === "/readyz") return yield* readyz
-        // Effect has no default, so a route of the application's own would read a body of any size into memory.
-        const bodyLimit = ByteSize.bytes(yield* maxBodyBytes)
-        return yield* Effect.provideService(routes, HttpIncomingMessage.MaxBodySize, bodyLimit)
+        return yield* routes
       })
+      // Effect has no default, so a route of the application's own would read a body of any size into memory.
+      const served = Effect.provideService(
+        listening.serve(handle, middleware!),
+        HttpIncomingMessage.MaxBodySize,
+        ByteSize.bytes(yield* maxBodyBytes)
+      )
       server.on("upgrade", onUpgrade)
-      yield* Effect.provideService(listening.serve(handle, middleware!), Server, {
+      yield* Effect.provideService(served, Server, {
         closing: closing.await,
         maxConnections: limits.connections,
         queues,
