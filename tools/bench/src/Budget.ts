@@ -1,8 +1,8 @@
 /**
- * The performance budget: its rows with their limits, and the Markdown table of a run for docs/PERFORMANCE.md.
+ * The performance budget: its rows with their limits, and the Markdown table of its runs for docs/PERFORMANCE.md.
  */
 import * as Measurement from "./Measurement.ts"
-import * as Summary from "./Summary.ts"
+import * as Runs from "./Runs.ts"
 
 /** The cases that the rows refer to. */
 export const cases = {
@@ -12,6 +12,7 @@ export const cases = {
   put64Connections: { operation: "put", clients: 64, connections: 64 },
   get64: { operation: "linearizable get", clients: 64 },
   failover: { blow: "kill -9", timing: "defaults" },
+  frozenLeader: { blow: "SIGSTOP", timing: "defaults" },
   idle: { servers: 3 },
   httpPut: { api: "http", operation: "put", clients: 64 },
   httpGet: { api: "http", operation: "linearizable get", clients: 64 },
@@ -23,15 +24,12 @@ export const cases = {
   etcdWatch: { api: "etcd", operation: "watch event" }
 } as const
 
-/** Bounds the ratio of our median to etcd's. */
-type Limit = { readonly atLeast: number } | { readonly atMost: number }
-
 interface Row {
   readonly title: string
   readonly case: Measurement.Case
   readonly figure: string
   readonly decimals?: number
-  readonly limit?: Limit
+  readonly limit?: Runs.Limit
 }
 
 const throughput = (title: string, measured: Measurement.Case, atLeast: number): Row => ({
@@ -65,8 +63,10 @@ const rows: ReadonlyArray<Row> = [
     figure: "longestGapMillis",
     limit: { atMost: 0.15 }
   },
+  { title: "… and of a frozen leader, ms", case: cases.frozenLeader, figure: "longestGapMillis" },
   { title: "p50 of a put, 1 client, ms", case: cases.put1, figure: "p50Millis", decimals: 2 },
   { title: "server CPU time per put, 64 callers, µs", case: cases.put64, figure: "serverCpuMicrosPerOp" },
+  { title: "… in the first second, µs", case: cases.put64, figure: "coldCpuMicrosPerOp" },
   {
     title: "RSS of three servers, 256 callers, MB",
     case: cases.put256,
@@ -85,60 +85,24 @@ const rows: ReadonlyArray<Row> = [
   ...speedAndCost("etcd API: watch events/s, 64 streams", cases.etcdWatch)
 ]
 
-export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string =>
-  markdown(
-    ["", "etcd", "before", "now", "before / etcd", "now / etcd", "budget", ""],
-    rows.map((row) => {
-      const of = (subject: string) => medianOf(measurements, row, subject)
-      const [etcd, before, now] = [of("etcd"), of("before"), of("now")]
-      return [
-        row.title,
-        ...[etcd, before, now].map((value) => format(value, row.decimals ?? 0)),
-        ...[before, now].map((value) => format(value / etcd, 2)),
-        ...limitCells(row, now / etcd)
-      ]
-    }),
-    measurements
+export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string => {
+  const hasBefore = measurements.some(({ subject }) => subject === "before")
+  const toCells = ({ decimals, figure, limit, title, ...row }: Row) => {
+    const of = (subject: string) => Measurement.select(measurements, subject, row.case)
+    const toRatios = (subject: string) => Runs.ratiosOf(of(subject), of("etcd"), figure)
+    return [
+      title,
+      ...["now", "etcd"].map((subject) => Runs.format(Runs.medianOf(of(subject), figure), decimals)),
+      Runs.formatRange(toRatios("now"), 2),
+      Runs.formatResult(toRatios("now"), figure === "perSecond" ? "higher" : "lower"),
+      limit === undefined ? "" : Runs.formatVerdict(toRatios("now"), limit),
+      ...(hasBefore ? [Runs.formatRange(toRatios("before"), 2)] : [])
+    ]
+  }
+  return Runs.markdown(
+    ["", "effect-raft", "etcd", "ratio", "result", "budget", ...(hasBefore ? ["ratio before"] : [])],
+    rows.map(toCells),
+    // Writes are expected to fail during a failover.
+    measurements.filter((one) => !("blow" in one.case))
   )
-
-/** A table, and below it the failed operations, which would make a throughput look better or worse than it is. */
-export const markdown = (
-  heading: ReadonlyArray<string>,
-  body: ReadonlyArray<ReadonlyArray<string>>,
-  measurements: ReadonlyArray<Measurement.Measurement>
-): string => {
-  const lines = [heading, heading.map(() => "---"), ...body].map((cells) =>
-    `| ${cells.join(" | ")} |`.replaceAll("  ", " ")
-  )
-  const failures = measurements
-    .filter((one) => (one.figures["failed"] ?? 0) > 0 && !isOf(cases.failover, one))
-    .map(
-      (one) =>
-        `\n${one.figures["failed"]} operations failed: ${one.subject}, ${Measurement.describe(one.case)}, round ${one.round}.`
-    )
-  return [...lines, ...failures].join("\n")
-}
-
-export const isOf = (measured: Measurement.Case, one: Measurement.Measurement): boolean =>
-  Measurement.describe(one.case) === Measurement.describe(measured)
-
-const medianOf = (measurements: ReadonlyArray<Measurement.Measurement>, row: Row, subject: string): number =>
-  Summary.medianOf(
-    measurements.filter((one) => one.subject === subject && isOf(row.case, one)),
-    row.figure
-  )
-
-const limitCells = ({ limit }: Row, ratio: number): ReadonlyArray<string> =>
-  limit === undefined ? ["", ""] : [describe(limit), verdict(ratio, limit)]
-
-export const format = (value: number, decimals: number): string =>
-  Number.isFinite(value) ? Summary.grouped(value, decimals) : ""
-
-const describe = (limit: Limit): string =>
-  "atLeast" in limit ? `at least ${limit.atLeast}` : `at most ${limit.atMost}`
-
-export const verdict = (ratio: number, limit: Limit): string => {
-  if (!Number.isFinite(ratio)) return "not measured"
-  const miss = "atLeast" in limit ? 1 - ratio / limit.atLeast : ratio / limit.atMost - 1
-  return miss <= 0 ? "met" : `**missed by ${Math.max(1, Math.round(miss * 100))} %**`
 }

@@ -14,7 +14,6 @@ import { maxSubscribers } from "./postgres/Tables.ts"
 import { BenchFailed } from "./Scenario.ts"
 import type { Bench, Finding, Scenario } from "./Scenario.ts"
 import * as Summary from "./Summary.ts"
-import { charts } from "./scenarios/Charts.ts"
 import { compare } from "./scenarios/Compare.ts"
 import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
 import { failover } from "./scenarios/Failover.ts"
@@ -30,7 +29,6 @@ const scenarios: ReadonlyArray<Scenario> = [
   compare,
   postgres,
   overload,
-  charts,
   failover,
   regions,
   largeState,
@@ -50,13 +48,21 @@ const flags = {
     Flag.withDescription("One short round of each: whether it works, not a figure to be quoted"),
     Flag.withDefault(false)
   ),
+  runs: Flag.Int("runs").pipe(
+    Flag.filter(
+      (runs) => runs >= 1,
+      () => "a whole number of at least 1"
+    ),
+    Flag.withDescription("Separate runs, each with new servers. Ratios are printed as the range of all runs"),
+    Flag.withDefault(1)
+  ),
   rounds: Flag.Int("rounds").pipe(
     Flag.filter(
       (rounds) => rounds >= 1,
       () => "a whole number of at least 1"
     ),
     Flag.withDescription(
-      "Repetitions of each measurement; 5 by default, 3 for `compare` and `postgres`, 1 for `overload` and with --quick"
+      "Repetitions of each measurement in a run; 5 by default, 3 for `compare` and `postgres`, 1 for `overload` and with --quick"
     ),
     Flag.optional
   ),
@@ -92,7 +98,9 @@ const flags = {
   ),
   json: Flag.File("json").pipe(
     Flag.withMetavar("FILE"),
-    Flag.withDescription("Append the lines of JSON to FILE too"),
+    Flag.withDescription(
+      "Append each finished run to FILE. The tables also include the runs that it has already"
+    ),
     Flag.optional
   ),
   directory: Flag.Directory("directory", { mustExist: true }).pipe(
@@ -110,26 +118,16 @@ const bench = Command.make(
       input.names.length === 0 ? [compare] : scenarios.filter(({ name }) => input.names.includes(name))
     let found = 0
     for (const scenario of chosen) {
-      found += yield* Effect.scoped(
-        Effect.gen(function* () {
-          const fs = yield* FileSystem.FileSystem
-          const directory = yield* fs.makeTempDirectoryScoped({
-            directory: input.directory,
-            prefix: ".bench-"
-          })
-          const { rounds, seconds } = scenario.defaults ?? { rounds: 5, seconds: 4 }
-          return yield* runOne(scenario, {
-            directory,
-            isQuick: input.quick,
-            only: input.only,
-            before: Option.getOrUndefined(input.before),
-            subscribers: input.subscribers.length > 0 ? input.subscribers : undefined,
-            rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
-            seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds)),
-            file: input.json
-          })
-        })
-      )
+      const { rounds, seconds } = scenario.defaults ?? { rounds: 5, seconds: 4 }
+      found += yield* runScenario(scenario, input.runs, Option.getOrUndefined(input.json), {
+        directory: input.directory,
+        isQuick: input.quick,
+        only: input.only,
+        before: Option.getOrUndefined(input.before),
+        subscribers: input.subscribers.length > 0 ? input.subscribers : undefined,
+        rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
+        seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds))
+      })
     }
     if (found === 0) {
       const names = chosen.map(({ name }) => name).join(", ")
@@ -144,30 +142,42 @@ const bench = Command.make(
   )
 )
 
-/** The number of measurements. */
-const runOne = Effect.fnUntraced(function* (
+/** Returns the number of new measurements. Each run gets an empty directory in that of `options`. */
+const runScenario = Effect.fnUntraced(function* (
   scenario: Scenario,
-  options: Omit<Bench, "report"> & { readonly file: Option.Option<string> }
+  runs: number,
+  file: string | undefined,
+  options: Omit<Bench, "report">
 ) {
   const fs = yield* FileSystem.FileSystem
-  const found: Array<Measurement.Measurement> = []
-  const report = Effect.fnUntraced(function* (finding: Finding) {
-    const measurement = { ...finding, scenario: scenario.name, machineLoad: Os.loadavg()[0] ?? 0 }
-    found.push(measurement)
-    const line = Measurement.encodeLine(measurement)
-    yield* Console.log(line)
-    if (Option.isSome(options.file)) {
-      yield* Effect.orDie(fs.writeFileString(options.file.value, `${line}\n`, { flag: "a" }))
+  const hasFile = file !== undefined && (yield* Effect.orDie(fs.exists(file)))
+  const text = hasFile ? yield* Effect.orDie(fs.readFileString(file)) : ""
+  const earlier = Measurement.decodeLines(text).filter((one) => one.scenario === scenario.name)
+  const found = Array.from(earlier)
+  const runOnce = Effect.fnUntraced(function* (run: number) {
+    const directory = yield* fs.makeTempDirectoryScoped({ directory: options.directory, prefix: ".bench-" })
+    let lines = ""
+    const report = (finding: Finding) => {
+      const measurement = { ...finding, scenario: scenario.name, run, machineLoad: Os.loadavg()[0] ?? 0 }
+      const line = Measurement.encodeLine(measurement)
+      found.push(measurement)
+      lines += `${line}\n`
+      return Console.log(line)
     }
-  })
-  const caption = yield* scenario.run({ ...options, report })
+    const caption = yield* scenario.run({ ...options, directory, report })
+    if (file !== undefined) yield* Effect.orDie(fs.writeFileString(file, lines, { flag: "a" }))
+    return caption
+  }, Effect.scoped)
+  const firstRun = (earlier.at(-1)?.run ?? 0) + 1
+  let caption: string | void = undefined
+  for (let run = firstRun; run < firstRun + runs; run++) caption = yield* runOnce(run)
   if (found.length > 0) {
     const { layout } = scenario
     const table = typeof layout === "function" ? layout(found) : Summary.table(found, layout)
     const heading = `${scenario.name}: ${scenario.summary}\n${caption === undefined ? "" : `\n${caption}\n\n`}`
     yield* Console.log(`\n${heading}${table}\n`)
   }
-  return found.length
+  return found.length - earlier.length
 })
 
 /** Runs the benchmark with these arguments, those after the command's name. */

@@ -13,7 +13,9 @@ export const Measurement = Schema.Struct({
   /** The measured subject: "effect-raft", "etcd", "bare loop". */
   subject: Schema.String,
   case: Case,
-  /** Which repetition, from 1. The subjects take turns within a round. */
+  /** Which run, from 1. Each run starts its own servers, on empty directories. */
+  run: Schema.Int,
+  /** Which repetition within its run, from 1. The subjects take turns within a round. */
   round: Schema.Int,
   /** Units stand in the names: `p50Millis`, `serverCpuMicrosPerOp`. */
   figures: Schema.Record(Schema.String, Schema.Finite),
@@ -24,8 +26,22 @@ export type Measurement = typeof Measurement.Type
 
 const Line = Schema.fromJsonString(Measurement)
 
-/** The measurement as one line of JSON. */
-export const encodeLine = Schema.encodeSync(Line)
+/** The measurement as one line of JSON. Further digits would be noise. */
+export const encodeLine = (measurement: Measurement): string =>
+  JSON.stringify(measurement, (_, value: unknown) =>
+    typeof value === "number" && !Number.isInteger(value) ? Number(value.toPrecision(5)) : value
+  )
+
+/** Throws if a line is no measurement. */
+export const decodeLines = (text: string): ReadonlyArray<Measurement> =>
+  text
+    .split("\n")
+    .filter((line) => line !== "")
+    .map((line) => Schema.decodeSync(Line)(line))
+
+/** Those of one subject in one case. */
+export const select = (all: ReadonlyArray<Measurement>, subject: string, varied: Case) =>
+  all.filter((one) => one.subject === subject && describe(one.case) === describe(varied))
 
 /** Names a case for people: "operation put, clients 64". */
 export const describe = (varied: Case): string =>

@@ -9,6 +9,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { Case, Measurement } from "./Measurement.ts"
 import type { Layout } from "./Summary.ts"
+import * as WarmUp from "./WarmUp.ts"
 
 /** A measurement that could not be made, in words for the person who asked for it. */
 export class BenchFailed extends Schema.TaggedError<BenchFailed>()("BenchFailed", {
@@ -45,7 +46,7 @@ export interface Bench {
   readonly report: (finding: Finding) => Effect.Effect<void>
 }
 
-export type Figures = Readonly<Record<string, number>>
+export type Figures = Measurement["figures"]
 
 /** What a scenario may use. */
 export type Needs = Scope.Scope | FileSystem.FileSystem
@@ -67,6 +68,26 @@ export interface Variant<E, R> {
   readonly case: Case
   readonly measure: Effect.Effect<Figures, E, R>
 }
+
+/** A variant whose rounds can have any length. */
+export interface Load<E, R> extends Omit<Variant<E, R>, "measure"> {
+  readonly measure: (seconds: number) => Effect.Effect<Figures, E, R>
+}
+
+/** Warms up all subjects of one case, and measures them at once afterwards, before another case makes V8 discard code. */
+export const warmInTurns = Effect.fnUntraced(function* <E, R>(
+  bench: Bench,
+  position: WarmUp.Position,
+  loads: ReadonlyArray<Load<E, R>>
+) {
+  const subjects = loads.map(({ measure }) => measure)
+  const ofWarmUp = bench.isQuick ? [] : yield* WarmUp.untilSteady(position, subjects)
+  const variants = loads.map((load, at) => ({
+    ...load,
+    measure: Effect.map(load.measure(bench.seconds), (figures) => ({ ...figures, ...ofWarmUp[at] }))
+  }))
+  yield* inTurns(bench, variants)
+})
 
 /**
  * Measures the variants in turns, round after round, so that what the machine does besides falls on all

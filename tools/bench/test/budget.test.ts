@@ -8,6 +8,7 @@ const rounds = (subject: string, measured: Case, ...all: ReadonlyArray<Measureme
     scenario: "budget",
     subject,
     case: measured,
+    run: 1,
     round: at + 1,
     figures,
     machineLoad: 0
@@ -26,16 +27,16 @@ describe("the table of the budget", () => {
   ]).split("\n")
 
   it.each([
-    "| puts/s, 64 callers on one connection | 1,000 | | 2,600 | | 2.60 | at least 2.6 | met |",
-    "| puts/s, 64 clients with a connection each | 1,000 | | 1,260 | | 1.26 | at least 1.4 | **missed by 10 %** |",
-    "| p99 of a put, 64 callers, ms | 10.0 | | 9.0 | | 0.90 | at most 0.6 | **missed by 50 %** |",
-    "| `kill -9` of the leader to the next write, ms | 1,000 | | 50 | | 0.05 | at most 0.15 | met |",
-    "| puts/s, 1 client | | | 500 | | | at least 0.7 | not measured |"
+    "| puts/s, 64 callers on one connection | 2,600 | 1,000 | 2.60 | too few runs | ≥2.6: met |",
+    "| puts/s, 64 clients with a connection each | 1,260 | 1,000 | 1.26 | too few runs | ≥1.4: **missed** in 1 of 1 |",
+    "| p99 of a put, 64 callers, ms | 9.0 | 10.0 | 0.90 | too few runs | ≤0.6: **missed** in 1 of 1 |",
+    "| `kill -9` of the leader to the next write, ms | 50 | 1,000 | 0.05 | too few runs | ≤0.15: met |",
+    "| puts/s, 1 client | 500 | | | | ≥0.7: not measured |"
   ])("compares the ratio of the medians with the limit: %s", (line) => expect(lines).toContain(line))
 
   it("reports failed operations, except those of a failover", () => {
     expect(lines.filter((line) => line.includes("failed"))).toEqual([
-      "2 operations failed: now, operation put, clients 64, connections 64, round 1."
+      "2 operations failed: now, operation put, clients 64, connections 64, run 1, round 1."
     ])
   })
 })

@@ -20,7 +20,7 @@ it.live(
 
       const tables = String((yield* TestConsole.logLines).at(-1))
       // Ten loads, the restart, and the writes beside live queries have a ratio. Any verdict will do.
-      assert.lengthOf(tables.match(/\| (met|\*\*missed|not measured)/g) ?? [], 12, tables)
+      assert.lengthOf(tables.match(/: (met|\*\*missed|not measured)/g) ?? [], 12, tables)
       assert.match(tables, /\| transfer, stored function \| 64 \| [\d,]+ \/ [\d,]+ \|/)
       assert.match(tables, /\| live fan-out, subscribers 30 \| 1 \| \d/)
       assert.match(tables, /\| live reconnect, subscribers 30 \| 1 \| \d/)

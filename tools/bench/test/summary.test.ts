@@ -7,6 +7,7 @@ const measurement = (subject: string, clients: number, perSecond: number): Measu
   scenario: "test",
   subject,
   case: { clients },
+  run: 1,
   round: 1,
   figures: { perSecond },
   machineLoad: 0

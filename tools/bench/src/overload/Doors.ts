@@ -31,8 +31,6 @@ export interface Door {
   readonly subject: string
   /** The CPU limit of each server. */
   readonly shareOfCore: number
-  /** Its name in the chart. */
-  readonly label: string
   readonly start: (directory: string) => Effect.Effect<Servers, BenchFailed, Needs>
 }
 
@@ -176,11 +174,11 @@ const ours = { subject: "effect-raft", shareOfCore: 0.4 }
 
 export const all: ReadonlyArray<Door> = [
   // Its callers run in the servers, so there is no load generator to leave room for.
-  { ...ours, shareOfCore: 1, name: "method", label: "method", start: startMethod },
-  { ...ours, name: "native", label: "native client", start: startNative },
-  { ...ours, name: "http", label: "HTTP", start: startHttp },
-  { ...ours, name: "sockets", label: "WebSockets", start: startSockets },
+  { ...ours, shareOfCore: 1, name: "method", start: startMethod },
+  { ...ours, name: "native", start: startNative },
+  { ...ours, name: "http", start: startHttp },
+  { ...ours, name: "sockets", start: startSockets },
   // A put costs a server little more than it costs the load generator, so these limits must be lower.
-  { ...ours, shareOfCore: 0.25, name: "etcd-api", label: "etcd's API", start: startEtcdApi },
-  { subject: "etcd", shareOfCore: 0.1, name: "etcd", label: "etcd 3.5", start: startEtcd }
+  { ...ours, shareOfCore: 0.25, name: "etcd-api", start: startEtcdApi },
+  { subject: "etcd", shareOfCore: 0.1, name: "etcd", start: startEtcd }
 ]

@@ -186,21 +186,6 @@ export const measure = Effect.fnUntraced(function* (
   }
 })
 
-/** Counts instead of times, so that V8 has optimized as much on a slow machine. The first write and read warm up shared code. */
-const warmUpCounts = {
-  transfer: 8000,
-  "keyed transfer": 4000,
-  "new-order": 2000,
-  "point read": 12_000,
-  "50 rows": 2000,
-  job: 3200
-}
-
-export const warmUp = Effect.fnUntraced(function* (stack: Stack.Stack, routes: Routes, load: Load["case"]) {
-  let remaining = load.clients === 1 ? 500 : warmUpCounts[load.operation]
-  while (remaining > 0) remaining -= (yield* measure(stack, routes, load, 2)).succeeded
-})
-
 /** After a clean stop of all servers, the time from their start to the first acknowledged write. */
 export const measureRestart = Effect.fnUntraced(function* (stack: Stack.Stack) {
   yield* Waiting.limit(`${stack.name} to stop`, stack.stop)

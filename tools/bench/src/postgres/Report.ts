@@ -1,8 +1,7 @@
-/** The Markdown tables of `pnpm bench postgres`. Figures are medians over the rounds, but elections are their sum. */
+/** The Markdown tables of `pnpm bench postgres`. Figures are medians of the runs, but elections are their sum. */
 import { sumAll } from "effect/Number"
-import { format, isOf, markdown, verdict } from "../Budget.ts"
-import { type Case, describe, type Measurement } from "../Measurement.ts"
-import { medianOf } from "../Summary.ts"
+import { describe, type Measurement, select } from "../Measurement.ts"
+import * as Runs from "../Runs.ts"
 import * as Live from "./Live.ts"
 import * as Operations from "./Operations.ts"
 
@@ -10,86 +9,100 @@ type Rounds = ReadonlyArray<Measurement>
 
 export const subjects = { ours: "effect-raft", postgres: "PostgreSQL", stored: "stored function" }
 
-const select = (all: Rounds, measured: Case, subject: string): Rounds =>
-  all.filter((one) => one.subject === subject && isOf(measured, one))
-
 const formatMedian = (rounds: Rounds, figure: string, decimals = 0) =>
-  format(medianOf(rounds, figure), decimals)
+  Runs.format(Runs.medianOf(rounds, figure), decimals)
 
 const countElections = (rounds: Rounds) => `${sumAll(rounds.map(({ figures }) => figures["elections"] ?? 0))}`
 
-const ratioHeading = ["ratio", "at most", "aim", "budget"]
+const ratioHeading = ["ratio", "result", "budget"]
 
-const formatRatio = (rounds: Rounds, baseline: Rounds, figure: string, target: Operations.Target) => {
-  const ratio = medianOf(rounds, figure) / medianOf(baseline, figure)
-  return [format(ratio, 2), `${target.atMost}`, `${target.aim}`, verdict(ratio, target)]
-}
+const formatRatio = (ratios: ReadonlyArray<number>, target: Operations.Target) => [
+  Runs.formatRange(ratios, 2),
+  Runs.formatResult(ratios, "lower"),
+  `${Runs.formatVerdict(ratios, target)} (aim ${target.aim})`
+]
 
 const groupByCase = (all: Rounds) => Array.from(Map.groupBy(all, (one) => describe(one.case)))
 
-const formatLoads = (all: Rounds) => {
-  const toRows = (measured: Operations.Load["case"], subject: string, target?: Operations.Target) => {
-    const ours = select(all, measured, subjects.ours)
-    const theirs = select(all, measured, subject)
-    if (target === undefined || theirs.length === 0) return []
-    const formatBoth = (figure: string, decimals?: number) =>
-      `${formatMedian(ours, figure, decimals)} / ${formatMedian(theirs, figure, decimals)}`
-    return [
-      [
-        subject === subjects.stored ? `${measured.operation}, ${subject}` : measured.operation,
-        `${measured.clients}`,
-        formatBoth("perSecond"),
-        formatBoth("p50Millis", 1),
-        formatBoth("p99Millis", 1),
-        formatBoth("serverCpuMicrosPerOp"),
-        ...formatRatio(ours, theirs, "serverCpuMicrosPerOp", target)
+/** Each load against each of PostgreSQL's ways to run it. */
+const listPairs = (all: Rounds) =>
+  Operations.loads
+    .flatMap(({ storedTarget, target, ...load }) => {
+      const { clients, operation } = load.case
+      const toPair = (title: string, subject: string, budget: Operations.Target) => {
+        const [ours, theirs] = [select(all, subjects.ours, load.case), select(all, subject, load.case)]
+        const formatBoth = (figure: string, decimals?: number) =>
+          `${formatMedian(ours, figure, decimals)} / ${formatMedian(theirs, figure, decimals)}`
+        return { labels: [title, `${clients}`], ours, theirs, budget, formatBoth }
+      }
+      return [
+        toPair(operation, subjects.postgres, target),
+        ...(storedTarget ? [toPair(`${operation}, ${subjects.stored}`, subjects.stored, storedTarget)] : [])
       ]
-    ]
-  }
-  return markdown(
-    ["effect-raft / PostgreSQL", "clients", "per second", "p50 ms", "p99 ms", "CPU µs", ...ratioHeading],
-    Operations.loads.flatMap((load) => [
-      ...toRows(load.case, subjects.postgres, load.target),
-      ...toRows(load.case, subjects.stored, load.storedTarget)
+    })
+    .filter(({ theirs }) => theirs.length > 0)
+
+const formatLoads = (all: Rounds) =>
+  Runs.markdown(
+    ["effect-raft / PostgreSQL", "callers", "per second", "p99 ms", "CPU µs", ...ratioHeading],
+    listPairs(all).map(({ budget, formatBoth, labels, ours, theirs }) => [
+      ...labels,
+      formatBoth("perSecond"),
+      formatBoth("p99Millis", 1),
+      formatBoth("serverCpuMicrosPerOp"),
+      ...formatRatio(Runs.ratiosOf(ours, theirs, "serverCpuMicrosPerOp"), budget)
     ]),
     all
   )
-}
+
+const formatWarmUps = (all: Rounds) =>
+  Runs.markdown(
+    ["effect-raft / PostgreSQL", "callers", "CPU µs in the first second", "ratio", "warm-up, s"],
+    listPairs(all).map(({ formatBoth, labels, ours, theirs }) => [
+      ...labels,
+      formatBoth("coldCpuMicrosPerOp"),
+      Runs.formatRange(Runs.ratiosOf(ours, theirs, "coldCpuMicrosPerOp"), 2),
+      Runs.formatRange(Runs.valuesOf(ours, "warmUpSeconds"))
+    ])
+  )
 
 const formatRestart = (all: Rounds) => {
-  const ours = select(all, Operations.restart.case, subjects.ours)
-  const theirs = select(all, Operations.restart.case, subjects.postgres)
+  const ours = select(all, subjects.ours, Operations.restart.case)
+  const theirs = select(all, subjects.postgres, Operations.restart.case)
   const row = [
     "restart to the first write, ms",
     formatMedian(ours, "restartMillis"),
     formatMedian(theirs, "restartMillis"),
-    ...formatRatio(ours, theirs, "restartMillis", Operations.restart.target)
+    ...formatRatio(Runs.ratiosOf(ours, theirs, "restartMillis"), Operations.restart.target)
   ]
-  return markdown(["", subjects.ours, subjects.postgres, ...ratioHeading], [row], all)
+  return Runs.markdown(["", subjects.ours, subjects.postgres, ...ratioHeading], [row], all)
 }
 
 const formatLiveWrites = (all: Rounds) => {
   const baseline = all.filter((one) => one.case["subscribers"] === 0)
-  const rows = groupByCase(all).map(([name, rounds]) => [
-    name,
-    formatMedian(rounds, "p50Millis", 1),
-    ...(rounds[0] === baseline[0]
-      ? ratioHeading.map(() => "")
-      : formatRatio(rounds, baseline, "p50Millis", Live.target)),
-    formatMedian(rounds, "p99Millis", 1),
-    formatMedian(rounds, "serverCpuMicrosPerOp"),
-    formatMedian(rounds, "eventP50Millis", 1),
-    formatMedian(rounds, "eventP99Millis", 1),
-    formatMedian(rounds, "kilobytesPerSubscription", 1),
-    countElections(rounds)
-  ])
-  const ofWrites = ["write p50 ms", ...ratioHeading, "write p99 ms", "CPU µs"]
-  const ofSubscribers = ["event p50 ms", "event p99 ms", "heap kB per subscription with its socket"]
-  return markdown(["", ...ofWrites, ...ofSubscribers, "elections"], rows, all)
+  const rows = groupByCase(all).map(([, rounds]) => {
+    const ratios = Runs.ratiosOf(rounds, baseline, "p50Millis")
+    return [
+      Runs.format(Number(rounds[0]!.case["subscribers"])),
+      formatMedian(rounds, "p50Millis", 1),
+      ...(rounds[0] === baseline[0]
+        ? ["", ""]
+        : [Runs.formatRange(ratios, 2), Runs.formatVerdict(ratios, Live.target)]),
+      formatMedian(rounds, "p99Millis", 1),
+      formatMedian(rounds, "serverCpuMicrosPerOp"),
+      formatMedian(rounds, "eventP50Millis", 1),
+      formatMedian(rounds, "eventP99Millis", 1),
+      formatMedian(rounds, "kilobytesPerSubscription"),
+      countElections(rounds)
+    ]
+  })
+  const ofWrites = ["write p50 ms", "ratio", "budget", "write p99 ms", "CPU µs"]
+  const ofSubscribers = ["event p50 ms", "event p99 ms", "heap kB per socket"]
+  return Runs.markdown(["live queries", ...ofWrites, ...ofSubscribers, "elections"], rows, all)
 }
 
 const formatBursts = (all: Rounds) =>
-  markdown(
+  Runs.markdown(
     [
       "at the leader",
       "rounds",
@@ -101,7 +114,7 @@ const formatBursts = (all: Rounds) =>
     groupByCase(all).map(([name, rounds]) => [
       name,
       `${rounds.length}`,
-      formatMedian(rounds, "allAnsweredMillis"),
+      Runs.formatRange(Runs.valuesOf(rounds, "allAnsweredMillis")),
       formatMedian(rounds, "retries"),
       formatMedian(rounds, "blockCpuMillis"),
       countElections(rounds)
@@ -109,10 +122,20 @@ const formatBursts = (all: Rounds) =>
     all
   )
 
-const tableOf = (one: Measurement) => {
-  if ("live" in one.case) return one.case["live"] === "writes" ? formatLiveWrites : formatBursts
-  return isOf(Operations.restart.case, one) ? formatRestart : formatLoads
-}
+const isRestart = (one: Measurement) => describe(one.case) === describe(Operations.restart.case)
 
-export const formatTables = (all: Rounds): string =>
-  Array.from(Map.groupBy(all, tableOf), ([formatTable, rounds]) => formatTable(rounds)).join("\n\n")
+const tables = {
+  loads: [formatLoads, (one) => "clients" in one.case],
+  "warm-ups": [formatWarmUps, (one) => "coldCpuMicrosPerOp" in one.figures],
+  restart: [formatRestart, isRestart],
+  "live writes": [formatLiveWrites, (one) => one.case["live"] === "writes"],
+  "live bursts": [formatBursts, (one) => "live" in one.case && one.case["live"] !== "writes"]
+} satisfies Record<string, readonly [(all: Rounds) => string, (one: Measurement) => boolean]>
+
+/** The tables for which there are measurements, by their names. */
+export const formatTables = (all: Rounds): Readonly<Record<string, string>> =>
+  Object.fromEntries(
+    Object.entries(tables).flatMap(([name, [format, belongs]]) =>
+      all.some(belongs) ? [[name, format(all.filter(belongs))]] : []
+    )
+  )

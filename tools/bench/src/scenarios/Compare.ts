@@ -1,5 +1,5 @@
 /**
- * etcd, this checkout and optionally an earlier one (`--before`) in one run of about six minutes. The clients are always those of this
+ * etcd, this checkout and optionally an earlier one (`--before`) in one run of about twenty minutes. The clients are always those of this
  * checkout.
  */
 import * as Effect from "effect/Effect"
@@ -12,7 +12,8 @@ import * as Program from "../cluster/Program.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as Measurement from "../Measurement.ts"
-import { type Bench, inTurns, type Scenario } from "../Scenario.ts"
+import { type Bench, inTurns, type Scenario, warmInTurns } from "../Scenario.ts"
+import type { Position } from "../WarmUp.ts"
 import * as EtcdApi from "./EtcdApi.ts"
 import * as Failover from "./Failover.ts"
 import * as Idle from "./Idle.ts"
@@ -33,7 +34,7 @@ export const compare: Scenario = {
     yield* measureEtcdApi(bench, programs)
     return (
       `etcd ${etcdVersion}, Node ${process.versions.node}, ${Os.availableParallelism()} cores; ` +
-      `medians of ${bench.rounds} × ${bench.seconds} s.`
+      `${bench.rounds} rounds of ${bench.seconds} s in each run.`
     )
   })
 }
@@ -63,40 +64,36 @@ const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, has
   return systems
 })
 
-/** etcd has no compiler to warm up. */
+/** `position` is that of the first of the loads. */
 const measureLoads = Effect.fnUntraced(function* (
   bench: Bench,
+  position: Position,
   clusters: ReadonlyArray<Cluster>,
   loads: ReadonlyArray<Versus.Load & Measurement.Case>
 ) {
-  const chosen = loads.filter((load) => isChosen(bench, load))
-  if (chosen.length === 0) return
-  for (const cluster of clusters) if (cluster.subject !== "etcd") yield* Versus.settle(bench, cluster)
-  yield* inTurns(
-    bench,
-    chosen.flatMap((load) =>
-      clusters.map((cluster) => ({
-        subject: cluster.subject,
-        case: load,
-        measure: Versus.measure(bench, cluster, load)
-      }))
-    )
-  )
+  for (const [at, load] of loads.filter((each) => isChosen(bench, each)).entries()) {
+    const variants = clusters.map((cluster) => ({
+      subject: cluster.subject,
+      case: load,
+      measure: (seconds: number) => Versus.measure({ seconds }, cluster, load)
+    }))
+    yield* warmInTurns(bench, at === 0 ? position : "later", variants)
+  }
 })
 
 const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
-  const { failover, get64, idle, put1, put256, put64, put64Connections } = Budget.cases
+  const { failover, frozenLeader, get64, idle, put1, put256, put64, put64Connections } = Budget.cases
   const systems = yield* start(bench, programs, false)
   const native = systems.map((system) => system.native)
   const http = systems.map((system) => system.http)
   const once = { ...bench, rounds: 1 }
   if (isChosen(bench, idle)) yield* Idle.measure(once, native)
-  yield* measureLoads(bench, native, [put64, put256, put64Connections, get64, put1])
-  yield* measureLoads(bench, http, [Budget.cases.httpPut, Budget.cases.httpGet])
-  if (!isChosen(bench, failover)) return
+  yield* measureLoads(bench, "first", native, [put64, put256, put64Connections, get64, put1])
+  yield* measureLoads(bench, "later", http, [Budget.cases.httpPut, Budget.cases.httpGet])
+  const blows = [failover, frozenLeader].filter((blow) => isChosen(bench, blow))
   yield* inTurns(
     once,
-    native.map((cluster) => Failover.variantOf(cluster, failover))
+    blows.flatMap((blow) => native.map((cluster) => Failover.variantOf(cluster, blow)))
   )
 }, Effect.scoped)
 
@@ -104,7 +101,7 @@ const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Prog
 const measureEtcdApi = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
   const { etcdGet, etcdPut, etcdPut256, etcdPut64Connections, etcdTxn, etcdWatch } = Budget.cases
   const clusters = (yield* start(bench, programs, true)).map((system) => system.etcd)
-  yield* measureLoads(bench, clusters, [etcdPut, etcdPut256, etcdPut64Connections, etcdGet, etcdTxn])
+  yield* measureLoads(bench, "first", clusters, [etcdPut, etcdPut256, etcdPut64Connections, etcdGet, etcdTxn])
   if (!isChosen(bench, etcdWatch)) return
   yield* inTurns(
     bench,

@@ -30,7 +30,7 @@ const strikeAfterMillis = 1000
 
 const equalTiming = { heartbeatMillis: 10, electionMillis: 100 }
 
-export const blows = ["kill -9", "SIGSTOP"] as const
+const blows = ["kill -9", "SIGSTOP"] as const
 type Blow = (typeof blows)[number]
 
 export const failover: Scenario = {
@@ -66,7 +66,7 @@ export const failover: Scenario = {
 }
 
 /** Our cluster and etcd's, if it is installed, running. */
-export const startClusters = Effect.fnUntraced(function* (
+const startClusters = Effect.fnUntraced(function* (
   directory: string,
   options: { readonly timing?: EtcdCluster.Timing }
 ) {

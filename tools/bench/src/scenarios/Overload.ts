@@ -1,23 +1,20 @@
 /**
- * Offers each door of a cluster multiples of its capacity, and watches how it recovers. The parts are in `overload/`. A whole run
- * also draws docs/charts/overload.svg.
+ * Offers each door of a cluster multiples of its capacity, and watches how it recovers. The parts are in `overload/`.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import * as Chart from "../charts/Chart.ts"
 import type { Member } from "../cluster/Member.ts"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import { describe } from "../Measurement.ts"
-import * as Callers from "../overload/Callers.ts"
+import type * as Callers from "../overload/Callers.ts"
 import * as CpuLimit from "../overload/CpuLimit.ts"
 import * as Doors from "../overload/Doors.ts"
 import * as Figures from "../overload/Figures.ts"
 import * as Waiting from "../postgres/Waiting.ts"
-import { type Bench, BenchFailed, type Finding, inTurns, type Scenario } from "../Scenario.ts"
-import * as Statistics from "../Statistics.ts"
+import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
 
 /** Multiples of the capacity. */
 const loads = [0.5, 1, 2, 3]
@@ -141,24 +138,6 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door)
   yield* Effect.forEach(servers.members, printWarnings)
 }, Effect.scoped)
 
-const makeChart = (findings: ReadonlyArray<Finding>): Chart.Chart => ({
-  title: `Calls answered within ${Callers.patienceMillis / 1000} s, by the offered load (higher is better)`,
-  subtitle: `3 servers with a CPU limit; the capacity of a door is what it gives ${patientCallers} patient callers`,
-  categoryTitle: "door",
-  valueTitle: "% of the capacity",
-  points: Doors.all.flatMap((door) =>
-    loads.map((load) => ({
-      category: door.label,
-      series: `${load} × the capacity`,
-      value: Statistics.median(
-        findings
-          .filter((one) => one.case["door"] === door.name && one.case["load"] === load)
-          .map(({ figures }) => figures["goodputPercent"]!)
-      )
-    }))
-  )
-})
-
 const caption =
   "Goodput is the share of the capacity that was answered in time. Refused, abandoned, failed and punctual are shares of the " +
   "offered calls. Below 95 % punctual, the callers could not keep their rate: discard that row, unless they run in the servers " +
@@ -185,16 +164,9 @@ export const overload: Scenario = {
       { figure: "punctualPercent", title: "punctual %", decimals: 0 }
     ]
   },
-  run: Effect.fnUntraced(function* (given) {
-    const findings: Array<Finding> = []
-    const bench: Bench = {
-      ...given,
-      report: (finding) => Effect.map(given.report(finding), () => void findings.push(finding))
-    }
-    for (const door of Doors.all) yield* measureDoor(bench, door)
-    if (bench.isQuick || bench.only !== "") return caption
-    const file = NodePath.join(Chart.directory, "overload.svg")
-    NodeFs.writeFileSync(file, yield* Chart.toSvg(makeChart(findings)))
-    return `${caption} The chart is in ${file}.`
-  })
+  run: (bench) =>
+    Effect.as(
+      Effect.forEach(Doors.all, (door) => measureDoor(bench, door)),
+      caption
+    )
 }

@@ -9,7 +9,7 @@ import * as Operations from "../postgres/Operations.ts"
 import { formatTables, subjects } from "../postgres/Report.ts"
 import * as Stack from "../postgres/Stack.ts"
 import { fullSizes, maxSubscribers, quickSizes } from "../postgres/Tables.ts"
-import { type Bench, inTurns, type Scenario } from "../Scenario.ts"
+import { type Bench, inTurns, type Scenario, warmInTurns } from "../Scenario.ts"
 
 const fanOutSubscribers = 2000
 const reconnectRounds = 5
@@ -21,21 +21,18 @@ const compareLoads = Effect.fnUntraced(function* (
   theirs: Stack.Stack,
   loads: ReadonlyArray<Operations.Load>
 ) {
-  const variants = loads.flatMap((load) => {
+  for (const [at, load] of loads.entries()) {
     const toVariant = (subject: string, stack: Stack.Stack, routes: Operations.Routes) => ({
       subject,
       case: load.case,
-      warmUp: Operations.warmUp(stack, routes, load.case),
-      measure: Operations.measure(stack, routes, load.case, bench.seconds)
+      measure: (seconds: number) => Operations.measure(stack, routes, load.case, seconds)
     })
-    return [
+    yield* warmInTurns(bench, at === 0 ? "first" : "later", [
       toVariant(subjects.ours, ours, "bench"),
       toVariant(subjects.postgres, theirs, "bench"),
       ...(load.storedTarget === undefined ? [] : [toVariant(subjects.stored, theirs, "stored")])
-    ]
-  })
-  if (!bench.isQuick) for (const { warmUp } of variants) yield* warmUp
-  yield* inTurns(bench, variants)
+    ])
+  }
   yield* Effect.forEach([ours, theirs], Operations.audit)
 })
 
@@ -104,13 +101,13 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
   }
   // Restarts come last, because they undo the warm-up.
   if (theirs !== undefined && hasRestart) yield* compareRestarts(bench, ours, theirs)
-  return `Medians of ${bench.rounds} × ${bench.seconds} s; elections are summed. CPU time is that of all servers for one operation.`
+  return `${bench.rounds} rounds of ${bench.seconds} s in each run; elections are summed. CPU time is that of all servers for one operation.`
 })
 
 export const postgres: Scenario = {
   name: "postgres",
   summary: "a SQL backend beside PostgreSQL (--only operation) and its live queries (--only live)",
   defaults: { rounds: 3, seconds: 3 },
-  layout: formatTables,
+  layout: (all) => Object.values(formatTables(all)).join("\n\n"),
   run: (bench) => Effect.tapError(run(bench), () => printLogs(bench.directory))
 }

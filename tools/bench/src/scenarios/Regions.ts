@@ -22,7 +22,7 @@ const meanMillisOf = <A, E>(call: Effect.Effect<A, E>) =>
   )
 
 /** Reports one measurement for each region of a cluster. */
-export const measureLatencies = Effect.fnUntraced(function* (bench: Bench, size: number) {
+const measureLatencies = Effect.fnUntraced(function* (bench: Bench, size: number) {
   const options = { size, seed: "latency", electionTimeoutMillis: defaultTimeoutMillis, leaseReads: true }
   const rows = yield* RegionCluster.simulate(options, ({ clients }) =>
     Effect.forEach(

@@ -2,12 +2,8 @@
  * Measurements as SVG, drawn by Vega-Lite. A chart has no background, and its colors have a contrast of at least 3:1 to both
  * white and GitHub's dark background, so one file serves both themes.
  */
-import * as Effect from "effect/Effect"
-import * as NodePath from "node:path"
-import type { TopLevelSpec } from "vega-lite"
-
-/** Where the charts of the documentation are. */
-export const directory = NodePath.resolve(import.meta.dirname, "../../../../docs/charts")
+import * as Vega from "vega"
+import * as VegaLite from "vega-lite"
 
 const ink = "#768390"
 const colors = ["#2f81f7", "#d1690f", "#2da44e", "#a371f7"]
@@ -32,7 +28,7 @@ const labelOf = (value: number): string =>
   value.toLocaleString("en-US", { maximumFractionDigits: value < 10 ? 1 : 0 })
 
 /** Grouped bars, each with its value. */
-const specOf = ({ categoryTitle, points, subtitle, title, valueTitle }: Chart): TopLevelSpec => ({
+const specOf = ({ categoryTitle, points, subtitle, title, valueTitle }: Chart): VegaLite.TopLevelSpec => ({
   title: { text: title, subtitle },
   width: 560,
   height: 220,
@@ -70,10 +66,7 @@ const specOf = ({ categoryTitle, points, subtitle, title, valueTitle }: Chart): 
   }
 })
 
-/** The libraries are loaded here, so that other scenarios do not have them in memory. */
-export const toSvg = (chart: Chart): Effect.Effect<string> =>
-  Effect.promise(async () => {
-    const [Vega, VegaLite] = await Promise.all([import("vega"), import("vega-lite")])
-    const view = new Vega.View(Vega.parse(VegaLite.compile(specOf(chart)).spec), { renderer: "none" })
-    return `${await view.toSVG()}\n`
-  })
+export const toSvg = async (chart: Chart): Promise<string> => {
+  const view = new Vega.View(Vega.parse(VegaLite.compile(specOf(chart)).spec), { renderer: "none" })
+  return `${await view.toSVG()}\n`
+}

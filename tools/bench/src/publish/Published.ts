@@ -1,0 +1,193 @@
+/** The tables and charts of the documentation, all computed from the measurements in docs/measurements. */
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import * as Budget from "../Budget.ts"
+import * as Measurement from "../Measurement.ts"
+import * as Report from "../postgres/Report.ts"
+import * as Runs from "../Runs.ts"
+import type { Chart, Point } from "./Chart.ts"
+
+export const root = NodePath.resolve(import.meta.dirname, "../../../..")
+
+/** The pages that have generated tables. */
+export const pages = ["README.md", "docs/PERFORMANCE.md"]
+
+type Measurements = ReadonlyArray<Measurement.Measurement>
+
+/** A scenario without a file has no rows in the overview, and its charts are left as they are. */
+const read = (scenario: string): Measurements => {
+  const file = NodePath.join(root, "docs/measurements", `${scenario}.jsonl`)
+  return NodeFs.existsSync(file) ? Measurement.decodeLines(NodeFs.readFileSync(file, "utf8")) : []
+}
+
+export const readAll = () => ({
+  postgres: read("postgres"),
+  compare: read("compare"),
+  overload: read("overload"),
+  regions: read("regions")
+})
+
+type All = ReturnType<typeof readAll>
+
+const doors = {
+  method: "method",
+  native: "native client",
+  http: "HTTP",
+  sockets: "WebSockets",
+  "etcd-api": "etcd's API",
+  etcd: "etcd 3.5"
+}
+
+const atDoor = ({ overload }: All, door: string, load = 3) =>
+  overload.filter((one) => one.case["door"] === door && one.case["load"] === load)
+
+const minGoodputPercent = 60
+
+const formatOverload = (all: All) =>
+  Runs.markdown(
+    [
+      "door",
+      "capacity per second",
+      "goodput, %",
+      "floor",
+      "p50 ms",
+      "elections",
+      "largest server, MB",
+      "s to normal"
+    ],
+    Object.keys(doors).map((door) => {
+      const valuesOf = (figure: string) => Runs.valuesOf(atDoor(all, door), figure)
+      return [
+        `\`${door}\``,
+        ...["capacity", "goodputPercent"].map((figure) => Runs.formatRange(valuesOf(figure))),
+        door === "etcd" ? "" : Runs.formatVerdict(valuesOf("goodputPercent"), { atLeast: minGoodputPercent }),
+        ...["p50Millis", "elections", "peakMegabytes", "recoverySeconds"].map((figure) =>
+          Runs.formatRange(valuesOf(figure))
+        )
+      ]
+    })
+  )
+
+/** The few rows that help a reader of the README decide. */
+const formatOverview = (all: All) => {
+  const { ours, postgres, stored } = Report.subjects
+  const toRow = (title: string, [own, theirs]: readonly [Measurements, Measurements], figure: string) => {
+    const ratios = Runs.ratiosOf(own, theirs, figure)
+    const medians = [own, theirs].map((side) => Runs.format(Runs.medianOf(side, figure)))
+    return [title, ...medians, `${Runs.formatRange(ratios, 2)}: ${Runs.formatResult(ratios, "lower")}`]
+  }
+  const ofSql = (measured: Measurement.Case, baseline = postgres) =>
+    [
+      Measurement.select(all.postgres, ours, measured),
+      Measurement.select(all.postgres, baseline, measured)
+    ] as const
+  const ofStore = (measured: Measurement.Case) =>
+    [
+      Measurement.select(all.compare, "now", measured),
+      Measurement.select(all.compare, "etcd", measured)
+    ] as const
+  const formatGoodput = (door: string) => Runs.formatRange(Runs.valuesOf(atDoor(all, door), "goodputPercent"))
+  const [cpu, transfer] = ["serverCpuMicrosPerOp", { operation: "transfer", clients: 64 }]
+  return Runs.markdown(
+    ["", "effect-raft", "PostgreSQL", "ours ÷ theirs"],
+    [
+      toRow("a bank transfer, µs of CPU time", ofSql(transfer), cpu),
+      toRow("… against a stored function", ofSql(transfer, stored), cpu),
+      toRow("… with only one caller", ofSql({ ...transfer, clients: 1 }), cpu),
+      toRow("reading one row, µs of CPU time", ofSql({ operation: "point read", clients: 64 }), cpu),
+      toRow("from a restart to the first write, ms", ofSql({ operation: "restart" }), "restartMillis"),
+      toRow(
+        "failover after `kill -9`, ms (the store, beside etcd)",
+        ofStore(Budget.cases.failover),
+        "longestGapMillis"
+      ),
+      [
+        "goodput at three times the capacity, % (the store, beside etcd)",
+        formatGoodput("etcd-api"),
+        formatGoodput("etcd"),
+        ""
+      ],
+      ["… of a SQL machine over HTTP", formatGoodput("http"), "", ""]
+    ].filter(([, own]) => own !== "")
+  )
+}
+
+const toTables = (all: All): Readonly<Record<string, string>> => ({
+  ...Report.formatTables(all.postgres),
+  etcd: Budget.table(all.compare),
+  overload: formatOverload(all),
+  overview: formatOverview(all)
+})
+
+/** Replaces what stands between `<!-- measured: NAME -->` and `<!-- end -->`. */
+export const fillTables = (markdown: string, all: All): string => {
+  const tables = toTables(all)
+  return markdown.replaceAll(/<!-- measured: (.+?) -->\n[^]*?<!-- end -->/g, (_, name: string) => {
+    if (tables[name] === undefined)
+      throw new Error(`There is no table "${name}"; expected one of: ${Object.keys(tables).join(", ")}`)
+    return `<!-- measured: ${name} -->\n\n${tables[name]}\n\n<!-- end -->`
+  })
+}
+
+const calls = { writeMillis: "write", readMillis: "linearizable read", leaseReadMillis: "lease read" }
+
+export const toCharts = (all: All): Readonly<Record<string, Chart>> => {
+  const { failover, frozenLeader, put1, put256, put64 } = Budget.cases
+  const besideEtcd = (cases: ReadonlyArray<Measurement.Case>, varied: string, figure: string): Array<Point> =>
+    cases.flatMap((measured) =>
+      Object.entries({ now: "effect-raft", etcd: "etcd" }).map(([subject, series]) => ({
+        category: measured[varied]!,
+        series,
+        value: Runs.medianOf(Measurement.select(all.compare, subject, measured), figure)
+      }))
+    )
+  const subtitle = "Medians of the runs; 3 servers, beside etcd 3.5"
+  const byCallers = { subtitle, categoryTitle: "concurrent callers in one client" }
+  const loads = Array.from(new Set(all.overload.map((one) => Number(one.case["load"]))))
+  return {
+    throughput: {
+      ...byCallers,
+      title: "Puts per second (higher is better)",
+      valueTitle: "puts/s",
+      points: besideEtcd([put1, put64, put256], "clients", "perSecond")
+    },
+    p99: {
+      ...byCallers,
+      title: "p99 latency of a put (lower is better)",
+      valueTitle: "ms",
+      points: besideEtcd([put1, put64, put256], "clients", "p99Millis")
+    },
+    failover: {
+      title: "Failover: longest time without a write (lower is better)",
+      subtitle: `${subtitle}; default election timeouts: 500 ms, etcd 1,000 ms`,
+      categoryTitle: "signal to the leader",
+      valueTitle: "ms",
+      points: besideEtcd([failover, frozenLeader], "blow", "longestGapMillis")
+    },
+    overload: {
+      title: "Calls answered within 2 s, by the offered load (higher is better)",
+      subtitle:
+        "Medians of the runs; 3 servers with a CPU limit. A door's capacity is what it gives patient callers",
+      categoryTitle: "door",
+      valueTitle: "% of the capacity",
+      points: Object.entries(doors).flatMap(([door, category]) =>
+        loads.map((load) => ({
+          category,
+          series: `${load} × the capacity`,
+          value: Runs.medianOf(atDoor(all, door, load), "goodputPercent")
+        }))
+      )
+    },
+    regions: {
+      title: "Latency with five regions and the leader in Virginia",
+      subtitle: "Simulated: round trips of 30 to 150 ms, without disk and CPU time",
+      categoryTitle: "region of the client",
+      valueTitle: "ms",
+      points: Object.entries(calls).flatMap(([figure, series]) =>
+        all.regions
+          .filter((one) => one.case["regions"] === 5 && "client" in one.case)
+          .map((one) => ({ category: one.case["client"]!, series, value: one.figures[figure]! }))
+      )
+    }
+  }
+}
