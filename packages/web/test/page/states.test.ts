@@ -225,6 +225,29 @@ it("a query whose call the server interrupts is not left behind by the others", 
   assert.deepEqual([seen, first.readyState], [["x | 1"], 3])
 })
 
+it("a state that arrives just before its socket closes is shown whole or not at all", async () => {
+  const { add, shown } = await openPage()
+  void add("a")
+  await advance()
+  void socket().answer("Cards", ["x", "a"], { includes: true })
+  await Promise.resolve()
+  await dropSocket()
+  await socket().answer("Cards", ["x", "a"], { includes: true })
+  assert.deepEqual(shown, ["x", "x a?", "x a"])
+})
+
+it("a state that is still unread when the page's calls end is shown whole or not at all", async () => {
+  const { add, shown } = await openPage()
+  void add("a")
+  await advance()
+  const closing = socket()
+  void closing.answer("Cards", ["x", "a"], { includes: true })
+  await closing.failWith("Cards", { _tag: "Interrupt", fiberId: 1 })
+  await advance(1_000)
+  await socket().answer("Cards", ["x", "a"], { includes: true })
+  assert.deepEqual(shown, ["x", "x a?", "x a"])
+})
+
 it("a server that reports a used key and then fails is left like any other", async () => {
   const { add } = await openPage()
   void add("a")

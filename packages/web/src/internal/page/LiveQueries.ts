@@ -100,7 +100,12 @@ export const make = (
     const [key, receive] = [sentKey(), view.beginStream()]
     const request = { after: view.index(), ...(key !== undefined && { key }) }
     const exit = yield* (socket.call(Rpcs.states, request) as Stream.Stream<Rpcs.State, unknown>).pipe(
-      Stream.runForEach((state) => Effect.sync(() => receive(state, decodeResults(state)))),
+      Stream.runForEach((state) =>
+        Effect.sync(() => {
+          // The stream can still have states when the calls have ended. Their results would be missing, but not their key.
+          if (!Latch.isOpen(socket.ended)) receive(state, decodeResults(state))
+        })
+      ),
       Effect.raceFirst(socket.ended.await),
       Effect.exit
     )
@@ -115,8 +120,8 @@ export const make = (
     calls.set(id, { query, name, ended })
     const refused = Effect.map(Effect.exit(socket.call(name as "query", { id, input })), (exit) => {
       const error = toError(exit)
-      if (error !== Connection.noReply)
-        view.refuse(query, AsyncResult.fail(error), Connection.isRetryable(error))
+      if (error === Connection.noReply) socket.ended.openUnsafe()
+      else view.refuse(query, AsyncResult.fail(error), Connection.isRetryable(error))
       return error
     })
     return Effect.ensuring(
