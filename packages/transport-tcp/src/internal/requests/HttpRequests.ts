@@ -29,6 +29,21 @@ export interface Options {
 const isRequest = (event: string | symbol) =>
   event === "request" || event === "checkContinue" || event === "checkExpectation"
 
+let stackTraceLimit = Error.stackTraceLimit
+
+/**
+ * When a caller hangs up, Node's listener for the socket's `close` makes an error for the open request, and formats its stack.
+ * That is a fifth of what such a connection costs, and in a rush most callers hang up. The stack has only frames of Node. So
+ * these two listeners go before and after that of Node, and leave the error without one.
+ */
+const stackTraces = {
+  disable: () => {
+    stackTraceLimit = Error.stackTraceLimit
+    Error.stackTraceLimit = 0
+  },
+  restore: () => void (Error.stackTraceLimit = stackTraceLimit)
+}
+
 /**
  * Delays the server's events for a request until that may start. The listeners can be Effect's, so only the emitter can do that.
  *
@@ -94,12 +109,18 @@ export const queueHttpRequests = (server: Server, options: Options): void => {
     })
   }
 
+  const accept = (socket: Socket): boolean => {
+    unused.add(socket)
+    queues.reads.onConnection()
+    queues.writes.onConnection()
+    socket.on("close", stackTraces.disable)
+    const hasListeners = emit("connection", socket)
+    socket.on("close", stackTraces.restore)
+    return hasListeners
+  }
+
   emitter.emit = (event: string | symbol, ...args: Array<unknown>) => {
-    if (event === "connection") {
-      unused.add(args[0] as Socket)
-      queues.reads.onConnection()
-      queues.writes.onConnection()
-    }
+    if (event === "connection") return accept(args[0] as Socket)
     if (!isRequest(event)) return emit(event, ...args)
     const [request, response] = args as [IncomingMessage, ServerResponse]
     onArrival?.(request, response)
