@@ -20,8 +20,7 @@ export const cases = {
   etcdPut256: { api: "etcd", operation: "put", clients: 256 },
   etcdPut64Connections: { api: "etcd", operation: "put", clients: 64, connections: 64 },
   etcdGet: { api: "etcd", operation: "linearizable get", clients: 64 },
-  etcdTxn: { api: "etcd", operation: "kubernetes txn", clients: 64 },
-  etcdWatch: { api: "etcd", operation: "watch event" }
+  etcdTxn: { api: "etcd", operation: "kubernetes txn", clients: 64 }
 } as const
 
 interface Row {
@@ -44,12 +43,19 @@ const speedAndCost = (title: string, measured: Measurement.Case, atLeast?: numbe
   { title: "… server CPU time of each, µs", case: measured, figure: "serverCpuMicrosPerOp" }
 ]
 
+/** Only for the first load of an API, because later ones find its code warm. */
+const coldCost = (measured: Measurement.Case): Row => ({
+  title: "… in the first second, µs",
+  case: measured,
+  figure: "coldCpuMicrosPerOp"
+})
+
 const rows: ReadonlyArray<Row> = [
   throughput("puts/s, 1 client", cases.put1, 0.7),
-  throughput("puts/s, 64 callers on one connection", cases.put64, 2.6),
-  throughput("puts/s, 256 callers on one connection", cases.put256, 3.5),
+  throughput("puts/s, 64 callers in one client", cases.put64, 2.6),
+  throughput("puts/s, 256 callers in one client", cases.put256, 3.5),
   throughput("puts/s, 64 clients with a connection each", cases.put64Connections, 1.4),
-  throughput("linearizable reads/s, 64 callers", cases.get64, 4.5),
+  ...speedAndCost("linearizable reads/s, 64 callers", cases.get64, 4.5),
   {
     title: "p99 of a put, 64 callers, ms",
     case: cases.put64,
@@ -66,7 +72,8 @@ const rows: ReadonlyArray<Row> = [
   { title: "… and of a frozen leader, ms", case: cases.frozenLeader, figure: "longestGapMillis" },
   { title: "p50 of a put, 1 client, ms", case: cases.put1, figure: "p50Millis", decimals: 2 },
   { title: "server CPU time per put, 64 callers, µs", case: cases.put64, figure: "serverCpuMicrosPerOp" },
-  { title: "… in the first second, µs", case: cases.put64, figure: "coldCpuMicrosPerOp" },
+  coldCost(cases.put64),
+  { title: "CPU time of the client per put, µs", case: cases.put64, figure: "clientCpuMicrosPerOp" },
   {
     title: "RSS of three servers, 256 callers, MB",
     case: cases.put256,
@@ -76,13 +83,14 @@ const rows: ReadonlyArray<Row> = [
   { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
   { title: "RSS of three idle servers, MB", case: cases.idle, figure: "serverResidentMb" },
   ...speedAndCost("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut),
+  coldCost(cases.httpPut),
   ...speedAndCost("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet),
   ...speedAndCost("etcd API: puts/s, 64 callers", cases.etcdPut, 0.8),
+  coldCost(cases.etcdPut),
   throughput("etcd API: puts/s, 256 callers", cases.etcdPut256, 0.8),
   throughput("etcd API: puts/s, 64 connections", cases.etcdPut64Connections, 0.8),
   ...speedAndCost("etcd API: gets/s, 64 callers", cases.etcdGet, 0.65),
-  ...speedAndCost("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn),
-  ...speedAndCost("etcd API: watch events/s, 64 streams", cases.etcdWatch)
+  ...speedAndCost("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn)
 ]
 
 export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string => {

@@ -72,7 +72,7 @@ const flags = {
       () => "a number above 0"
     ),
     Flag.withDescription(
-      "How long one measurement takes; 4 by default, 1.5 for `compare`, 3 for `postgres`, 8 for `overload`, 1 with --quick"
+      "How long one measurement takes; 4 by default, 3 for `compare` and `postgres`, 8 for `overload`, 1 with --quick"
     ),
     Flag.optional
   ),

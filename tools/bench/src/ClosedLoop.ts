@@ -75,7 +75,8 @@ export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, nev
             if (nowMillis <= endMillis) {
               longestGapMillis = Math.max(longestGapMillis, nowMillis - succeededMillis)
               if (hasBegun) succeededMillis = nowMillis
-              if (sentMillis >= beginMillis) {
+              // By the time of the answer. Leaving out what was sent before the start would cost a slow subject more than a fast one.
+              if (nowMillis >= beginMillis) {
                 latencies.record(Math.max(1, Math.round((nowMillis - sentMillis) * 1_000_000)))
               }
             }

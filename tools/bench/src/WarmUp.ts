@@ -17,7 +17,7 @@ const [coldSeconds, turnSeconds, maxSeconds] = [1, 3, 240]
  * The first load of a process also warms up the code that all loads share, and its gains come too slowly to tell them from noise.
  * V8 decides by counts, so the minimum is a count, for the average subject.
  */
-const minOperations = { first: 100_000, later: 0 }
+export const minOperations = { first: 100_000, later: 0 }
 
 export type Position = keyof typeof minOperations
 

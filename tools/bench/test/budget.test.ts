@@ -27,7 +27,7 @@ describe("the table of the budget", () => {
   ]).split("\n")
 
   it.each([
-    "| puts/s, 64 callers on one connection | 2,600 | 1,000 | 2.60 | too few runs | ≥2.6: met |",
+    "| puts/s, 64 callers in one client | 2,600 | 1,000 | 2.60 | too few runs | ≥2.6: met |",
     "| puts/s, 64 clients with a connection each | 1,260 | 1,000 | 1.26 | too few runs | ≥1.4: **missed** in 1 of 1 |",
     "| p99 of a put, 64 callers, ms | 9.0 | 10.0 | 0.90 | too few runs | ≤0.6: **missed** in 1 of 1 |",
     "| `kill -9` of the leader to the next write, ms | 50 | 1,000 | 0.05 | too few runs | ≤0.15: met |",

@@ -63,9 +63,11 @@ it.each(Published.pages)(
   }
 )
 
-it("each recorded run is a whole one", () => {
-  for (const measurements of Object.values(Published.readAll())) {
-    const sizes = Array.from(Map.groupBy(measurements, ({ run }) => run).values(), ({ length }) => length)
-    expect(sizes).toEqual(sizes.map(() => sizes[0]))
+it.each(["postgres", "compare", "overload"] as const)(
+  "%s has three recorded runs, each a whole one",
+  (scenario) => {
+    const runs = Map.groupBy(Published.readAll()[scenario], ({ run }) => run)
+    const sizes = Array.from(runs.values(), ({ length }) => length)
+    expect(sizes).toEqual([sizes[0], sizes[0], sizes[0]])
   }
-})
+)

@@ -1,10 +1,11 @@
 /**
- * The load generator: reads a `LoadSpec` from its argument, writes the keys that reads will look for, runs
- * the clients, and says what came out.
+ * The load generator. For each `LoadSpec` on its standard input, it writes the keys that reads will look for, runs
+ * the clients, and reports the figures. It ends with its input.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as NodePerfHooks from "node:perf_hooks"
+import * as NodeReadline from "node:readline"
 import * as ClosedLoop from "../ClosedLoop.ts"
 import * as Drivers from "./Drivers.ts"
 import { ProgressLine, SpecLine } from "./LoadSpec.ts"
@@ -95,16 +96,17 @@ const operationOf = (
   }
 }
 
-const program = Schema.decodeEffect(SpecLine)(process.argv[2] ?? "").pipe(
-  Effect.flatMap(load),
-  Effect.scoped,
-  Effect.match({
-    onSuccess: ({ operations, ...figures }) => report({ _tag: "Done", figures, operations }),
-    onFailure: (error) => report({ _tag: "Failed", message: error.message })
-  }),
-  Effect.catchDefect((defect) => Effect.sync(() => report({ _tag: "Failed", message: String(defect) })))
-)
+const runLine = (line: string) =>
+  Schema.decodeEffect(SpecLine)(line).pipe(
+    Effect.flatMap(load),
+    Effect.scoped,
+    Effect.match({
+      onSuccess: ({ operations, ...figures }) => report({ _tag: "Done", figures, operations }),
+      onFailure: (error) => report({ _tag: "Failed", message: error.message })
+    }),
+    Effect.catchDefect((defect) => Effect.sync(() => report({ _tag: "Failed", message: String(defect) })))
+  )
 
-// The answer is out when its line is: connections that close slowly are not worth waiting for.
-await Effect.runPromise(program)
-process.exit()
+NodeReadline.createInterface({ input: process.stdin })
+  .on("line", (line) => Effect.runFork(runLine(line)))
+  .on("close", () => process.exit())

@@ -1,9 +1,12 @@
 /**
- * Runs the load generator against a cluster, and reads what the servers use while it counts.
+ * Starts a load generator, runs its loads against a cluster, and reads what the servers use while it counts.
  */
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
+import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
 import * as NodeChildProcess from "node:child_process"
 import * as NodeReadline from "node:readline"
 import * as NodeUrl from "node:url"
@@ -14,48 +17,62 @@ import { ProgressLine, SpecLine } from "./LoadSpec.ts"
 import type { LoadProgress, LoadSpec } from "./LoadSpec.ts"
 
 const module = NodeUrl.fileURLToPath(new URL("LoadProcess.ts", import.meta.url))
-const decodeProgress = Schema.decodeResult(ProgressLine)
 
-/** Runs the load to its end; `onBegun` is called when its warm-up is over. */
-export const generate = (
+/** Runs one load to its end; `onBegun` is called when its warm-up is over. */
+export type Generate = (
   spec: LoadSpec,
-  options: { readonly onBegun?: () => void; readonly nodeFlags?: ReadonlyArray<string> } = {}
-): Effect.Effect<LoadProgress & { readonly _tag: "Done" }, BenchFailed> =>
-  Effect.callback((resume) => {
-    const child = NodeChildProcess.spawn(
-      process.execPath,
-      [...(options.nodeFlags ?? []), module, Schema.encodeSync(SpecLine)(spec)],
-      { stdio: ["ignore", "pipe", "inherit"] }
-    )
-    const fail = (message: string) =>
-      resume(Effect.fail(new BenchFailed({ message: `The load generator failed: ${message}` })))
-    NodeReadline.createInterface({ input: child.stdout }).on("line", (line) => {
-      const progress = decodeProgress(line)
-      if (Result.isFailure(progress)) return fail(`it said ${line}`)
-      switch (progress.success._tag) {
-        case "Begun":
-          return options.onBegun?.()
-        case "Done":
-          return resume(Effect.succeed(progress.success))
-        case "Failed":
-          return fail(progress.success.message)
-      }
-    })
-    child.on("error", (error) => fail(error.message))
-    child.on("close", (code) => fail(`it ended with ${code}`))
-    return Effect.sync(() => child.kill("SIGKILL"))
+  onBegun?: () => void
+) => Effect.Effect<LoadProgress & { readonly _tag: "Done" }, BenchFailed>
+
+const toFailure = (message: string) => new BenchFailed({ message: `The load generator failed: ${message}` })
+
+/** Starts a process that runs one load after the other, so that its code warms up together with that of the servers. */
+export const start = Effect.fnUntraced(function* (
+  nodeFlags: ReadonlyArray<string> = []
+): Effect.fn.Return<Generate, never, Scope.Scope> {
+  const lines = yield* Queue.unbounded<string, BenchFailed>()
+  const exited = yield* Deferred.make<void>()
+  const child = yield* Effect.acquireRelease(
+    Effect.sync(() =>
+      NodeChildProcess.spawn(process.execPath, [...nodeFlags, module], { stdio: ["pipe", "pipe", "inherit"] })
+    ),
+    // A process that is killed writes no profile.
+    ({ stdin }) =>
+      Effect.andThen(
+        Effect.sync(() => stdin.end()),
+        Deferred.await(exited)
+      )
+  )
+  const fail = (message: string) => Queue.failCauseUnsafe(lines, Cause.fail(toFailure(message)))
+  NodeReadline.createInterface({ input: child.stdout }).on("line", (line) => Queue.offerUnsafe(lines, line))
+  for (const emitter of [child, child.stdin]) emitter.on("error", (error: Error) => fail(error.message))
+  child.on("close", (code) => {
+    fail(`it ended with ${code}`)
+    Deferred.doneUnsafe(exited, Effect.void)
   })
+  const next = Effect.flatMap(Queue.take(lines), (line) =>
+    Effect.mapError(Schema.decodeEffect(ProgressLine)(line), () => toFailure(`it said ${line}`))
+  )
+  return Effect.fnUntraced(function* (spec, onBegun) {
+    child.stdin.write(`${Schema.encodeSync(SpecLine)(spec)}\n`)
+    while (true) {
+      const progress = yield* next
+      if (progress._tag === "Done") return progress
+      if (progress._tag === "Failed") return yield* toFailure(progress.message)
+      onBegun?.()
+    }
+  })
+})
 
 /** Runs the load, and adds to its figures what an operation costs the servers. */
 export const measure = Effect.fnUntraced(function* (
+  generate: Generate,
   cluster: Cluster,
   spec: LoadSpec
 ): Effect.fn.Return<Readonly<Record<string, number>>, BenchFailed> {
   const pids = cluster.members.map(({ pid }) => pid())
   let before = ProcessUsage.ofAll(pids)
-  const { figures, operations } = yield* generate(spec, {
-    onBegun: () => void (before = ProcessUsage.ofAll(pids))
-  })
+  const { figures, operations } = yield* generate(spec, () => void (before = ProcessUsage.ofAll(pids)))
   const after = ProcessUsage.ofAll(pids)
   return {
     ...figures,

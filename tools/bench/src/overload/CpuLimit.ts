@@ -16,12 +16,16 @@ interface Limit {
 /** Linux counts CPU time in steps of this length. */
 const tickMillis = 10
 
-/** The most CPU time that a process can save up or owe. The second keeps a stop below an election timeout. */
+/** The most CPU time that a process can save up or owe. */
 const maxBalanceMillis = 20
+
+/** A smaller share must not mean longer stops, which would look like lost heartbeats. A container's stops are about this long. */
+const maxStopMillis = 80
 
 const limitForever = ({ pids, shareOfCore }: Limit) => {
   const cpuMillisOf = (pid: number) => ProcessUsage.of(pid).cpuMicros / 1000
   const accounts = pids.map((pid) => ({ pid, usedMillis: cpuMillisOf(pid), balanceMillis: 0 }))
+  const maxDebtMillis = Math.min(maxBalanceMillis, shareOfCore * maxStopMillis)
   let previousMillis = performance.now()
   setInterval(() => {
     const earnedMillis = shareOfCore * (performance.now() - previousMillis)
@@ -32,7 +36,7 @@ const limitForever = ({ pids, shareOfCore }: Limit) => {
       if (balanceMillis < 0 !== account.balanceMillis < 0)
         process.kill(account.pid, balanceMillis < 0 ? "SIGSTOP" : "SIGCONT")
       account.usedMillis = usedMillis
-      account.balanceMillis = Math.max(-maxBalanceMillis, Math.min(maxBalanceMillis, balanceMillis))
+      account.balanceMillis = Math.max(-maxDebtMillis, Math.min(maxBalanceMillis, balanceMillis))
     }
   }, tickMillis)
 }

@@ -173,12 +173,14 @@ const startEtcd = (directory: string) =>
 const ours = { subject: "effect-raft", shareOfCore: 0.4 }
 
 export const all: ReadonlyArray<Door> = [
+  // First, so that a run without etcd fails at once. A put costs a server little more than it costs the load generator, so these two
+  // limits must be lower.
+  { subject: "etcd", shareOfCore: 0.1, name: "etcd", start: startEtcd },
+  { ...ours, shareOfCore: 0.25, name: "etcd-api", start: startEtcdApi },
   // Its callers run in the servers, so there is no load generator to leave room for.
   { ...ours, shareOfCore: 1, name: "method", start: startMethod },
   { ...ours, name: "native", start: startNative },
-  { ...ours, name: "http", start: startHttp },
-  { ...ours, name: "sockets", start: startSockets },
-  // A put costs a server little more than it costs the load generator, so these limits must be lower.
-  { ...ours, shareOfCore: 0.25, name: "etcd-api", start: startEtcdApi },
-  { subject: "etcd", shareOfCore: 0.1, name: "etcd", start: startEtcd }
+  // Callers that give up must open new connections, which costs the load generator as much as it costs the servers.
+  { ...ours, shareOfCore: 0.3, name: "http", start: startHttp },
+  { ...ours, name: "sockets", start: startSockets }
 ]

@@ -116,7 +116,7 @@ const formatBursts = (all: Rounds) =>
       `${rounds.length}`,
       Runs.formatRange(Runs.valuesOf(rounds, "allAnsweredMillis")),
       formatMedian(rounds, "retries"),
-      formatMedian(rounds, "blockCpuMillis"),
+      Runs.format(Math.max(...rounds.map(({ figures }) => figures["blockCpuMillis"]!))),
       countElections(rounds)
     ]),
     all

@@ -53,8 +53,8 @@ const profile = Command.make(
     const { addressOf, members } = cluster.native
     yield* Cluster.startAll(cluster.native)
     const leader = yield* cluster.native.leader
-    const { figures, operations } = yield* LoadRun.generate(
-      {
+    const { figures, operations } = yield* Effect.flatMap(LoadRun.start(flagsOf("client")), (generate) =>
+      generate({
         protocol: "native",
         endpoints: [addressOf(leader)],
         operation,
@@ -64,9 +64,8 @@ const profile = Command.make(
         keys: 1000,
         seconds,
         warmUpSeconds
-      },
-      { nodeFlags: flagsOf("client") }
-    )
+      })
+    ).pipe(Effect.scoped)
     yield* Effect.forEach(members, ({ kill }) => kill("SIGTERM"), { concurrency: "unbounded" })
     yield* Console.log(
       `${operation}, ${clients} clients: ${Math.round(figures["perSecond"] ?? 0)} per second`

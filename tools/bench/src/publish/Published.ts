@@ -14,11 +14,10 @@ export const pages = ["README.md", "docs/PERFORMANCE.md"]
 
 type Measurements = ReadonlyArray<Measurement.Measurement>
 
-/** A scenario without a file has no rows in the overview, and its charts are left as they are. */
-const read = (scenario: string): Measurements => {
-  const file = NodePath.join(root, "docs/measurements", `${scenario}.jsonl`)
-  return NodeFs.existsSync(file) ? Measurement.decodeLines(NodeFs.readFileSync(file, "utf8")) : []
-}
+const read = (scenario: string): Measurements =>
+  Measurement.decodeLines(
+    NodeFs.readFileSync(NodePath.join(root, "docs/measurements", `${scenario}.jsonl`), "utf8")
+  )
 
 export const readAll = () => ({
   postgres: read("postgres"),
@@ -53,7 +52,8 @@ const formatOverload = (all: All) =>
       "p50 ms",
       "elections",
       "largest server, MB",
-      "s to normal"
+      "s to normal",
+      "punctual, %"
     ],
     Object.keys(doors).map((door) => {
       const valuesOf = (figure: string) => Runs.valuesOf(atDoor(all, door), figure)
@@ -61,54 +61,67 @@ const formatOverload = (all: All) =>
         `\`${door}\``,
         ...["capacity", "goodputPercent"].map((figure) => Runs.formatRange(valuesOf(figure))),
         door === "etcd" ? "" : Runs.formatVerdict(valuesOf("goodputPercent"), { atLeast: minGoodputPercent }),
-        ...["p50Millis", "elections", "peakMegabytes", "recoverySeconds"].map((figure) =>
+        ...["p50Millis", "elections", "peakMegabytes", "recoverySeconds", "punctualPercent"].map((figure) =>
           Runs.formatRange(valuesOf(figure))
         )
       ]
     })
   )
 
-/** The few rows that help a reader of the README decide. */
-const formatOverview = (all: All) => {
+/** A row of the README, which has only the few that help a reader decide. */
+const toOverviewRow = (title: string, ours: Measurements, theirs: Measurements, figure: string) => {
+  const ratios = Runs.ratiosOf(ours, theirs, figure)
+  const medians = [ours, theirs].map((side) => Runs.format(Runs.medianOf(side, figure)))
+  const result = Runs.formatResult(ratios, figure === "perSecond" ? "higher" : "lower")
+  return [title, ...medians, `${Runs.formatRange(ratios, 2)}: ${result}`]
+}
+
+const formatSqlOverview = (all: All) => {
   const { ours, postgres, stored } = Report.subjects
-  const toRow = (title: string, [own, theirs]: readonly [Measurements, Measurements], figure: string) => {
-    const ratios = Runs.ratiosOf(own, theirs, figure)
-    const medians = [own, theirs].map((side) => Runs.format(Runs.medianOf(side, figure)))
-    return [title, ...medians, `${Runs.formatRange(ratios, 2)}: ${Runs.formatResult(ratios, "lower")}`]
+  const toRow = (title: string, measured: Measurement.Case, figure: string, baseline = postgres) => {
+    const of = (subject: string) => Measurement.select(all.postgres, subject, measured)
+    return toOverviewRow(title, of(ours), of(baseline), figure)
   }
-  const ofSql = (measured: Measurement.Case, baseline = postgres) =>
-    [
-      Measurement.select(all.postgres, ours, measured),
-      Measurement.select(all.postgres, baseline, measured)
-    ] as const
-  const ofStore = (measured: Measurement.Case) =>
-    [
-      Measurement.select(all.compare, "now", measured),
-      Measurement.select(all.compare, "etcd", measured)
-    ] as const
-  const formatGoodput = (door: string) => Runs.formatRange(Runs.valuesOf(atDoor(all, door), "goodputPercent"))
   const [cpu, transfer] = ["serverCpuMicrosPerOp", { operation: "transfer", clients: 64 }]
   return Runs.markdown(
     ["", "effect-raft", "PostgreSQL", "ours ÷ theirs"],
     [
-      toRow("a bank transfer, µs of CPU time", ofSql(transfer), cpu),
-      toRow("… against a stored function", ofSql(transfer, stored), cpu),
-      toRow("… with only one caller", ofSql({ ...transfer, clients: 1 }), cpu),
-      toRow("reading one row, µs of CPU time", ofSql({ operation: "point read", clients: 64 }), cpu),
-      toRow("from a restart to the first write, ms", ofSql({ operation: "restart" }), "restartMillis"),
+      toRow("a bank transfer, µs of CPU time", transfer, cpu),
+      toRow("… against a stored function", transfer, cpu, stored),
+      toRow("… with only one caller", { ...transfer, clients: 1 }, cpu),
+      toRow("reading one row, µs of CPU time", { operation: "point read", clients: 64 }, cpu),
+      toRow("from a restart to the first write, ms", { operation: "restart" }, "restartMillis")
+    ]
+  )
+}
+
+const formatStoreOverview = (all: All) => {
+  const toRow = (title: string, measured: Measurement.Case, figure: string) => {
+    const of = (subject: string) => Measurement.select(all.compare, subject, measured)
+    return toOverviewRow(title, of("now"), of("etcd"), figure)
+  }
+  const formatGoodput = (door: string) => Runs.formatRange(Runs.valuesOf(atDoor(all, door), "goodputPercent"))
+  return Runs.markdown(
+    ["", "effect-raft", "etcd", "ours ÷ theirs"],
+    [
+      toRow("puts per second, 64 callers in one client", Budget.cases.put64, "perSecond"),
+      toRow("… with only one caller", Budget.cases.put1, "perSecond"),
+      toRow("… with 64 callers, through etcd's API", Budget.cases.etcdPut, "perSecond"),
+      toRow("failover after `kill -9` of the leader, ms", Budget.cases.failover, "longestGapMillis"),
       toRow(
-        "failover after `kill -9`, ms (the store, beside etcd)",
-        ofStore(Budget.cases.failover),
+        "… of a frozen leader, with half of etcd's timeout",
+        Budget.cases.frozenLeader,
         "longestGapMillis"
       ),
       [
-        "goodput at three times the capacity, % (the store, beside etcd)",
+        "goodput at three times the capacity, etcd's API, %",
         formatGoodput("etcd-api"),
         formatGoodput("etcd"),
         ""
       ],
-      ["… of a SQL machine over HTTP", formatGoodput("http"), "", ""]
-    ].filter(([, own]) => own !== "")
+      ["… of a SQL machine, with the native client", formatGoodput("native"), "", ""],
+      ["… of a SQL machine, over HTTP", formatGoodput("http"), "", ""]
+    ]
   )
 }
 
@@ -116,7 +129,8 @@ const toTables = (all: All): Readonly<Record<string, string>> => ({
   ...Report.formatTables(all.postgres),
   etcd: Budget.table(all.compare),
   overload: formatOverload(all),
-  overview: formatOverview(all)
+  "SQL overview": formatSqlOverview(all),
+  "store overview": formatStoreOverview(all)
 })
 
 /** Replaces what stands between `<!-- measured: NAME -->` and `<!-- end -->`. */

@@ -12,8 +12,4 @@ for (const page of Published.pages) {
 }
 
 for (const [name, chart] of Object.entries(Published.toCharts(all)))
-  if (chart.points.some(({ value }) => Number.isFinite(value)))
-    NodeFs.writeFileSync(
-      NodePath.join(Published.root, "docs/charts", `${name}.svg`),
-      await Chart.toSvg(chart)
-    )
+  NodeFs.writeFileSync(NodePath.join(Published.root, "docs/charts", `${name}.svg`), await Chart.toSvg(chart))

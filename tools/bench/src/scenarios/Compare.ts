@@ -11,10 +11,9 @@ import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import * as Program from "../cluster/Program.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
+import * as LoadRun from "../load/LoadRun.ts"
 import * as Measurement from "../Measurement.ts"
 import { type Bench, inTurns, type Scenario, warmInTurns } from "../Scenario.ts"
-import type { Position } from "../WarmUp.ts"
-import * as EtcdApi from "./EtcdApi.ts"
 import * as Failover from "./Failover.ts"
 import * as Idle from "./Idle.ts"
 import * as Versus from "./Versus.ts"
@@ -24,7 +23,7 @@ type Programs = { readonly before?: Program.Program; readonly now: Program.Progr
 export const compare: Scenario = {
   name: "compare",
   summary: "this checkout beside etcd 3.5 and that of `--before`, with the floors of the budget",
-  defaults: { rounds: 3, seconds: 1.5 },
+  defaults: { rounds: 3, seconds: 3 },
   layout: Budget.table,
   run: Effect.fnUntraced(function* (bench) {
     const etcdVersion = yield* EtcdVersion.requireReference
@@ -64,51 +63,41 @@ const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, has
   return systems
 })
 
-/** `position` is that of the first of the loads. */
+/** The loads of one API. The first of them warms up that API, and a load generator for each cluster. */
 const measureLoads = Effect.fnUntraced(function* (
   bench: Bench,
-  position: Position,
   clusters: ReadonlyArray<Cluster>,
   loads: ReadonlyArray<Versus.Load & Measurement.Case>
 ) {
-  for (const [at, load] of loads.filter((each) => isChosen(bench, each)).entries()) {
-    const variants = clusters.map((cluster) => ({
+  const generators = yield* Effect.replicateEffect(LoadRun.start(), clusters.length)
+  for (const [position, load] of loads.filter((each) => isChosen(bench, each)).entries()) {
+    const variants = clusters.map((cluster, at) => ({
       subject: cluster.subject,
       case: load,
-      measure: (seconds: number) => Versus.measure({ seconds }, cluster, load)
+      measure: (seconds: number) => Versus.measure(generators[at]!, cluster, load, seconds)
     }))
-    yield* warmInTurns(bench, at === 0 ? position : "later", variants)
+    yield* warmInTurns(bench, position === 0 ? "first" : "later", variants)
   }
-})
+}, Effect.scoped)
 
 const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
   const { failover, frozenLeader, get64, idle, put1, put256, put64, put64Connections } = Budget.cases
   const systems = yield* start(bench, programs, false)
   const native = systems.map((system) => system.native)
   const http = systems.map((system) => system.http)
-  const once = { ...bench, rounds: 1 }
-  if (isChosen(bench, idle)) yield* Idle.measure(once, native)
-  yield* measureLoads(bench, "first", native, [put64, put256, put64Connections, get64, put1])
-  yield* measureLoads(bench, "later", http, [Budget.cases.httpPut, Budget.cases.httpGet])
+  if (isChosen(bench, idle)) yield* Idle.measure({ ...bench, rounds: 1 }, native)
+  yield* measureLoads(bench, native, [put64, put256, put64Connections, get64, put1])
+  yield* measureLoads(bench, http, [Budget.cases.httpPut, Budget.cases.httpGet])
   const blows = [failover, frozenLeader].filter((blow) => isChosen(bench, blow))
   yield* inTurns(
-    once,
+    bench,
     blows.flatMap((blow) => native.map((cluster) => Failover.variantOf(cluster, blow)))
   )
 }, Effect.scoped)
 
 /** On servers of their own, because this API takes memory. */
 const measureEtcdApi = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
-  const { etcdGet, etcdPut, etcdPut256, etcdPut64Connections, etcdTxn, etcdWatch } = Budget.cases
+  const { etcdGet, etcdPut, etcdPut256, etcdPut64Connections, etcdTxn } = Budget.cases
   const clusters = (yield* start(bench, programs, true)).map((system) => system.etcd)
-  yield* measureLoads(bench, "first", clusters, [etcdPut, etcdPut256, etcdPut64Connections, etcdGet, etcdTxn])
-  if (!isChosen(bench, etcdWatch)) return
-  yield* inTurns(
-    bench,
-    clusters.map((cluster) => ({
-      subject: cluster.subject,
-      case: etcdWatch,
-      measure: EtcdApi.measureEvents(bench, cluster)
-    }))
-  )
+  yield* measureLoads(bench, clusters, [etcdPut, etcdPut256, etcdPut64Connections, etcdGet, etcdTxn])
 }, Effect.scoped)

@@ -27,6 +27,8 @@ const warmUpSeconds = 1
 const seconds = 5
 /** The leader goes so long after the warm-up. */
 const strikeAfterMillis = 1000
+/** A server that has come back replays its log and catches up, which must not slow the next trial. */
+const catchUpMillis = 4000
 
 const equalTiming = { heartbeatMillis: 10, electionMillis: 100 }
 
@@ -94,7 +96,8 @@ export const variantOf = (
     const victim = yield* leader
     const others = members.filter((member) => member !== victim)
     let isStruck = false
-    const { figures } = yield* LoadRun.generate(
+    const generate = yield* LoadRun.start()
+    const { figures } = yield* generate(
       {
         protocol,
         // A client that had asked the victim alone could not go elsewhere; and etcd passes writes on.
@@ -107,20 +110,19 @@ export const variantOf = (
         seconds,
         warmUpSeconds
       },
-      {
-        onBegun: () => {
-          setTimeout(() => {
-            isStruck = true
-            strike(victim, blow)
-          }, strikeAfterMillis)
-        }
+      () => {
+        setTimeout(() => {
+          isStruck = true
+          strike(victim, blow)
+        }, strikeAfterMillis)
       }
     )
     if (!isStruck) return yield* new BenchFailed({ message: "The load ended before the leader was struck" })
     yield* revive(victim, blow)
+    yield* Effect.sleep(catchUpMillis)
     yield* leader
     return figures
-  })
+  }).pipe(Effect.scoped)
 })
 
 const strike = (victim: Member, blow: Blow): void => {

@@ -15,6 +15,7 @@ import * as Doors from "../overload/Doors.ts"
 import * as Figures from "../overload/Figures.ts"
 import * as Waiting from "../postgres/Waiting.ts"
 import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
+import * as WarmUp from "../WarmUp.ts"
 
 /** Multiples of the capacity. */
 const loads = [0.5, 1, 2, 3]
@@ -43,19 +44,19 @@ const printWarnings = Effect.fnUntraced(function* ({ id, logFile }: Member) {
 })
 
 /** Cold code is several times slower, and a capacity that is measured too low makes the rush too easy. */
-const warmUp = Effect.fnUntraced(
-  function* (servers: Doors.Servers, answers: number) {
-    for (let answered = 0; answered < answers;) {
-      const results = yield* servers.run({ _tag: "Patient", callers: patientCallers, seconds: 2 })
-      answered += results.filter(({ outcome }) => outcome === "answered").length
-    }
-  },
-  (effect) => Waiting.limit("the warm-up", effect)
-)
+const warmUp = Effect.fnUntraced(function* (servers: Doors.Servers, answers: number) {
+  for (let answered = 0; answered < answers;) {
+    const turn = servers.run({ _tag: "Patient", callers: patientCallers, seconds: 2 })
+    const results = yield* Waiting.limit("the warm-up", turn)
+    const count = results.filter(({ outcome }) => outcome === "answered").length
+    if (count === 0) return yield* new BenchFailed({ message: "No call of the warm-up was answered" })
+    answered += count
+  }
+})
 
 /** The CPU limit begins after the warm-up, and stays until the scope closes. */
 const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door, servers: Doors.Servers) {
-  yield* warmUp(servers, bench.isQuick ? 8000 : 20_000)
+  yield* warmUp(servers, bench.isQuick ? 8000 : WarmUp.minOperations.first)
   yield* CpuLimit.start(
     servers.members.map(({ pid }) => pid()),
     door.shareOfCore
@@ -140,8 +141,8 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door)
 
 const caption =
   "Goodput is the share of the capacity that was answered in time. Refused, abandoned, failed and punctual are shares of the " +
-  "offered calls. Below 95 % punctual, the callers could not keep their rate: discard that row, unless they run in the servers " +
-  "(door method). Memory is that of the largest server."
+  "offered calls. Below 95 % punctual, the callers could not keep their rate, and their own delay lowers the goodput. " +
+  "Memory is that of the largest server."
 
 export const overload: Scenario = {
   name: "overload",

@@ -3,12 +3,11 @@ import * as Effect from "effect/Effect"
 import type { Cluster } from "../cluster/Cluster.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type { LoadSpec, Operation } from "../load/LoadSpec.ts"
-import type { Bench } from "../Scenario.ts"
 
 const valueBytes = 256
 const keys = 1000
-/** For the load generator, which is a new process in each round. */
-const warmUpSeconds = 1
+/** Each turn has new connections, and counts once they are all busy. */
+const warmUpSeconds = 0.25
 
 export interface Load {
   readonly operation: Operation
@@ -17,11 +16,12 @@ export interface Load {
   readonly connections?: number
 }
 
-/** One round of a load on a cluster. */
+/** One turn of a load on a cluster. */
 export const measure = Effect.fnUntraced(function* (
-  { seconds }: Pick<Bench, "seconds">,
+  generate: LoadRun.Generate,
   cluster: Cluster,
-  { clients, connections = 1, operation }: Load
+  { clients, connections = 1, operation }: Load,
+  seconds: number
 ) {
   const leader = yield* cluster.leader
   const spec: LoadSpec = {
@@ -35,5 +35,5 @@ export const measure = Effect.fnUntraced(function* (
     seconds,
     warmUpSeconds
   }
-  return yield* LoadRun.measure(cluster, spec)
+  return yield* LoadRun.measure(generate, cluster, spec)
 })
