@@ -52,8 +52,14 @@ describe.each([1440, 390])("the site at %i px", (width) => {
     )
     expect(cutOff).toEqual([])
     expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(width)
-    expect(await page.getByRole("row", { name: "graphile-worker" }).innerText()).toMatch(/\t[\d.]+$/)
     expect(problems).toEqual([])
+  })
+
+  it("shows the figures beside PostgreSQL there, each with its ratio and result", async () => {
+    const [heading, ...rows] = await page.locator(".landing tr").allInnerTexts()
+    expect(heading).toContain("PostgreSQL")
+    expect(rows).not.toEqual([])
+    for (const row of rows) expect(row).toMatch(/\t[\d.–]+: (win|mixed|loss)$/)
   })
 
   it.each([
