@@ -31,7 +31,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restarted node takes its whole log for committed",
-    seed: 24,
+    seed: 62,
     claim: "an entry is committed once a majority has it (paper, 5.3)",
     file: "raft/consensus/NodeState.ts",
     find: "LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed)",
