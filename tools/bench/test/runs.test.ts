@@ -66,8 +66,12 @@ it.each(Published.pages)(
 it.each(["postgres", "compare", "overload"] as const)(
   "%s has three recorded runs, each a whole one",
   (scenario) => {
-    const runs = Map.groupBy(Published.readAll()[scenario], ({ run }) => run)
-    const sizes = Array.from(runs.values(), ({ length }) => length)
-    expect(sizes).toEqual([sizes[0], sizes[0], sizes[0]])
+    // Each door of `overload` has its own servers, and so can be measured by itself. The other scenarios have no doors.
+    const doors = Map.groupBy(Published.readAll()[scenario], (one) => one.case["door"])
+    const sizes = Array.from(doors.values(), (measurements) =>
+      Array.from(Map.groupBy(measurements, ({ run }) => run).values(), ({ length }) => length)
+    )
+    const whole = sizes[0]![0]
+    for (const runs of sizes) expect(runs).toEqual([whole, whole, whole])
   }
 )

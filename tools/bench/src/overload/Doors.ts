@@ -13,10 +13,10 @@ import * as Member from "../cluster/Member.ts"
 import * as Program from "../cluster/Program.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
-import * as PlainHttp from "../load/PlainHttp.ts"
 import { BenchFailed, type Needs } from "../Scenario.ts"
 import { Bank, makeTransfer } from "./Bank.ts"
 import * as Callers from "./Callers.ts"
+import * as HttpUsers from "./HttpUsers.ts"
 import * as Pages from "./Pages.ts"
 
 export interface Servers {
@@ -39,14 +39,6 @@ const [nativeClients, httpUsers, pagesPerNode, etcdConnectionsPerNode] = [4, 200
 const toBenchFailed = ({ message }: { readonly message: string }) => new BenchFailed({ message })
 
 const pick = <A>(all: ReadonlyArray<A>, number: number): A => all[number % all.length]!
-
-/** For clients whose errors have the status only in their message. */
-const refusedIf =
-  (pattern: RegExp) =>
-  ({ message }: { readonly message: string }): Callers.Failure => ({
-    outcome: pattern.test(message) ? "refused" : "failed",
-    message
-  })
 
 const startBank = Effect.fnUntraced(function* (directory: string) {
   NodeFs.mkdirSync(directory, { recursive: true })
@@ -109,19 +101,9 @@ const startNative = Effect.fnUntraced(function* (directory: string) {
 /** A caller takes an idle connection or opens one, and closes it to give up. */
 const startHttp = Effect.fnUntraced(function* (directory: string) {
   const bank = yield* startBank(directory)
-  const senders = yield* Effect.forEach(bank.members, ({ clientAddress }) =>
-    PlainHttp.connect(clientAddress, { "content-type": "application/json" })
-  )
+  const senders = yield* Effect.forEach(bank.members, ({ clientAddress }) => HttpUsers.make(clientAddress))
   const call: Callers.Call = (number) =>
-    pick(senders, number)("POST", "/bank/Transfer", JSON.stringify(makeTransfer(number)), {
-      user: `user-${number % httpUsers}`
-    }).pipe(
-      Effect.filterOrFail(
-        (body) => body !== undefined,
-        () => new BenchFailed({ message: "status 404" })
-      ),
-      Effect.mapError(refusedIf(/status (429|503)/))
-    )
+    pick(senders, number)("/bank/Transfer", `user-${number % httpUsers}`, makeTransfer(number))
   return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
 })
 
@@ -133,6 +115,12 @@ const startSockets = Effect.fnUntraced(function* (directory: string) {
   )
   const call: Callers.Call = (number) => pick(pages, number)("Transfer", makeTransfer(number))
   return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
+})
+
+/** The statuses RESOURCE_EXHAUSTED and UNAVAILABLE are refusals. */
+const toEtcdFailure = ({ message }: { readonly message: string }): Callers.Failure => ({
+  outcome: /status (8|14):/.test(message) ? "refused" : "failed",
+  message
 })
 
 /** Puts of 256 bytes to 1,000 keys. An impatient caller sends its deadline, and cancels its stream, as gRPC's clients do. */
@@ -150,8 +138,7 @@ const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
     Callers.run(
       (number) =>
         pick(clients[load._tag], number)("Put", { key: Buffer.from(`key-${number % 1000}`), value }).pipe(
-          // RESOURCE_EXHAUSTED and UNAVAILABLE.
-          Effect.mapError(refusedIf(/status (8|14):/))
+          Effect.mapError(toEtcdFailure)
         ),
       load
     )
