@@ -1,6 +1,6 @@
 /**
- * Our HTTP API and etcd's JSON gateway through the same client, which does as little as it can: `node:http`, with a
- * connection for each caller.
+ * Our HTTP API and etcd's JSON gateway through the same client: `node:http`, with a connection for each caller.
+ * It is too expensive for callers that give up in a rush, so those are in `overload/HttpUsers.ts`.
  */
 import * as Effect from "effect/Effect"
 import * as NodeHttp from "node:http"
