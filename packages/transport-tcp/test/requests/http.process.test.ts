@@ -56,3 +56,13 @@ it("a caller that hangs up costs no stack trace, and the errors of the request's
   expect(await ofNode).toMatchObject([{ stack: "Error: aborted" }])
   expect((await ofListener).stack).toContain("http.process.test.ts")
 })
+
+it("a caller can hang up while the limit of stack traces is read-only, as under --frozen-intrinsics", async () => {
+  const server = createServer()
+  const socket = (await listen(server))("{}")
+  const [request] = (await once(server, "request")) as [IncomingMessage]
+  Object.defineProperty(Error, "stackTraceLimit", { writable: false })
+  onTestFinished(() => void Object.defineProperty(Error, "stackTraceLimit", { writable: true }))
+  socket.destroy()
+  expect(await once(request, "error")).toMatchObject([{ message: "aborted" }])
+})

@@ -39,9 +39,10 @@ let stackTraceLimit = Error.stackTraceLimit
 const stackTraces = {
   disable: () => {
     stackTraceLimit = Error.stackTraceLimit
-    Error.stackTraceLimit = 0
+    // Under `--frozen-intrinsics`, an assignment would throw and end the process.
+    Reflect.set(Error, "stackTraceLimit", 0)
   },
-  restore: () => void (Error.stackTraceLimit = stackTraceLimit)
+  restore: () => void Reflect.set(Error, "stackTraceLimit", stackTraceLimit)
 }
 
 /**

@@ -15,7 +15,7 @@ export interface CallSite {
   readonly location: string
 }
 
-/** V8 has this property; elsewhere it has no effect. */
+/** V8 has this property; elsewhere it has no effect. Under `--frozen-intrinsics`, an assignment to it would throw. */
 const errors = Error as { stackTraceLimit?: number | undefined }
 
 /** V8 writes `at name (location)` or `at location`, and other engines `name@location`. Native functions have no location. */
@@ -24,9 +24,9 @@ const formats = [/^\s*at (.*?) \((.+:\d+:\d+)\)$/, /^\s*at ()(.+:\d+:\d+)$/, /^(
 /** Returns up to `limit` callers of the function that calls this one, the nearest first. */
 export const captureCallers = (limit: number): ReadonlyArray<CallSite> => {
   const { stackTraceLimit } = errors
-  errors.stackTraceLimit = limit + 2
+  Reflect.set(errors, "stackTraceLimit", limit + 2)
   const { stack = "" } = new Error()
-  errors.stackTraceLimit = stackTraceLimit
+  Reflect.set(errors, "stackTraceLimit", stackTraceLimit)
   const sites = stack.split("\n").flatMap((line): ReadonlyArray<CallSite> => {
     const match = formats.map((format) => format.exec(line)).find((found) => found !== null)
     // Test runners add a query to the URL of a module, to load it anew.
