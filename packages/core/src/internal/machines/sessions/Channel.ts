@@ -26,7 +26,7 @@ import {
 } from "../../../RaftError.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { AnyDefinition } from "../definition/Machine.ts"
-import type { Exit as MethodExit, Tagged } from "../model/Handler.ts"
+import type { Exit as MethodExit } from "../model/Handler.ts"
 import type { OpenOptions, Transition } from "../model/QuerySet.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { StorageError } from "../../raft/ports/RaftStorage.ts"
@@ -35,13 +35,8 @@ export interface Channel {
   /**
    * Replicates a command, and returns the reply. Fails with `InvalidCommand` if the bytes are not a command. Interruption
    * drops a command that still waits in front of the log. The caller does not learn that: it may also be applied.
-   * `call` is what the bytes were encoded from. Only the early check of `allow` uses it; no handler ever gets it.
    */
-  readonly propose: (
-    command: Uint8Array,
-    options?: ProposeOptions,
-    call?: Tagged
-  ) => Effect.Effect<Uint8Array, RaftError>
+  readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Uint8Array, RaftError>
   /** Answers a query. Fails with `InvalidQuery` if the bytes are not a query. */
   readonly query: (query: Uint8Array, options?: AskOptions) => Effect.Effect<Answer, RaftError>
   /**

@@ -41,7 +41,8 @@ export const makeDecoder = (
   const decode = makeParser(Schema.make<Field>(PayloadLimits.limitText(ast)))
   const check = PayloadLimits.makeCheck(payload.fields)
   // Only the method's own Schema has such checks, or its class.
-  const mayCheckSeveralFields = payload.ast._tag !== "Objects" || payload.ast.checks !== undefined
+  const mayCheckSeveralFields =
+    payload.ast._tag !== "Objects" || (payload.ast.checks ?? payload.ast.encodingChecks) !== undefined
   const checkLimits = (value: unknown): Effect.Effect<void, Invalid> => {
     try {
       check?.(value)

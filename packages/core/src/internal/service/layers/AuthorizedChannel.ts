@@ -11,7 +11,6 @@ import {
   tryEager
 } from "../../machines/sessions/Channel.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
-import type { Tagged } from "../../machines/model/Handler.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
@@ -24,16 +23,16 @@ import { admit, checkProposal } from "../../machines/definition/Authorization.ts
 export const withAuthorization = (machine: Machine, node: LocalChannel, session: Channel): Channel => {
   const { command: codec } = machine
 
-  const proposeAs = (caller: Caller.Caller, command: Uint8Array, options?: ProposeOptions, call?: Tagged) => {
+  const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
     const { isRetry, read, view } = node.local()
-    const check = (applied: AppliedState, known?: Tagged) =>
+    const check = (applied: AppliedState) =>
       tryEager(
         () =>
           checkProposal(
             machine,
             applied,
             caller,
-            () => known ?? codec.decode(command),
+            () => codec.decode(command),
             () => isRetry(command, caller)
           ),
         invalidCommand
@@ -48,15 +47,15 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
       Effect.flatMap(Effect.flatten(read(check)), (denial) =>
         denial === undefined ? send() : Effect.fail(fromReason(denial))
       )
-    return Effect.flatMapEager(check(view(), call), (denial) => (denial === undefined ? send() : confirm()))
+    return Effect.flatMapEager(check(view()), (denial) => (denial === undefined ? send() : confirm()))
   }
 
   return {
     ...session,
     withoutCaller: session,
-    propose: (command, options, call) =>
+    propose: (command, options) =>
       withCaller((caller) =>
-        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options, call)
+        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
       ),
     query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
     subscribe: ({ onOpen, request }) =>

@@ -18,7 +18,7 @@ import {
   apisDifferKey,
   tryEager
 } from "../../machines/sessions/Channel.ts"
-import type { Exit as MethodExit, Tagged } from "../../machines/model/Handler.ts"
+import type { Exit as MethodExit } from "../../machines/model/Handler.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import * as Answers from "../../machines/live/Answers.ts"
 import * as RemoteState from "../../machines/live/RemoteState.ts"
@@ -76,22 +76,21 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
     Effect.withFiber((fiber) => {
       const send = fiber.getRef(Caller.Current) === undefined ? withoutCaller : withCaller
       const propose: Channel["propose"] = isRenewal
-        ? (command, given, call) => send(command, { ...given, isRenewal }, call)
+        ? (command, given) => send(command, { ...given, isRenewal })
         : send
-      let call: Tagged
       const encoded = tryEager(
-        () => machine.command.encode((call = { _tag: tag, ...makePayload(payload) })),
+        () => machine.command.encode({ _tag: tag, ...makePayload(payload) }),
         invalidCommand
       )
       const sent = Effect.flatMapEager(encoded, (command) =>
         // Most calls have no options, and do not pay for their validation.
         options === undefined
-          ? propose(command, undefined, call)
+          ? propose(command)
           : Effect.flatMapEager(validate("command", { options }, tag), (valid) =>
               valid.options?.idempotencyKey === undefined
-                ? propose(command, valid.options, call)
+                ? propose(command, valid.options)
                 : Effect.flatMapEager(addKey(valid.options.idempotencyKey, payload, command), (keyed) =>
-                    propose(keyed, valid.options, call)
+                    propose(keyed, valid.options)
                   )
             )
       )

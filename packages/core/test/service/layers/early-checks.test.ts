@@ -1,0 +1,47 @@
+/** What is checked before a command enters the log must agree with what its handler would get. */
+import { expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as SchemaTransformation from "effect/SchemaTransformation"
+import * as Caller from "../../../src/Caller.ts"
+import * as Payloads from "../../../src/internal/service/http/Payloads.ts"
+import { RaftNode } from "../../../src/RaftNode.ts"
+import * as RaftStorage from "../../../src/RaftStorage.ts"
+import * as RaftTransport from "../../../src/RaftTransport.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+
+class Name extends StateMachine.Service<Name>()("test/Name", {
+  state: Schema.String,
+  initial: "",
+  commands: {
+    Rename: {
+      payload: { name: Schema.String.pipe(Schema.decode(SchemaTransformation.toLowerCase())) },
+      allow: (_, { name }) => name !== "admin",
+      apply: (_, { name }) => ({ state: name })
+    }
+  }
+}) {}
+
+const node = Name.layer({ nodeId: "n1", members: { n1: "memory:1" } }).pipe(
+  Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
+)
+
+it.effect("a command that `allow` denies only in its decoded form stays out of the log", () =>
+  Effect.gen(function* () {
+    const [{ Rename }, { status }] = [yield* Name, yield* RaftNode]
+    yield* Rename({ name: "Ann" })
+    const { lastIndex } = yield* status
+    expect(yield* Effect.flip(Rename({ name: "Admin" }))).toMatchObject({ reason: { _tag: "AccessDenied" } })
+    expect(yield* status).toMatchObject({ lastIndex })
+  }).pipe(Effect.provideService(Caller.Current, Caller.web("ann")), Effect.provide(node))
+)
+
+it.effect("JSON that fails a check across the encoded fields is refused with that check's message", () =>
+  Effect.gen(function* () {
+    const encoded = Schema.flip(Schema.Struct({ from: Schema.Int, to: Schema.Int }))
+    const { ast } = Schema.flip(encoded.check(Schema.makeFilter(({ from, to }) => from < to || "is empty")))
+    const decode = Payloads.makeDecoder(encoded.schema.rebuild(ast))
+    expect(yield* Effect.flip(decode({ from: 2, to: 1 }))).toEqual({ message: "is empty" })
+  })
+)
