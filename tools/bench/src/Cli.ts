@@ -9,7 +9,9 @@ import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as Option from "effect/Option"
 import * as Os from "node:os"
+import * as NodePath from "node:path"
 import * as Measurement from "./Measurement.ts"
+import * as MeasurementFile from "./MeasurementFile.ts"
 import { maxSubscribers } from "./postgres/Tables.ts"
 import { BenchFailed } from "./Scenario.ts"
 import type { Bench, Finding, Scenario } from "./Scenario.ts"
@@ -81,7 +83,7 @@ const flags = {
     Flag.withDescription("Only the cases whose description contains this, such as `clients 64`"),
     Flag.withDefault("")
   ),
-  before: Flag.Directory("before", { mustExist: true }).pipe(
+  before: Flag.String("before").pipe(
     Flag.withMetavar("DIR"),
     Flag.withDescription("For `compare`: an earlier checkout, with its packages installed"),
     Flag.optional
@@ -99,7 +101,7 @@ const flags = {
   json: Flag.File("json").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(
-      "Append each finished run to FILE. The tables also include the runs that it has already"
+      "Append each finished run to FILE. The tables also include the runs that it has already. Not with --quick"
     ),
     Flag.optional
   ),
@@ -114,6 +116,13 @@ const bench = Command.make(
   "bench",
   flags,
   Effect.fnUntraced(function* (input) {
+    if (input.quick && Option.isSome(input.json)) {
+      return yield* new BenchFailed({
+        message:
+          "--quick cannot be combined with --json, because its figures would count as a real run. Leave one of them out"
+      })
+    }
+    if (Option.isSome(input.before)) yield* requireCheckout(input.before.value)
     const chosen =
       input.names.length === 0 ? [compare] : scenarios.filter(({ name }) => input.names.includes(name))
     let found = 0
@@ -131,16 +140,30 @@ const bench = Command.make(
     }
     if (found === 0) {
       const names = chosen.map(({ name }) => name).join(", ")
-      return yield* new BenchFailed({ message: `No case of ${names} is described with "${input.only}"` })
+      return yield* new BenchFailed({
+        message:
+          `No case of ${names} is described with "${input.only}". Expected a part of a description such as ` +
+          `"operation transfer, clients 64": the names and values under "case" in the lines that --quick prints without --only`
+      })
     }
   })
 ).pipe(
   Command.withDescription(
-    `Measure effect-raft: ${scenarios.map(({ name, summary }) => `${name}, ${summary}`).join("; ")}. ` +
-      "Prints one line of JSON for each measurement and a table of medians at the end; ± is half of the distance " +
+    `Measure effect-raft. The scenarios are:\n\n${scenarios.map(({ name, summary }) => `    ${name}: ${summary}\n`).join("")}\n` +
+      "  Prints one line of JSON for each measurement and a table of medians at the end; ± is half of the distance " +
       "between the best and the worst round."
   )
 )
+
+const requireCheckout = Effect.fnUntraced(function* (directory: string) {
+  const fs = yield* FileSystem.FileSystem
+  for (const needed of ["tools/build/bundle.ts", "node_modules"]) {
+    if (yield* Effect.isSuccess(fs.access(NodePath.join(directory, needed)))) continue
+    return yield* new BenchFailed({
+      message: `--before: ${directory} has no ${needed}; expected a checkout of effect-raft in which \`pnpm install\` has run`
+    })
+  }
+})
 
 /** Returns the number of new measurements. Each run gets an empty directory in that of `options`. */
 const runScenario = Effect.fnUntraced(function* (
@@ -150,22 +173,21 @@ const runScenario = Effect.fnUntraced(function* (
   options: Omit<Bench, "report">
 ) {
   const fs = yield* FileSystem.FileSystem
-  const hasFile = file !== undefined && (yield* Effect.orDie(fs.exists(file)))
-  const text = hasFile ? yield* Effect.orDie(fs.readFileString(file)) : ""
-  const earlier = Measurement.decodeLines(text).filter((one) => one.scenario === scenario.name)
+  const recorded = file === undefined ? [] : yield* MeasurementFile.read(file)
+  // A file that cannot be written must not show only after a quarter of an hour.
+  if (file !== undefined) yield* MeasurementFile.append(file, [])
+  const earlier = recorded.filter((one) => one.scenario === scenario.name)
   const found = Array.from(earlier)
   const runOnce = Effect.fnUntraced(function* (run: number) {
     const directory = yield* fs.makeTempDirectoryScoped({ directory: options.directory, prefix: ".bench-" })
-    let lines = ""
+    const first = found.length
     const report = (finding: Finding) => {
       const measurement = { ...finding, scenario: scenario.name, run, machineLoad: Os.loadavg()[0] ?? 0 }
-      const line = Measurement.encodeLine(measurement)
       found.push(measurement)
-      lines += `${line}\n`
-      return Console.log(line)
+      return Console.log(Measurement.encodeLine(measurement))
     }
     const caption = yield* scenario.run({ ...options, directory, report })
-    if (file !== undefined) yield* Effect.orDie(fs.writeFileString(file, lines, { flag: "a" }))
+    if (file !== undefined) yield* MeasurementFile.append(file, found.slice(first))
     return caption
   }, Effect.scoped)
   const firstRun = (earlier.at(-1)?.run ?? 0) + 1

@@ -24,22 +24,15 @@ export const Measurement = Schema.Struct({
 })
 export type Measurement = typeof Measurement.Type
 
-const Line = Schema.fromJsonString(Measurement)
-
 /** The measurement as one line of JSON. Further digits would be noise. */
 export const encodeLine = (measurement: Measurement): string =>
   JSON.stringify(measurement, (_, value: unknown) =>
     typeof value === "number" && !Number.isInteger(value) ? Number(value.toPrecision(5)) : value
   )
 
-/** Throws if a line is no measurement. */
-export const decodeLines = (text: string): ReadonlyArray<Measurement> =>
-  text
-    .split("\n")
-    .filter((line) => line !== "")
-    .map((line) => Schema.decodeSync(Line)(line))
+export const decodeLine = Schema.decodeEffect(Schema.fromJsonString(Measurement))
 
-/** Those of one subject in one case. */
+/** The measurements of one subject in one case. */
 export const select = (all: ReadonlyArray<Measurement>, subject: string, varied: Case) =>
   all.filter((one) => one.subject === subject && describe(one.case) === describe(varied))
 

@@ -40,7 +40,7 @@ export const formatRange = (values: ReadonlyArray<number>, decimals = 0): string
 }
 
 /** One run can be off by a factor of two. */
-const minRuns = 3
+export const minRuns = 3
 
 /** A win only if every run is one. */
 export const formatResult = (ratios: ReadonlyArray<number>, better: "lower" | "higher"): string => {

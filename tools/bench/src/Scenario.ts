@@ -3,11 +3,12 @@
  * and somewhere to put what it finds. A scenario is a file in `scenarios/`.
  */
 import * as CliError from "effect/cli/CliError"
+import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import type * as FileSystem from "effect/FileSystem"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import type { Case, Measurement } from "./Measurement.ts"
+import { type Case, describe, type Measurement } from "./Measurement.ts"
 import type { Layout } from "./Summary.ts"
 import * as WarmUp from "./WarmUp.ts"
 
@@ -80,7 +81,15 @@ export const warmInTurns = Effect.fnUntraced(function* <E, R>(
   position: WarmUp.Position,
   loads: ReadonlyArray<Load<E, R>>
 ) {
-  const subjects = loads.map(({ measure }) => measure)
+  // The first warm-up takes minutes. These lines show that it is running, and how the CPU time falls.
+  const subjects = loads.map(
+    (load) => (seconds: number) =>
+      Effect.tap(load.measure(seconds), (figures) =>
+        Console.error(
+          `warm-up: ${describe(load.case)}, ${load.subject}: ${Math.round(figures["serverCpuMicrosPerOp"]!)} µs`
+        )
+      )
+  )
   const ofWarmUp = bench.isQuick ? [] : yield* WarmUp.untilSteady(position, subjects)
   const variants = loads.map((load, at) => ({
     ...load,

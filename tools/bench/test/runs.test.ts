@@ -1,9 +1,6 @@
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as NodeFs from "node:fs"
-import * as NodePath from "node:path"
 import type { Measurement } from "../src/Measurement.ts"
-import * as Published from "../src/publish/Published.ts"
 import * as Runs from "../src/Runs.ts"
 import * as WarmUp from "../src/WarmUp.ts"
 
@@ -52,26 +49,4 @@ it.effect.each([
       { coldCpuMicrosPerOp: 900, warmUpSeconds: seconds }
     ])
   })
-)
-
-it.each(Published.pages)(
-  "the tables of %s are those of the recorded runs (pnpm docs:performance)",
-  (page) => {
-    const markdown = NodeFs.readFileSync(NodePath.join(Published.root, page), "utf8")
-    expect(markdown).toContain("<!-- measured: ")
-    expect(markdown).toBe(Published.fillTables(markdown, Published.readAll()))
-  }
-)
-
-it.each(["postgres", "compare", "overload"] as const)(
-  "%s has three recorded runs, each a whole one",
-  (scenario) => {
-    // Each door of `overload` has its own servers, and so can be measured by itself. The other scenarios have no doors.
-    const doors = Map.groupBy(Published.readAll()[scenario], (one) => one.case["door"])
-    const sizes = Array.from(doors.values(), (measurements) =>
-      Array.from(Map.groupBy(measurements, ({ run }) => run).values(), ({ length }) => length)
-    )
-    const whole = sizes[0]![0]
-    for (const runs of sizes) expect(runs).toEqual([whole, whole, whole])
-  }
 )

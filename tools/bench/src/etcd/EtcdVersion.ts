@@ -7,8 +7,8 @@ import * as NodeChildProcess from "node:child_process"
 import { BenchFailed } from "../Scenario.ts"
 
 const advice =
-  "Put etcd 3.5 first on the PATH: from the package etcd-server of Debian 13 (`dpkg -x` unpacks it on Debian 12), " +
-  "or from https://github.com/etcd-io/etcd/releases"
+  "Put etcd 3.5 first on the PATH: on Debian from the folder that .ci/install-clients names, " +
+  "and elsewhere from https://github.com/etcd-io/etcd/releases"
 
 /** "3.5.30" from the output of `etcd --version`. */
 export const parse = (output: string): string | undefined => /^etcd Version: (\S+)/m.exec(output)?.[1]

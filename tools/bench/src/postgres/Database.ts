@@ -2,6 +2,7 @@
  * A PostgreSQL primary with two standbys. A commit waits for the fsync of the primary and of one standby, as ours waits for
  * two of three nodes. The other settings are PostgreSQL's defaults.
  */
+import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as NodeChildProcess from "node:child_process"
 import * as NodeFs from "node:fs"
@@ -19,10 +20,20 @@ const isRoot = process.getuid?.() === 0
 const user = isRoot ? { uid: 65_534, gid: 65_534 } : undefined
 
 /** Where .ci/install-clients puts PostgreSQL. */
-const binaries = NodePath.join(
+const installed = NodePath.join(
   isRoot ? "/var/cache" : NodePath.join(NodeOs.homedir(), ".cache"),
-  "effect-raft-clients/conda/bin"
+  "effect-raft-clients/bin"
 )
+
+/** The PATH may have only a link to the server, whose other programs are beside the real file. */
+const findBinaries = (): string => {
+  const server = [...(process.env["PATH"] ?? "").split(NodePath.delimiter), installed]
+    .map((directory) => NodePath.join(directory, "postgres"))
+    .find(NodeFs.existsSync)
+  return server === undefined ? installed : NodePath.dirname(NodeFs.realpathSync(server))
+}
+
+const binaries = findBinaries()
 
 /** Returns the output of one of PostgreSQL's programs. It is not interrupted, so that it leaves no files after the cleanup. */
 const run = (program: string, args: ReadonlyArray<string>) =>
@@ -81,9 +92,11 @@ const makeServer = Effect.fnUntraced(function* (directory: string, id: string, p
 export const start = Effect.fnUntraced(function* (directory: string) {
   if (!NodeFs.existsSync(NodePath.join(binaries, "postgres"))) {
     return yield* new BenchFailed({
-      message: `PostgreSQL is not installed in ${binaries}. Run .ci/install-clients, or measure without it: --only live`
+      message:
+        "Found no postgres on the PATH. On Debian, run .ci/install-clients. Or measure without PostgreSQL: --only live"
     })
   }
+  yield* Console.error(`Found ${yield* run("postgres", ["--version"])}`)
   if (user !== undefined) NodeFs.chmodSync(directory, 0o711)
   const ports = yield* Cluster.reservePorts(3)
   const url = `postgres://bench@127.0.0.1:${ports[0]}/postgres`

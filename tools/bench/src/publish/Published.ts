@@ -1,48 +1,28 @@
 /** The tables and charts of the documentation, all computed from the measurements in docs/measurements. */
-import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import * as Measurement from "../Measurement.ts"
 import * as Report from "../postgres/Report.ts"
+import * as RegionCluster from "../regions/RegionCluster.ts"
 import * as Runs from "../Runs.ts"
 import type { Chart, Point } from "./Chart.ts"
+import { doors, type Recorded } from "./Recorded.ts"
 
 export const root = NodePath.resolve(import.meta.dirname, "../../../..")
+
+export const measurementsFolder = NodePath.join(root, "docs/measurements")
 
 /** The pages that have generated tables. */
 export const pages = ["README.md", "docs/PERFORMANCE.md"]
 
 type Measurements = ReadonlyArray<Measurement.Measurement>
 
-const read = (scenario: string): Measurements =>
-  Measurement.decodeLines(
-    NodeFs.readFileSync(NodePath.join(root, "docs/measurements", `${scenario}.jsonl`), "utf8")
-  )
-
-export const readAll = () => ({
-  postgres: read("postgres"),
-  compare: read("compare"),
-  overload: read("overload"),
-  regions: read("regions")
-})
-
-type All = ReturnType<typeof readAll>
-
-const doors = {
-  method: "method",
-  native: "native client",
-  http: "HTTP",
-  sockets: "WebSockets",
-  "etcd-api": "etcd's API",
-  etcd: "etcd 3.5"
-}
-
-const atDoor = ({ overload }: All, door: string, load = 3) =>
+const atDoor = ({ overload }: Recorded, door: string, load = 3) =>
   overload.filter((one) => one.case["door"] === door && one.case["load"] === load)
 
 const minGoodputPercent = 60
 
-const formatOverload = (all: All) =>
+const formatOverload = (all: Recorded) =>
   Runs.markdown(
     [
       "door",
@@ -76,7 +56,7 @@ const toOverviewRow = (title: string, ours: Measurements, theirs: Measurements, 
   return [title, ...medians, `${Runs.formatRange(ratios, 2)}: ${result}`]
 }
 
-const formatSqlOverview = (all: All) => {
+const formatSqlOverview = (all: Recorded) => {
   const { ours, postgres, stored } = Report.subjects
   const toRow = (title: string, measured: Measurement.Case, figure: string, baseline = postgres) => {
     const of = (subject: string) => Measurement.select(all.postgres, subject, measured)
@@ -95,7 +75,7 @@ const formatSqlOverview = (all: All) => {
   )
 }
 
-const formatStoreOverview = (all: All) => {
+const formatStoreOverview = (all: Recorded) => {
   const toRow = (title: string, measured: Measurement.Case, figure: string) => {
     const of = (subject: string) => Measurement.select(all.compare, subject, measured)
     return toOverviewRow(title, of("now"), of("etcd"), figure)
@@ -125,16 +105,59 @@ const formatStoreOverview = (all: All) => {
   )
 }
 
-const toTables = (all: All): Readonly<Record<string, string>> => ({
+const calls = { writeMillis: "write", readMillis: "linearizable read", leaseReadMillis: "lease read" }
+
+const regionSizes = Object.entries({ three: 3, five: 5 })
+
+/** Empty for a region that the cluster does not have. */
+const formatRegionFigure = ({ regions }: Recorded, measured: Measurement.Case, figure: string) =>
+  Runs.format(Runs.medianOf(Measurement.select(regions, "effect-raft", measured), figure))
+
+const formatRegionLatencies = (all: Recorded) => {
+  const { names, roundTripMillis } = RegionCluster
+  const toRows = (title: string, figure: string) =>
+    regionSizes.map(([size, regions]) => [
+      `${title}, ${size} regions`,
+      ...names.map((client) => formatRegionFigure(all, { regions, client }, figure))
+    ])
+  return Runs.markdown(
+    ["client in", ...names],
+    [
+      ["round trip to the leader", ...names.map((_, region) => `${roundTripMillis(region, 0)}`)],
+      ...toRows(calls.writeMillis, "writeMillis"),
+      ...toRows(calls.readMillis, "readMillis")
+    ]
+  )
+}
+
+const formatRegionFailovers = (all: Recorded) => {
+  const { electionTimeoutsMillis, failures } = RegionCluster
+  const toRow = (size: string, regions: number, failure: string) => [
+    `${size} regions, ${failure}`,
+    ...electionTimeoutsMillis.map((electionTimeoutMillis) =>
+      ["p50Millis", "maxMillis"]
+        .map((figure) => formatRegionFigure(all, { regions, failure, electionTimeoutMillis }, figure))
+        .join(" / ")
+    )
+  ]
+  return Runs.markdown(
+    ["`electionTimeout`", ...electionTimeoutsMillis.map((millis) => Runs.format(millis))],
+    regionSizes.flatMap(([size, regions]) => failures.map((failure) => toRow(size, regions, failure)))
+  )
+}
+
+const toTables = (all: Recorded): Readonly<Record<string, string>> => ({
   ...Report.formatTables(all.postgres),
   etcd: Budget.table(all.compare),
   overload: formatOverload(all),
+  "region latencies": formatRegionLatencies(all),
+  "region failovers": formatRegionFailovers(all),
   "SQL overview": formatSqlOverview(all),
   "store overview": formatStoreOverview(all)
 })
 
 /** Replaces what stands between `<!-- measured: NAME -->` and `<!-- end -->`. */
-export const fillTables = (markdown: string, all: All): string => {
+export const fillTables = (markdown: string, all: Recorded): string => {
   const tables = toTables(all)
   return markdown.replaceAll(/<!-- measured: (.+?) -->\n[^]*?<!-- end -->/g, (_, name: string) => {
     if (tables[name] === undefined)
@@ -143,9 +166,7 @@ export const fillTables = (markdown: string, all: All): string => {
   })
 }
 
-const calls = { writeMillis: "write", readMillis: "linearizable read", leaseReadMillis: "lease read" }
-
-export const toCharts = (all: All): Readonly<Record<string, Chart>> => {
+export const toCharts = (all: Recorded): Readonly<Record<string, Chart>> => {
   const { failover, frozenLeader, put1, put256, put64 } = Budget.cases
   const besideEtcd = (cases: ReadonlyArray<Measurement.Case>, varied: string, figure: string): Array<Point> =>
     cases.flatMap((measured) =>

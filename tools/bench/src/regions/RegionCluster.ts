@@ -32,6 +32,10 @@ export const roundTripMillis = (from: number, to: number): number => roundTrips[
 export const majorityMillis = (size: number): number =>
   roundTrips[0]!.slice(0, size).toSorted((a, b) => a - b)[Math.floor(size / 2)]!
 
+/** How the leader fails, and the election timeouts with which each failure is tried. */
+export const failures = ["process killed", "region cut off"] as const
+export const electionTimeoutsMillis = [250, 500, 1000, 2000]
+
 export const nodeIn = (region: number): NodeId => NodeId.make(`n${region + 1}`)
 
 class Counter extends StateMachine.Service<Counter>()("bench/Counter", {

@@ -45,11 +45,10 @@ const measureLatencies = Effect.fnUntraced(function* (bench: Bench, size: number
   }
 })
 
-const failures = ["process killed", "region cut off"] as const
 const giveUpMillis = 20_000
 
 /** From the leader's failure to the first write that a client in any other region sees acknowledged. */
-const failover = (options: RegionCluster.Options, failure: (typeof failures)[number]) =>
+const failover = (options: RegionCluster.Options, failure: (typeof RegionCluster.failures)[number]) =>
   RegionCluster.simulate(
     options,
     Effect.fnUntraced(function* ({ clients, cluster }) {
@@ -72,8 +71,8 @@ const failover = (options: RegionCluster.Options, failure: (typeof failures)[num
 
 const measureFailovers = Effect.fnUntraced(function* (bench: Bench, size: number) {
   const seeds = Array.from({ length: bench.isQuick ? 2 : 10 }, (_, seed) => `${seed}`)
-  for (const failure of failures) {
-    for (const electionTimeoutMillis of [250, defaultTimeoutMillis, 1000, 2000]) {
+  for (const failure of RegionCluster.failures) {
+    for (const electionTimeoutMillis of RegionCluster.electionTimeoutsMillis) {
       const runs = yield* Effect.forEach(seeds, (seed) =>
         failover({ size, seed, electionTimeoutMillis }, failure)
       )
