@@ -142,8 +142,8 @@ const bench = Command.make(
       const names = chosen.map(({ name }) => name).join(", ")
       return yield* new BenchFailed({
         message:
-          `No case of ${names} is described with "${input.only}". Expected a part of a description such as ` +
-          `"operation transfer, clients 64": the names and values under "case" in the lines that --quick prints without --only`
+          `No case of ${names} is described with "${input.only}". Expected a text such as "operation transfer, clients 64". ` +
+          "To see all cases, run the scenario with --quick and without --only"
       })
     }
   })
@@ -174,7 +174,7 @@ const runScenario = Effect.fnUntraced(function* (
 ) {
   const fs = yield* FileSystem.FileSystem
   const recorded = file === undefined ? [] : yield* MeasurementFile.read(file)
-  // A file that cannot be written must not show only after a quarter of an hour.
+  // Appending nothing fails now if the file cannot be written, and not after a run of a quarter of an hour.
   if (file !== undefined) yield* MeasurementFile.append(file, [])
   const earlier = recorded.filter((one) => one.scenario === scenario.name)
   const found = Array.from(earlier)

@@ -2,6 +2,9 @@
 import * as Statistics from "../Statistics.ts"
 import type { Result } from "./Callers.ts"
 
+/** The multiples of its capacity that each door is offered. */
+export const loads = [0.5, 1, 2, 3]
+
 /** The first seconds of a load are not counted: until its queues are full, even a server that collapses answers in time. */
 export const leadInSeconds = 2
 

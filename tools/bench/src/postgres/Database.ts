@@ -25,9 +25,9 @@ const installed = NodePath.join(
   "effect-raft-clients/bin"
 )
 
-/** The PATH may have only a link to the server, whose other programs are beside the real file. */
+/** The installed server comes first, because it has the version that we publish. Its other programs are beside the target of its link. */
 const findBinaries = (): string => {
-  const server = [...(process.env["PATH"] ?? "").split(NodePath.delimiter), installed]
+  const server = [installed, ...(process.env["PATH"] ?? "").split(NodePath.delimiter)]
     .map((directory) => NodePath.join(directory, "postgres"))
     .find(NodeFs.existsSync)
   return server === undefined ? installed : NodePath.dirname(NodeFs.realpathSync(server))

@@ -2,6 +2,7 @@
 import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import * as Measurement from "../Measurement.ts"
+import { loads } from "../overload/Figures.ts"
 import * as Report from "../postgres/Report.ts"
 import * as RegionCluster from "../regions/RegionCluster.ts"
 import * as Runs from "../Runs.ts"
@@ -178,7 +179,6 @@ export const toCharts = (all: Recorded): Readonly<Record<string, Chart>> => {
     )
   const subtitle = "Medians of the runs; 3 servers, beside etcd 3.5"
   const byCallers = { subtitle, categoryTitle: "concurrent callers in one client" }
-  const loads = Array.from(new Set(all.overload.map((one) => Number(one.case["load"]))))
   return {
     throughput: {
       ...byCallers,

@@ -4,6 +4,7 @@ import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import { type Case, describe, type Measurement } from "../Measurement.ts"
 import * as MeasurementFile from "../MeasurementFile.ts"
+import { loads } from "../overload/Figures.ts"
 import * as Operations from "../postgres/Operations.ts"
 import { maxSubscribers } from "../postgres/Tables.ts"
 import * as Runs from "../Runs.ts"
@@ -26,7 +27,7 @@ const postgresCases: ReadonlyArray<Case> = [
   { live: "reconnect" }
 ]
 
-const overloadCases = Object.keys(doors).flatMap((door) => [0.5, 1, 2, 3].map((load) => ({ door, load })))
+const overloadCases = Object.keys(doors).flatMap((door) => loads.map((load) => ({ door, load })))
 
 /** A case in `needed` may leave out fields. */
 const readScenario = Effect.fnUntraced(function* (

@@ -17,9 +17,6 @@ import * as Waiting from "../postgres/Waiting.ts"
 import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
 import * as WarmUp from "../WarmUp.ts"
 
-/** Multiples of the capacity. */
-const loads = [0.5, 1, 2, 3]
-
 const patientCallers = 256
 
 /** After a rush comes this multiple of the capacity, in periods of this length, until the cluster is normal or the time is up. */
@@ -117,7 +114,7 @@ const measureRush = Effect.fnUntraced(function* (
 }, Effect.scoped)
 
 const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door) {
-  const cases = loads
+  const cases = Figures.loads
     .map((load) => ({ door: door.name, load }))
     .filter((one) => describe(one).includes(bench.only))
   if (cases.length === 0) return
