@@ -142,7 +142,11 @@ export const limits = (): string =>
       ],
       ["statements per SQL command", limit("sqlite/sql/Recording", "maxStatements"), "command fails"],
       ["database growth per SQL command", limit("sqlite/sql/Recording", "maxGrowthBytes"), "command fails"],
-      ["writes or reply per SQL command, by default", formatBytes(maxPartBytes(settings)), "command fails"],
+      [
+        "writes or reply per SQL command, by default; a higher `maxCommandBytes` raises it to twice that, up to 31 MiB",
+        formatBytes(maxPartBytes(settings)),
+        "command fails"
+      ],
       ["milliseconds per SQL command, by default", format(maxMillis(settings, false)), "command fails"],
       ["the same on the only voter", format(maxMillis(settings, true)), "command fails"],
       ["persisted queues", limit("cluster/queues/Queues", "maxBytes"), "`QueuesFull`"]
