@@ -1,11 +1,10 @@
 /**
  * Sends Raft messages between nodes over TCP.
  *
- * The layer owns the listening port and the connections. Several groups can use it at a time, and two nodes have one
- * connection for all of them. When the last group of a node closes, its connections, fibers and timers end; when the
- * layer closes, the port is closed. With `tls` both ends
- * present certificates that prove their node ids. Without it, addresses outside this machine are refused unless
- * `insecure` is set.
+ * The layer owns the listening port and the connections. It serves one node at a time, so a process that runs several groups needs
+ * a layer and a port for each. When the node closes, its connections, fibers and timers end; when the layer closes, the port is
+ * closed. With `tls` both ends present certificates that prove their node ids. Without it, addresses outside this machine are
+ * refused unless `insecure` is set.
  *
  * @since 0.1.0
  */
@@ -129,7 +128,8 @@ export const make: (
 
     const open = Effect.fnUntraced(function* (endpoint: EndpointOptions) {
       const problem =
-        (current && `node ${current.identity.nodeId} is open here already; each node needs its own port`) ??
+        (current &&
+          `node ${current.identity.nodeId} is open here already; each node of each group needs its own port`) ??
         validateAttributes(endpoint) ??
         (security._tag === "Tls" ? security.credentials.requireNode(endpoint.nodeId) : undefined)
       if (problem !== undefined) return yield* listenFailed(tcp.listen, problem)

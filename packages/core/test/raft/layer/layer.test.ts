@@ -71,6 +71,46 @@ it.effect("status, members, leadership and metrics have the names that typed nod
   }).pipe(Effect.scoped, inMemory, Effect.provideService(Metric.MetricRegistry, new Map()))
 )
 
+it.effect(
+  "the metrics count each command that was started: as applied, as refused, or as lost from sight",
+  () =>
+    Effect.gen(function* () {
+      const { leader, others } = yield* startThree
+      const countOf = (id: string, outcome?: string) =>
+        Effect.map(Metric.snapshot, (all) => {
+          const { state } = all.find(
+            ({ attributes, ...metric }) =>
+              metric.id === id && attributes?.["node"] === leader.nodeId && attributes["outcome"] === outcome
+          )!
+          return "count" in state ? state.count : undefined
+        })
+      const outcomes = Effect.forEach(["applied", "none", "unknown"], (outcome) =>
+        countOf("raft_proposals_total", outcome)
+      )
+      yield* Effect.forkChild(Effect.forever(Queue.take(leader.applyCh)))
+      yield* Effect.replicateEffect(leader.start(bytes("a")), 5)
+      yield* TestClock.adjust("1 second")
+      assert.deepEqual(yield* outcomes, [5, 0, 0])
+      assert.strictEqual(yield* countOf("raft_proposal_duration_seconds"), 5)
+
+      for (const { stop } of others) yield* stop
+      yield* leader.start(bytes("b"))
+      yield* TestClock.adjust("5 seconds")
+      yield* Effect.flip(leader.start(bytes("c")))
+      assert.deepEqual(yield* outcomes, [5, 1, 1])
+    }).pipe(Effect.scoped, inMemory, Effect.provideService(Metric.MetricRegistry, new Map()))
+)
+
+it.effect("a second cluster with the same node ids is told to set a groupId, and then runs", () =>
+  Effect.gen(function* () {
+    yield* start(alone)
+    const onOwnStorage = Effect.provide(start(alone), RaftStorage.layerMemory, { local: true })
+    for (const second of [start(alone), onOwnStorage])
+      assert.include((yield* Effect.flip(second)).message, "give a second cluster its own groupId")
+    assert.strictEqual(yield* (yield* start({ ...alone, groupId: "second" })).readIndex, 1)
+  }).pipe(inMemory)
+)
+
 it.effect("a setting of state machines is refused instead of being ignored", () =>
   Effect.gen(function* () {
     const { message } = yield* Effect.flip(start({ ...alone, config: { snapshotEveryEntries: 10 } as never }))

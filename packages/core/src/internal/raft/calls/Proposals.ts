@@ -141,10 +141,10 @@ export class AppendedProposals implements TimedCalls {
     })
   }
 
-  /** Answers those of the added proposals that wait only until they are in the log. */
+  /** Answers those of the added proposals that wait only until they are in the log. They stay here, so that their outcomes are counted. */
   answerSubmitted(proposals: ReadonlyArray<PendingProposal>, term: Term): void {
     for (const { index, outcome, until } of proposals) {
-      if (until === "Appended" && index !== undefined && this.byIndex.take(index) !== undefined)
+      if (until === "Appended" && index !== undefined)
         Deferred.doneUnsafe(outcome, Effect.succeed({ index, term, reply: undefined }))
     }
   }
@@ -267,10 +267,8 @@ export class AppendedProposals implements TimedCalls {
   /** The node stops. A caller of `start` still gets its position, because an error would say that its entry is not in the log. */
   failAll(): void {
     for (const appended of this.byIndex.takeWhile(() => true)) {
-      const { index, proposal, turn } = appended
-      if (proposal.until === "Appended")
-        Deferred.doneUnsafe(proposal.outcome, Effect.succeed({ index, term: turn.term, reply: undefined }))
-      else this.failUnknown(appended, "the node stopped before the command was applied")
+      this.answerSubmitted([appended.proposal], appended.turn.term)
+      this.failUnknown(appended, "the node stopped before the command was applied")
     }
   }
 

@@ -51,8 +51,11 @@ export const make = (): RaftStorage.RaftStorage["Service"] => {
 
 const lock = (store: Store, owner: StoreOwner) =>
   Effect.suspend(() => {
+    const alternative = "give a second cluster its own groupId"
     if (store.isOpen)
-      return fail(new RaftStorage.StoreLocked({ location: locationOf(owner), owner: "this process" }))
+      return fail(
+        new RaftStorage.StoreLocked({ location: locationOf(owner), owner: "this process", alternative })
+      )
     store.isOpen = true
     return Effect.succeed(store)
   })

@@ -193,7 +193,7 @@ const idInUse = (nodeId: NodeId): TransportError =>
   new TransportError({
     reason: new ListenFailed({
       address: nodeId,
-      detail: "a node with this id is already open; close it first"
+      detail: "a node with this id is already open; close it first, or give a second cluster its own groupId"
     })
   })
 

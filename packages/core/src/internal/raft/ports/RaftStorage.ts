@@ -198,10 +198,12 @@ export interface SnapshotReader {
  */
 export class StoreLocked extends Schema.TaggedError<StoreLocked>()("StoreLocked", {
   location: Schema.String,
-  owner: Schema.String
+  owner: Schema.String,
+  /** What to do if both nodes are meant to run. Default: "use another directory". */
+  alternative: Schema.optionalKey(Schema.String)
 }) {
   override get message() {
-    return `${this.location} is in use by ${this.owner}; stop that node first, or use another directory`
+    return `${this.location} is in use by ${this.owner}; stop that node first, or ${this.alternative ?? "use another directory"}`
   }
 }
 
