@@ -1,28 +1,29 @@
-import { Linearizability, RaftTest } from "@effect-raft/testing"
+import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
-import { Effect } from "effect"
-import { layer } from "./KvServer.ts"
-import { runWithFaults, serverAt } from "./RandomFaults.ts"
+import { Effect, Fiber } from "effect"
+import { makeClerk } from "./Clerk.ts"
+import { KvServer, layer } from "./KvServer.ts"
 
-it.effect("a write that is sent again after a snapshot and a power failure is applied once", () =>
+const failure = KvServer.use((server) => server.failure)
+
+it.effect("an append whose replies are lost is applied once, also after a power failure", () =>
   Effect.gen(function* () {
-    const cluster = yield* RaftTest.makeService(layer({ snapshotEveryEntries: 1 }))
-    const write = { op: "append", key: "k", value: "x", clientId: "ann", sequence: 1 } as const
-    yield* cluster.drive(serverAt(cluster, yield* cluster.awaitLeader()).write(write))
-    yield* cluster.advance("1 second")
+    const cluster = yield* RaftTest.makeService(layer({ snapshotEveryEntries: 1 }), { failure })
+    const network = cluster.client("ann")
+    const servers = cluster.nodeIds.map((nodeId) => network.connect(KvServer, nodeId))
+    const clerk = makeClerk("ann", servers)
+
+    // Ann's requests arrive, but the replies don't, so her clerk sends the append again and again.
+    for (const nodeId of cluster.nodeIds) yield* cluster.cut({ from: nodeId, to: "ann" })
+    const appending = yield* Effect.forkChild(clerk.append("k", "x"))
+    yield* cluster.advance("2 seconds")
+    assert.isUndefined(appending.pollUnsafe())
 
     for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
     for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
+    yield* cluster.heal
 
-    const server = serverAt(cluster, yield* cluster.awaitLeader())
-    yield* cluster.drive(server.write(write))
-    assert.strictEqual(yield* cluster.drive(server.get("k")), "x")
-  })
-)
-
-it.effect.each(["1", "2"])("the history of seed %s is linearizable", (seed) =>
-  Effect.gen(function* () {
-    const { verdict } = yield* runWithFaults(layer({ snapshotEveryEntries: 10 }), seed)
-    assert.strictEqual(verdict._tag, "Linearizable", Linearizability.render(Linearizability.KvModel, verdict))
+    yield* cluster.drive(Fiber.join(appending))
+    assert.strictEqual(yield* cluster.drive(clerk.get("k")), "x")
   })
 )

@@ -51,6 +51,24 @@ it.effect("a deposit survives a crash of the leader", () =>
 )
 // guide: end
 
+// guide: callers in the background
+it.effect("deposits go on through a crash of the leader", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Bank)
+    let deposits = 0
+    const deposit = Effect.map(cluster.client(Bank).Deposit({ to: "ann", amount: 1 }), () => deposits++)
+    yield* Effect.forkChild(Effect.forever(Effect.delay(deposit, "50 millis")))
+
+    yield* cluster.advance("1 second")
+    yield* cluster.kill(yield* cluster.awaitLeader())
+    yield* cluster.advance("1 second")
+
+    assert.isAbove(deposits, 30)
+    assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: deposits })
+  })
+)
+// guide: end
+
 // guide: days
 it.effect("a deposit is still there after a day and a crash", () =>
   Effect.gen(function* () {
@@ -140,15 +158,13 @@ it.effect.each(seeds)("each transfer takes place once (%s)", (seed) =>
   })
 )
 
-import * as TestClock from "effect/testing/TestClock"
-
 it.effect("a leader stays if there are no faults", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "4", trace: false })
     const leader = yield* cluster.awaitLeader()
     yield* cluster.advance("10 minutes")
     assert.strictEqual(yield* cluster.awaitLeader(), leader)
-  }).pipe(Effect.scoped, Effect.provide(TestClock.layer({ warningDelay: "1 minute" }), { local: true }))
+  })
 )
 
 import { readFileSync } from "node:fs"

@@ -1,84 +1,73 @@
-/** The example kv-on-raft under random faults, and with the bugs that its tutorial warns of. */
-import { readFileSync } from "node:fs"
-import { registerHooks } from "node:module"
-import { Linearizability } from "@effect-raft/testing"
+/** The example kv-on-raft under random faults, and with the bugs that its tutorial plants. */
+import { readFileSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { pathToFileURL } from "node:url"
+import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
-import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
-import * as TestClock from "effect/testing/TestClock"
-import * as KvServer from "../../examples/kv-on-raft/KvServer.ts"
-import { runWithFaults } from "../../examples/kv-on-raft/RandomFaults.ts"
+import { simulate } from "../../examples/kv-on-raft/Simulation.ts"
 import { scaled } from "../../tools/vitest/Scale.ts"
+import * as Command from "../support/Command.ts"
+import * as Examples from "../support/Examples.ts"
 
-const source = new URL("../../examples/kv-on-raft/KvServer.ts", import.meta.url)
+const files = ["KvServer", "Clerk", "Simulation", "explain"].map((name) => `examples/kv-on-raft/${name}.ts`)
 
-/** Loads the server with a piece of its text replaced. */
-const loadChanged = async (line: string, replacement: string): Promise<typeof KvServer> => {
-  const text = readFileSync(source, "utf8")
-  assert.include(text, line)
-  const url = `${source.href}?changed=${encodeURIComponent(line)}`
-  const hooks = registerHooks({
-    load: (loaded, context, next) =>
-      loaded === url
-        ? { format: "module-typescript", source: text.replace(line, replacement), shortCircuit: true }
-        : next(loaded, context)
-  })
-  return (import(url) as Promise<typeof KvServer>).finally(() => hooks.deregister())
-}
-
-const run = ({ layer }: typeof KvServer, seed: number) =>
-  Effect.provide(runWithFaults(layer({ snapshotEveryEntries: 10 }), `${seed}`), TestClock.layer(), {
-    local: true
-  })
+/** Simulates a copy of the example, in which a piece of the server's text is replaced. */
+const plant = Effect.fnUntraced(function* (runs: number, text: string, replacement: string) {
+  const { directory, start } = yield* Examples.install(files)
+  const server = readFileSync(join(directory, "KvServer.ts"), "utf8")
+  assert.include(server, text)
+  writeFileSync(join(directory, "KvServer.ts"), server.replace(text, replacement))
+  const url = pathToFileURL(join(directory, "Simulation.ts")).href
+  const changed = yield* Effect.promise(() => import(url) as Promise<{ simulate: typeof simulate }>)
+  const failed = yield* Effect.catchDefect(changed.simulate({ runs }), Effect.succeed)
+  assert.instanceOf(failed, RaftTest.SimulationFailed, "no seed has found the bug")
+  return { message: failed.message, seed: failed.report.seed, start }
+})
 
 it.effect(
-  "the history is linearizable for 200 seeds, with partitions, lost messages, restarts and installed snapshots",
+  "the history is linearizable for 200 seeds, with lost messages, restarts and installed snapshots",
   () =>
     Effect.gen(function* () {
-      const seeds = scaled(200)
-      const seen = { answered: 0, installed: 0, crashed: 0, elected: 0 }
-      for (let seed = 1; seed <= seeds; seed++) {
-        const { history, trace, verdict } = yield* run(KvServer, seed)
-        const explanation = Linearizability.render(Linearizability.KvModel, verdict)
-        assert.strictEqual(verdict._tag, "Linearizable", `seed ${seed}: ${explanation}`)
-        seen.answered += history.filter(({ outcome }) => outcome._tag === "Ok").length
-        // Formatting a trace takes longer than its run.
-        if (seed > 10) continue
-        const count = (pattern: RegExp) => trace().filter((line) => pattern.test(line)).length
-        seen.installed += count(/RestoreMachine/)
-        seen.crashed += count(/Crashed/)
-        seen.elected += count(/Leader .* RoleChanged/)
-      }
-      assert.isAbove(seen.answered, 50 * seeds)
-      assert.isAbove(seen.installed, 10)
-      assert.isAbove(seen.crashed, 10)
-      assert.isAbove(seen.elected, 20)
+      const runs = scaled(200)
+      const { counters, operations } = yield* simulate({ runs })
+      assert.isAbove(operations - counters.unknownOutcomes, 100 * runs)
+      for (const seen of ["snapshotsInstalled", "snapshotsCompared", "recoveries", "depositions"] as const)
+        assert.isAbove(counters[seen], runs / 2, seen)
     }),
   600_000
 )
 
-it.effect.each([
-  ["without the detection of duplicates", "if (isApplied(write)) return\n"],
-  ["whose Get does not wait for its index", "yield* awaitApplied(readIndex)\n"],
-  ["that does not notice a replaced write", "if (!isApplied(write)) return yield* "]
-] as const)(
-  "the checker refuses a server %s",
-  ([, line]) =>
+Command.scenario(
+  "without the detection of duplicates, the tutorial's steps lead to a write that is applied twice",
+  () =>
     Effect.gen(function* () {
-      const server = yield* Effect.promise(() => loadChanged(line, ""))
-      let seed = 1
-      while (seed <= 200 && (yield* run(server, seed)).verdict._tag !== "NotLinearizable") seed++
-      assert.isAtMost(seed, 200, "no seed has found the bug")
-    }),
-  600_000
+      const { message, seed, start } = yield* plant(10, "if (isApplied(write)) return\n", "")
+      assert.match(
+        message,
+        /^History: Not linearizable[^]*to repeat it, add the options { seed: \d+, runs: 1 }/
+      )
+      const [, value] = /get → "[^"]*?(\[\d+\.\d+\])[^"]*\1/.exec(message) ?? assert.fail(message)
+      const explaining = yield* start("explain.ts", `${seed}`, value!)
+      assert.strictEqual(yield* explaining.ended, 0)
+      assert.include(explaining.stdout(), "the reply is lost")
+      assert.isAbove(new Set(explaining.stdout().match(/Applied index=\d+/g)).size, 1)
+    })
 )
 
-it.effect("a run fails with the defect of a server whose apply loop throws", () =>
-  Effect.gen(function* () {
-    const server = yield* Effect.promise(() => loadChanged("values.set(", 'throw Error("a bug of ours"); ('))
-    const exit = yield* Effect.exit(run(server, 1))
-    assert(Exit.isFailure(exit))
-    assert.include(Cause.pretty(exit.cause), "a bug of ours")
-  })
-)
+for (const [what, text, replacement, expected] of [
+  ["whose Get does not wait for its index", "yield* awaitApplied(readIndex)\n", "", /^History: /],
+  ["that does not notice a replaced write", "if (!isApplied(write)) return yield* ", "", /^History: /],
+  [
+    "that forgets the numbers of a snapshot",
+    "lastSequences = new Map(state.lastSequences)",
+    "",
+    /^Divergence: /
+  ],
+  ["whose apply loop throws", "values.set(", 'throw Error("a bug of ours"); (', /^App: .*a bug of ours/]
+] as const)
+  Command.scenario(
+    `the simulation refuses a server ${what}`,
+    () => Effect.map(plant(100, text, replacement), ({ message }) => assert.match(message, expected)),
+    600_000
+  )

@@ -1,7 +1,7 @@
 /** The programs of docs/tutorials/build-a-service-on-raft.md as processes, and what a bundle of them contains. */
 import { join } from "node:path"
 import { gzipSync } from "node:zlib"
-import { Linearizability } from "@effect-raft/testing"
+import { Faults, Linearizability } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -9,7 +9,7 @@ import { build } from "rolldown"
 import { Kv } from "../../docs/snippets/KvInShort.ts"
 import { makeClerk } from "../../examples/kv-on-raft/Clerk.ts"
 import { type Server, TryAgain } from "../../examples/kv-on-raft/KvServer.ts"
-import { recordOperation } from "../../examples/kv-on-raft/RandomFaults.ts"
+import { send, workload } from "../../examples/kv-on-raft/Simulation.ts"
 import * as Command from "../support/Command.ts"
 import * as Examples from "../support/Examples.ts"
 import * as Http from "../support/Http.ts"
@@ -85,7 +85,12 @@ Command.scenario(
       let count = 0
       const clients = yield* Effect.forEach([0, 1, 2], (client) => {
         const clerk = makeClerk(`client ${client}`, servers)
-        const operation = Effect.suspend(() => recordOperation(recorder, client, clerk, `[${count++}]`))
+        const rng = Faults.makeRng(client)
+        const operation = Effect.suspend(() => {
+          const input = workload.next({ client, count: count++, rng })
+          const asked = { client, input, output: (read: string | null) => read, didNotHappen: () => false }
+          return Effect.result(recorder.record(send(clerk)(input), asked))
+        })
         return Effect.forkChild(Effect.forever(operation))
       })
       /** Enough writes for a snapshot on each running node. */

@@ -3,6 +3,7 @@
  * see `PlantedModules`.
  */
 import * as SimulatedFiles from "@effect-raft/storage-file/SimulatedFiles"
+import type { Failed } from "@effect-raft/testing/internal/cluster/Failures"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type * as Plan from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
@@ -37,7 +38,7 @@ const drawPlan = (bug: Bug | undefined, seed: number): Plan.Plan => {
   return bug?.aim?.(drawn) ?? drawn
 }
 
-const run = async (bug: Bug | undefined, seed: number): Promise<Simulation.Failed | undefined> => {
+const run = async (bug: Bug | undefined, seed: number): Promise<Failed | undefined> => {
   if (bug?.machine === "Chain") {
     // Each bug loads its own copy of all imports, and only these need SQLite.
     const ChainRuns = await import("../../packages/sqlite/test/support/simulation/ChainRuns.ts")

@@ -8,7 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
-import * as TestClock from "effect/testing/TestClock"
+import { layerClock } from "@effect-raft/testing/RaftTest"
 import type { AnyNodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import * as ServiceCluster from "@effect-raft/testing/internal/cluster/ServiceCluster"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -24,15 +24,9 @@ export type JournalCluster = TestCluster.ClusterOf<typeof Journal>
 
 const traceLines = Number(process.env["RAFT_TRACE_LINES"] ?? 40)
 
-/**
- * Runs in virtual time, with random numbers from `seed`. The clock warns late, because a long test is busy, not stuck.
- */
+/** Runs on a clock of its own, with random numbers from `seed`. */
 export const virtually = <A, E>(seed: string, body: Effect.Effect<A, E, Scope.Scope>): Effect.Effect<A, E> =>
-  body.pipe(
-    Effect.scoped,
-    Random.withSeed(seed),
-    Effect.provide(TestClock.layer({ warningDelay: "1 minute" }), { local: true })
-  )
+  body.pipe(Effect.scoped, Random.withSeed(seed), Effect.provide(layerClock))
 
 const testOn = <Cluster extends Pick<AnyNodes<unknown>, "trace">, E>(
   name: string,

@@ -94,7 +94,7 @@ describe("notes", () => {
 describe("a node without a page", () => {
   it.effect("notes the next leader after its leader has died, how long there was none, and new members", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "1" })
+      const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "1", network: { replyDelay: [5, 5] } })
       const first = yield* cluster.awaitLeader()
       const notes = yield* Notes.make
       const [watcher] = cluster.nodeIds.filter((id) => id !== first)
@@ -109,7 +109,8 @@ describe("a node without a page", () => {
       assert.deepInclude(elected, { _tag: "Elected", node: next, term })
       assert.isAbove(elected?._tag === "Elected" ? elected.withoutLeaderMillis : 0, 0)
 
-      yield* cluster.node(next).changeMembership({ _tag: "Remove", nodeId: first })
+      yield* cluster.advance(100)
+      yield* cluster.drive(cluster.node(next).changeMembership({ _tag: "Remove", nodeId: first }))
       yield* TestClock.adjust(1_000)
       const voters = cluster.nodeIds.filter((id) => id !== first)
       assert.deepInclude(notes.newest()[1], { _tag: "Members", voters, learners: [] })

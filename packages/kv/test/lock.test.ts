@@ -73,7 +73,7 @@ describe("a lock", () => {
       }
       // It has another name.
       yield* run(Lock.withLock("deploy/eu")(task("eu", 1)))
-      yield* advance("1 second")
+      yield* advance("500 millis")
       assert.deepStrictEqual(events.splice(0), ["n1 begins", "eu begins"])
       tokens.splice(1)
       yield* advance("4 minutes")

@@ -2,29 +2,36 @@
  * Tests state machines, and the application around them, in a whole cluster in memory: real nodes, a simulated network and disks, and virtual time.
  *
  * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the machines under
- * random faults. {@link makeService} starts a cluster of your own service on `Raft`. All of them check the
- * safety properties of the Raft paper (figure 3) at each step of each node.
+ * random faults. {@link makeService} and {@link simulateService} do the same for your own service on `Raft`. All of them check the
+ * safety properties of the Raft paper (figure 3) at each step of each node, and fail if a node stops by itself or a fiber of your
+ * application dies unnoticed.
  *
  * @since 0.1.0
  */
 import type * as Raft from "@effect-raft/core/Raft"
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
-import type { RaftError } from "@effect-raft/core/RaftError"
 import type { MachineNode, RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
 import { NodeOptions, RaftOptions } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import type * as Layer from "effect/Layer"
+import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
+import * as TestClock from "effect/testing/TestClock"
 import * as Control from "./internal/cluster/ClusterControl.ts"
+import * as Deploy from "./internal/cluster/Deploy.ts"
 import * as ServiceNodes from "./internal/cluster/ServiceCluster.ts"
 import * as TestCluster from "./internal/cluster/TestCluster.ts"
 import type { Invariant } from "./internal/invariants/MachineChecks.ts"
+import type { Network } from "./internal/network/Rpc.ts"
 
 export type { ClusterControl, ClusterOptions } from "./internal/cluster/ClusterControl.ts"
 export { NotReached } from "./internal/cluster/Nodes.ts"
+export type { ServiceChecks } from "./internal/cluster/ServiceCluster.ts"
 export type { Invariant } from "./internal/invariants/MachineChecks.ts"
+export { Network, type Remote } from "./internal/network/Rpc.ts"
+export type { ServiceWorkload } from "./internal/simulation/ServiceSimulation.ts"
 export {
   addToSummary,
   emptySummary,
@@ -33,6 +40,8 @@ export {
   simulate,
   type SimulateOptions,
   simulateSeed,
+  simulateService,
+  type SimulateServiceOptions,
   SimulationFailed,
   type Summary
 } from "./internal/simulation/Simulate.ts"
@@ -46,6 +55,29 @@ export {
   workload,
   type WorkloadFor
 } from "./internal/simulation/Workload.ts"
+
+/**
+ * A `TestClock` on which real time changes nothing, for a test that calls `TestClock.adjust` itself. The clock of `it.effect` waits only one
+ * real second for the fibers that a timer wakes, and then fires the next timer, so a breakpoint or a busy host changes the run. This one
+ * waits as long as they run. In return, it does not warn of a test that forgets to move the clock. The waits of a cluster, such as `advance`,
+ * have no such limit on any `TestClock`.
+ *
+ * @example
+ * ```ts
+ * import { RaftTest } from "@effect-raft/testing"
+ * import { it } from "@effect/vitest"
+ * import { Effect } from "effect"
+ * import { TestClock } from "effect/testing"
+ *
+ * it.effect("a day passes", () => Effect.provide(TestClock.adjust("1 day"), RaftTest.layerClock))
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerClock: Layer.Layer<TestClock.TestClock> = Layer.fresh(
+  TestClock.layer({ warningDelay: Duration.infinity })
+)
 
 /**
  * The settings of a cluster; all have a default.
@@ -69,7 +101,8 @@ export interface Options<M extends Machines, A = never, E = never, R = never> ex
 
 /**
  * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, while a node stops or builds its `app`, and in
- * `awaitLeader`, `until`, `drive` and `advance`. A node id or a machine that the cluster does not have is a defect.
+ * `awaitLeader`, `until`, `drive` and `advance`. Each of them ends at the virtual moment at which it is done, however many fibers
+ * wait at once. A node id or a machine that the cluster does not have is a defect.
  *
  * @category models
  * @since 0.1.0
@@ -98,7 +131,8 @@ export interface Cluster<M extends Machines, A = never, E = never> extends Contr
 
   /**
    * Restarts a node with other versions or releases of the machines, or only some of them, as in a rolling upgrade or a rollback.
-   * It waits up to 10 seconds for the migrations of a SQL machine, and fails with `MigrationFailed` or `MigrationChanged`.
+   * It waits up to 10 seconds, times `timeoutScale`, until the node has caught up with the log and applied its migrations. If the node stops
+   * meanwhile because it cannot run that log, `deploy` fails with the reason, such as `BinaryTooOld` or `MigrationFailed`.
    */
   readonly deploy: (nodeId: string, machines: Versions<M>) => Effect.Effect<void, StartError | E>
 }
@@ -140,7 +174,8 @@ export const invariant = <M extends Any>(
 
 /**
  * Starts a cluster with one machine or a list of them, which runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. The current call
- * dies, with the seed and the last events, if a safety property or an invariant is violated, if two nodes differ, or if
+ * dies, with the seed and the last events, if a safety property or an invariant is violated, if two nodes differ, if a node stops by itself
+ * or a fiber of `app` dies unobserved (see `expectFailure`), or if
  * a handler of a machine in memory reads a clock, takes a random number, mutates the state or returns one that its Schema refuses. When the scope
  * closes, the states of all nodes are compared.
  *
@@ -191,16 +226,6 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
     yield* awaitApps
     const known = (nodeId: string) => Control.known(cluster, nodeId)
 
-    const awaitMigrations = Effect.fnUntraced(function* (nodeId: string) {
-      const { migrationGate: gate, stopped } = cluster.local(nodeId).running
-      const hasEnded = () => gate.pending === undefined || gate.isAdding() || stopped() !== undefined
-      // A node that cannot reach a leader keeps waiting, while the test goes on.
-      yield* Effect.result(cluster.until("the migrations are applied", hasEnded))
-      const reason = stopped()
-      if (reason?._tag === "MigrationFailed" || reason?._tag === "MigrationChanged")
-        return yield* Effect.andThen(cluster.stop(nodeId), Effect.fail(reason))
-    })
-
     const made: Cluster<M, A, E> = {
       ...Control.make<E>(cluster),
       client: (machine) => cluster.of(machine).client,
@@ -213,9 +238,7 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
       deploy: (nodeId, versions) =>
         Effect.suspend(() => {
           deployed.set(known(nodeId), versions)
-          return cluster
-            .restart(nodeId)
-            .pipe(Effect.andThen(awaitMigrations(nodeId)), Effect.andThen(awaitApps))
+          return Effect.andThen(Deploy.restart(cluster, nodeId), awaitApps)
         })
     }
     return made
@@ -227,7 +250,7 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
  * @category models
  * @since 0.1.0
  */
-export interface ServiceOptions extends Control.ClusterOptions {
+export interface ServiceOptions<A = never> extends Control.ClusterOptions, ServiceNodes.ServiceChecks<A> {
   /** The `config` of every node. */
   readonly config?: Raft.Config | undefined
 }
@@ -243,23 +266,21 @@ export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> 
   /** The `Raft` of a node's latest start. Its calls do not advance the time: pass them to `drive`. */
   readonly node: (nodeId: string) => Raft.Raft["Service"]
   /**
-   * Runs an effect with the services of a node, like a client's request that reaches it. No partition affects it. It fails with
-   * `ShuttingDown` if the node is down, and with `OutcomeUnknown` if the node stops or is killed meanwhile. It does not advance the
-   * time: pass it to `drive`, or fork it.
+   * The network as a client with this name sees it, for calls such as `cluster.client("ann").connect(KvServer, "n1").get("k")`. From then
+   * on, `partition`, `cut` and `setLinks` know that name.
    */
-  readonly call: <X, E2, R>(
-    nodeId: string,
-    effect: Effect.Effect<X, E2, R>
-  ) => Effect.Effect<X, E2 | RaftError, Exclude<R, A | Raft.Raft>>
+  readonly client: (name: string) => Network["Service"]
+  /** The services of a running node, to look into it without the network. */
+  readonly app: (nodeId: string) => Context.Context<A | Raft.Raft>
 }
 
 /**
  * Starts a cluster in which each node runs `Raft` with your service on top, until the scope closes. It needs the `TestClock`, which
  * `it.effect` provides. The service is the cluster's `app`: it is built anew at each start of a node, and ends with the node. Its
- * requirements other than `Raft` come from the caller, and all nodes share them. To read `applyCh` in the test itself, pass `Layer.empty`.
+ * requirements other than `Raft` and {@link Network} come from the caller, and all nodes share them. To read `applyCh` in the test itself, pass `Layer.empty`.
  *
- * The safety properties of Raft are checked as in {@link make}. The test kit cannot see your service's state, so check its answers,
- * for example with `Linearizability`.
+ * The safety properties of Raft are checked as in {@link make}. The test also fails if a fiber of the service dies unobserved, or if the
+ * fiber that reads `applyCh` ends. The test kit cannot see your service's state, so check its answers, or set `compareSnapshots`.
  *
  * @example
  * ```ts
@@ -283,17 +304,24 @@ export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> 
  */
 export const makeService = <A, E, R>(
   service: Layer.Layer<A, E, R>,
-  options: ServiceOptions = {}
-): Effect.Effect<ServiceCluster<A, E>, StartError | E, Scope.Scope | Exclude<R, Raft.Raft>> =>
+  options: ServiceOptions<NoInfer<A>> = {}
+): Effect.Effect<ServiceCluster<A, E>, StartError | E, Scope.Scope | Exclude<R, Raft.Raft | Network>> =>
   Effect.gen(function* () {
     const config = yield* NodeOptions.toConfig(options.config, NodeOptions.configNames)
-    const app = service as TestCluster.Options["app"]
-    const cluster = yield* ServiceNodes.make({ ...(yield* Control.toSettings(options, config)), app })
+    const { compareSnapshots, describeCommand, failure } = options as ServiceNodes.ServiceChecks
+    const cluster = yield* ServiceNodes.make({
+      ...(yield* Control.toSettings(options, config)),
+      app: service,
+      compareSnapshots,
+      describeCommand,
+      failure
+    })
     yield* cluster.awaitApps as Effect.Effect<void, E>
     const made: ServiceCluster<A, E> = {
       ...Control.make<E>(cluster),
       node: (nodeId) => cluster.local(Control.known(cluster, nodeId)),
-      call: (nodeId, effect) => ServiceNodes.call(cluster, Control.known(cluster, nodeId), effect)
+      client: cluster.clientNetwork,
+      app: (nodeId) => Control.appOf(cluster, nodeId)
     }
     return made
   })

@@ -195,13 +195,20 @@ const tests: ReadonlyArray<Group> = [
     "Test cluster of a service on Raft",
     "The options of `RaftTest.makeService`",
     ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
-    ["testing/src/RaftTest.ts", "ServiceOptions"]
+    ["testing/src/RaftTest.ts", "ServiceOptions"],
+    ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"]
   ],
   [
     "Simulation",
     "The options of `RaftTest.simulate`",
     ["testing/src/internal/simulation/Simulate.ts", "RunOptions"],
     ["testing/src/internal/simulation/Simulate.ts", "SimulateOptions"]
+  ],
+  [
+    "Simulation of a service on Raft",
+    "The options of `RaftTest.simulateService`. It also takes `duration`, `disks`, `trace`, `seed` and `runs`, as `simulate` does",
+    ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"],
+    ["testing/src/internal/simulation/Simulate.ts", "SimulateServiceOptions"]
   ]
 ]
 

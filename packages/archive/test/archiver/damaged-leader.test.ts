@@ -23,6 +23,7 @@ it.effect(
         intercept(store, (request, name) => (!isDamaged && name.endsWith(".backup") ? unavailable : request))
       )
       const cluster = yield* TestCluster.make(Total, { size: 3, seed: "1", app, isDeterministic: false })
+      yield* cluster.expectFailure("StateDiverged")
       const countBackups = Effect.map(listHistories(store), ([history]) => history!.backups.length)
       const write = Effect.andThen(cluster.client.Add(), cluster.advance("10 seconds"))
       yield* cluster.client.Add()

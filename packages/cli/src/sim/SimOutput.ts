@@ -8,9 +8,9 @@ import { type CommandFailed, fail } from "../ExitCode.ts"
 import * as Table from "../output/Table.ts"
 import * as KvWorkload from "./KvWorkload.ts"
 import type { KvCommand, KvState } from "@effect-raft/kv/KvMachine"
-import type { Report, Summary } from "@effect-raft/testing/RaftTest"
+import type { Call, Report, Summary } from "@effect-raft/testing/RaftTest"
 
-export type Run = Report<KvState, KvCommand>
+export type Run = Report<Call<KvState, KvCommand>>
 
 /** The files to write. */
 export interface Files {

@@ -1,7 +1,7 @@
 /** A cluster on virtual time whose handlers take time, and callers that arrive at a fixed rate or wait for their turn. */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
-import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
+import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

@@ -237,6 +237,7 @@ it.effect(
     Effect.gen(function* () {
       let config = {}
       const { begin, cluster, expectServing, finish, start } = yield* setUp({ configOf: () => config })
+      yield* cluster.expectFailure("HistoryChanged", n2)
       // So no recorded digest covers the counter's command.
       yield* cluster.kill(n2)
       yield* begin
@@ -254,6 +255,7 @@ it.effect(
 it.effect("a learner without recorded digests is ready in a migration, but is not promoted", () =>
   Effect.gen(function* () {
     const { begin, cluster, expectServing, finish, restart } = yield* setUp({ spares: 1 })
+    yield* cluster.expectFailure("HistoryChanged", n4)
     yield* begin
     yield* restart(n4, "edited")
     const leader = yield* cluster.awaitLeader()

@@ -197,6 +197,7 @@ it.effect("a migration that fills a disk stops that node, which says that it can
     const database = cluster.stateOf(First, other)
     assert.instanceOf(database, Database)
     database.db.exec("PRAGMA max_page_count = 20")
+    yield* cluster.expectFailure("StorageFailure", other)
     yield* cluster.deploy(follower, define("INSERT INTO notes VALUES (zeroblob(1e6))"))
     const { message } = yield* cluster.drive(Effect.flip(cluster.node(other).failure))
     expect(message).toMatch(/migration 2 of test\/Notes.*the disk is full.*cannot be skipped.*enough space/)

@@ -1,7 +1,7 @@
 /** The same seed gives the same trace, byte for byte, and another seed a different one. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as TestClock from "effect/testing/TestClock"
+import { layerClock } from "@effect-raft/testing/RaftTest"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
@@ -16,7 +16,7 @@ const run = (seed: string) =>
     yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: "c" })
     yield* cluster.advance("1 second")
     return cluster.trace().join("\n")
-  }).pipe(Effect.scoped, Effect.provide(TestClock.layer({ warningDelay: "1 minute" }), { local: true }))
+  }).pipe(Effect.scoped, Effect.provide(layerClock))
 
 it.effect("the same seed gives the same trace, and another seed a different one", () =>
   Effect.gen(function* () {

@@ -50,7 +50,7 @@ describe("the recorder", () => {
     })
   )
 
-  it.effect("records the time of the clock since its start", () =>
+  it.effect("records the time of a TestClock as a trace shows it", () =>
     Effect.gen(function* () {
       yield* TestClock.adjust("1 hour")
       const recorder = yield* History.make<KvInput, KvOutput>()
@@ -61,8 +61,8 @@ describe("the recorder", () => {
       yield* TestClock.adjust("3 millis")
       yield* Fiber.join(fiber)
       const [operation] = yield* recorder.operations
-      assert.strictEqual(operation!.callNanos, 2_000_000)
-      assert.strictEqual(operation!.returnNanos, 5_000_000)
+      assert.strictEqual(operation!.callNanos, 3_600_002_000_000)
+      assert.strictEqual(operation!.returnNanos, 3_600_005_000_000)
     })
   )
 

@@ -287,8 +287,9 @@ describe("the counterexample", () => {
     assert.strictEqual(overdue.callNanos, 6)
     const text = Linearizability.render(KvModel, verdict)
     assert.include(text, `Not linearizable: key "x"`)
-    assert.include(text, `client 2   get → "a"  [6, 7]`)
+    assert.include(text, `client 2   get → "a"  [0.000006, 0.000007 ms]`)
     assert.include(text, `the state is then: "b"`)
+    assert.include(text, `the rest begins with:\n  client 1   put "c"`)
   })
 
   it("is missing if maxSteps is too small, and the text says so", () => {

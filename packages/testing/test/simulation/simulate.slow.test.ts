@@ -15,7 +15,7 @@ import * as Feed from "../../../../tests/support/fixtures/Feed.ts"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
-import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
+import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
 import { append, Journal } from "../../../../tests/support/fixtures/Journal.ts"
 
 const workload = {
@@ -146,7 +146,7 @@ describe("RaftTest.simulate", () => {
     const wrong = { ...workload, check: () => "the user does not like it" }
     const report = Simulation.run(Journal, wrong, DrawPlan.draw("1", { durationMillis: 1_000 }))
     assert.strictEqual(report.failure?.property, "History")
-    assert.strictEqual(report.failure?.message, "the user does not like it")
+    assert.strictEqual(report.failure?.detail, "the user does not like it")
   })
 
   it("subscribers learn what they should have received, and their check can fail the run", () => {
@@ -174,7 +174,7 @@ describe("RaftTest.simulate", () => {
       DrawPlan.draw("1", { faults: "none", durationMillis: 2_000, heartbeatIntervalMillis: 50 })
     )
     assert.deepStrictEqual(
-      [report.failure?.property, report.failure?.message],
+      [report.failure?.property, report.failure?.detail],
       ["Subscribers", "they do not like it"]
     )
   })

@@ -5,7 +5,7 @@
 import { NodeId } from "@effect-raft/core/Identity"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
+import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"

@@ -46,6 +46,7 @@ clusterTestOf(Sum)(
   (cluster) =>
     Effect.gen(function* () {
       const wrong = cluster.nodeIds[2]!
+      yield* cluster.expectFailure("StateDiverged", wrong)
       const addEverySecond = (by: number) =>
         Effect.andThen(cluster.at().Add({ by }), cluster.advance("1 second"))
       yield* Effect.repeat(addEverySecond(5), { times: 5 })

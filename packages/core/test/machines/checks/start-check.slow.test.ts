@@ -45,6 +45,8 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
     },
     (nodeId) => binaries.get(nodeId) ?? Bank
   )
+  // These tests ask each node whether it has stopped, or is ready.
+  cluster.testbed.failures.expect(({ detail }) => /HistoryChanged|StateDiverged/.test(detail))
   const healthOf = (nodeId: NodeId) => cluster.local(nodeId).running.health.current().state
   return {
     cluster,

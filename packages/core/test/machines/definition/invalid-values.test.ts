@@ -200,6 +200,7 @@ it.effect.each(["Descend", "Plan"] as const)(
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
       const [only] = cluster.nodeIds
+      yield* cluster.expectFailure("MachineFailure")
       yield* Effect.ignore(cluster.at(Recursive, only!)[command]())
       const { message } = yield* Effect.flip(cluster.node(only!).failure)
       assert.match(

@@ -190,6 +190,7 @@ for (const snapshotEveryEntries of [1_000_000, 3]) {
         for (let i = 0; i < 8; i++) yield* cluster.at().Append({ text: `${i}` })
         yield* cluster.advance("1 second")
         const [first] = cluster.nodeIds
+        yield* cluster.expectFailure("BinaryTooOld", first)
         yield* install(first!, Old)
         const error = yield* cluster.drive(Effect.flip(cluster.node(first!).failure))
         assert.deepInclude(error.reason, { _tag: "BinaryTooOld", version: 1, supported: 0 })

@@ -257,6 +257,7 @@ class Fuse extends StateMachine.Service<Fuse>()("test/Fuse", {
 clusterTestOf(Fuse)("a state machine that fails ends every call", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
+    yield* cluster.expectFailure("MachineFailure")
     const node = cluster.node(leader)
     const calls = yield* Effect.forEach([1, 1, 1, 1], (by) =>
       Effect.forkChild(ending(cluster.methods(leader).Add({ by })), { startImmediately: true })
@@ -292,6 +293,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const calls = yield* callsAt(cluster, leader)
+      yield* cluster.expectFailure("InvariantBroken")
       hasBrokenRules = true
       cluster.network.inject(follower, leader, { _tag: "StaleTerm", term: cluster.state(leader).currentTerm })
       yield* cluster.advance("1 millis")

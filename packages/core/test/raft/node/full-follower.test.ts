@@ -40,7 +40,8 @@ const withFullFollower = Effect.fnUntraced(function* (snapshotTrailingEntries: n
   const unappliedBytes = () => Unapplied.bytes(cluster.state(n1), cluster.appliedIndex(n1))
   for (let i = 0; i < 20; i++) {
     yield* cluster.at(n2).Append({ text })
-    yield* cluster.advance(5)
+    // One command for each heartbeat, because the follower also takes all that the leader sends before it hears that it is full.
+    yield* cluster.advance("100 millis")
     assert.isBelow(unappliedBytes(), limitBytes + 3 * text.length)
   }
   return { cluster, release: mayRead.open }

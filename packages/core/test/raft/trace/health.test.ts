@@ -115,7 +115,8 @@ clusterTest(
       let maxLagMillis = 0
       for (let round = 0; round < 30; round++) {
         if (round === 15) yield* cluster.drive(cluster.node(leader).transferLeadership())
-        for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: "x" })
+        for (let i = 0; i < 10; i++)
+          yield* Effect.andThen(cluster.at().Append({ text: "x" }), cluster.advance(5))
         for (const nodeId of cluster.nodeIds) {
           const { lagMillis, state } = yield* healthOf(cluster, nodeId)
           assert.strictEqual(state, "Healthy")

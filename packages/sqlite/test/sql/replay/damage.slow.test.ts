@@ -51,6 +51,8 @@ const start = Effect.fnUntraced(function* (seed: string, role: string) {
   const leader = yield* cluster.awaitLeader()
   const damaged = cluster.nodeIds.find((id) => (id === leader) === (role === "leader"))!
   const healthy = cluster.nodeIds.filter((id) => id !== damaged)
+  // Some damage goes unnoticed, so this node may stop, but need not.
+  cluster.testbed.failures.expect(({ address }) => address === damaged)
   const database = cluster.stateOf(damaged)
   assert(database instanceof Database)
   const stopReason = (id: string) => cluster.local(id).running.stopped()

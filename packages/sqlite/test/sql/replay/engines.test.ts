@@ -131,6 +131,7 @@ scenario(
 scenario(
   "the entry is right even against a majority, which continues once it has the leader's SQLite",
   function* ({ cluster, deploy, lead, stopReason }) {
+    yield* cluster.expectFailure("EngineMismatch")
     yield* deploy("n3", on(2))
     yield* lead("n3")
     yield* cluster.at("n3").Run(different)
@@ -149,6 +150,7 @@ scenario(
 scenario(
   "a node commits before a change of the leader's SQLite, so no start needs two versions",
   function* ({ cluster, deploy, lead, mayCompact }) {
+    yield* cluster.expectFailure("EngineMismatch")
     yield* deploy("n3", on(2, First, 1))
     yield* Effect.andThen(mayCompact.close, cluster.stop("n2"))
     yield* cluster.at("n1").Run(different)
@@ -180,6 +182,7 @@ scenario(
 scenario(
   "a release that changes both SQLite and the schema stops its node, and works as two releases",
   function* ({ cluster, deploy }) {
+    yield* cluster.expectFailure("EngineMismatch", "n3")
     expect((yield* deploy("n3", on(2, Second)))?.message).toMatch(
       /migration 2 .* n1 has SQLite 1 .* separate releases/
     )
@@ -194,6 +197,7 @@ scenario(
 scenario(
   "a node that was down during a migration runs it only with the same SQLite",
   function* ({ cluster, deploy }) {
+    yield* cluster.expectFailure("EngineMismatch", "n3")
     yield* cluster.stop("n3")
     expect(yield* deploy("n2", on(1, Second))).toBeUndefined()
     expect((yield* deploy("n3", on(2, Second)))?.message).toMatch(/runs migration 2.*with Node\.js 1,/)

@@ -1,14 +1,18 @@
 /** What the public test clusters have in common: their settings, and the control of nodes, network, disks and time. */
+import { GroupId } from "@effect-raft/core/Identity"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { StartError } from "@effect-raft/core/RaftNode"
-import { type RaftOptions, ResolvedConfig } from "@effect-raft/core/unstable"
+import { decodeOption, type RaftOptions, ResolvedConfig } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
-import type * as Duration from "effect/Duration"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
+import { show } from "../invariants/Difference.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
 import type { LinkSettings } from "../network/Presets.ts"
 import type { AnyNodes, NotReached } from "./Nodes.ts"
+import type { Testbed } from "./Testbed.ts"
 import type * as TestNodes from "./TestNodes.ts"
 
 /**
@@ -36,6 +40,13 @@ export interface ClusterOptions {
   readonly disk?: FaultyDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean | undefined
+  /** The Raft group. The address of a node, in the trace and on the `Network`, is then `<groupId>/n1` instead of `n1`. Default: none. */
+  readonly groupId?: string | undefined
+  /**
+   * Another cluster of this test, whose `seed` and `trace` this one shares. Their services can call each other, and a failure in one
+   * ends the waits of both. Each needs its own `groupId`. Default: none.
+   */
+  readonly beside?: Pick<ClusterControl, "~testbed"> | undefined
 }
 
 /**
@@ -63,11 +74,14 @@ export interface ClusterControl<E = never> {
   /** Like `kill`, and the disk is empty at the next `start`. */
   readonly wipe: (nodeId: string) => Effect.Effect<void>
 
-  /** Only nodes of the same group reach each other; those in no group form another one. Replaces an earlier partition. */
-  readonly partition: (...groups: ReadonlyArray<ReadonlyArray<string>>) => Effect.Effect<void>
-  /** Cuts a node off from all others. */
+  /**
+   * Only nodes of the same side reach each other; those on no side form another one. Replaces an earlier partition. A caller on the
+   * `Network` reaches all sides, unless one of them has its name or address.
+   */
+  readonly partition: (...sides: ReadonlyArray<ReadonlyArray<string>>) => Effect.Effect<void>
+  /** Cuts a node off from all others, and from all callers on the `Network`. */
   readonly isolate: (nodeId: string) => Effect.Effect<void>
-  /** Drops the messages of one direction, including those in transit. */
+  /** Drops the messages of one direction, including those in transit. One end may be a caller on the `Network`. */
   readonly cut: (link: { readonly from: string; readonly to: string }) => Effect.Effect<void>
   /** Undoes every `partition`, `isolate` and `cut`. */
   readonly heal: Effect.Effect<void>
@@ -82,7 +96,7 @@ export interface ClusterControl<E = never> {
     readonly hang: Effect.Effect<void>
     /** Each write takes this long. */
     readonly setWriteLatency: (latency: Duration.Input) => Effect.Effect<void>
-    /** The next write fails, which stops the node. */
+    /** The next write fails, which stops the node. That does not fail the test. */
     readonly failNextWrite: Effect.Effect<void>
     /** Removes these faults. */
     readonly repair: Effect.Effect<void>
@@ -99,10 +113,21 @@ export interface ClusterControl<E = never> {
     effect: Effect.Effect<A, E, R>,
     options?: Within
   ) => Effect.Effect<A, E | NotReached, R>
+  /** Waits for this much virtual time. Any number of fibers and clusters can wait at once, and their durations overlap. */
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>
 
-  /** What has happened so far, as one line of text for each event. */
+  /**
+   * Says that a node will stop by itself, or that a fiber of its `app` will die, which otherwise fails the test. From now on, the test
+   * accepts such failures if their message has this text or pattern, such as "BinaryTooOld", at that node or at any. It fails at its end if there was none.
+   */
+  readonly expectFailure: (matching: string | RegExp, nodeId?: string) => Effect.Effect<void>
+
+  /** What has happened so far, here and in the clusters `beside` this one. Each line is one event, and begins with its time in milliseconds. */
   readonly trace: () => ReadonlyArray<string>
+  /** Adds a line to the trace. Inside a node's `app`, `Effect.log` does that. */
+  readonly note: (text: string) => Effect.Effect<void>
+  /** Not for users: what `beside` takes from this cluster. */
+  readonly "~testbed": unknown
 }
 
 interface Within {
@@ -127,15 +152,37 @@ const scaleTimeouts = Effect.fnUntraced(function* (config: RaftOptions.Options["
   }
 })
 
+const join = Effect.fnUntraced(function* (testbed: Testbed, { groupId, seed, trace }: ClusterOptions) {
+  const invalid = (option: string, detail: string) => new InvalidOptions({ option, detail })
+  if (groupId === undefined || testbed.hosts.has("n1") || testbed.hosts.has(`${groupId}/n1`))
+    return yield* invalid(
+      "groupId",
+      "give each of the clusters that run beside each other its own, also the first"
+    )
+  if (seed !== undefined && seed !== testbed.seed)
+    return yield* invalid(
+      "seed",
+      `a cluster beside another has the seed of that one, "${testbed.seed}"; leave it out`
+    )
+  if (trace !== undefined && trace !== testbed.trace.isOn)
+    return yield* invalid("trace", "a cluster beside another has the trace of that one; leave it out")
+  return testbed
+})
+
 export const toSettings = Effect.fnUntraced(function* (
   options: ClusterOptions,
   config: RaftOptions.Options["config"]
 ) {
-  const { disk, seed = "1", size = 3, spares = 0, timeoutScale = 1, trace = true } = options
+  const { disk, groupId, seed = "1", size = 3, spares = 0, timeoutScale = 1, trace = true } = options
+  yield* decodeOption("size", Schema.Int.check(Schema.isGreaterThan(0)), size)
+  yield* decodeOption("groupId", Schema.optional(GroupId), groupId)
+  const testbed = options.beside && (yield* join(options.beside["~testbed"] as Testbed, options))
   const settings: TestNodes.Options = {
     size,
     spares,
-    seed,
+    groupId,
+    testbed,
+    seed: testbed?.seed ?? seed,
     trace,
     config: yield* scaleTimeouts(config, timeoutScale),
     timeoutScale,
@@ -158,43 +205,84 @@ export const appOf = <A>(cluster: AnyNodes<unknown>, nodeId: string): Context.Co
 }
 
 export const make = <E>(cluster: AnyNodes<unknown>): ClusterControl<E> => {
-  const { network, nodeIds } = cluster
+  const { addressOf, network, nodeIds, testbed } = cluster
   const awaitApps = cluster.awaitApps as Effect.Effect<void, E>
   const checked = (nodeId: string) => known(cluster, nodeId)
-  const linkOf = ({ from, to }: { readonly from: string; readonly to: string }) => ({
-    from: checked(from),
-    to: checked(to)
-  })
+  /** One end of a link: a node of this cluster, a client, or a node of another cluster. */
+  const endOf = (name: string) => {
+    const own = nodeIds.find((nodeId) => addressOf(nodeId) === name)
+    return own ?? (testbed.clients.has(name) || testbed.hosts.has(name) ? name : checked(name))
+  }
+  const nameOf = (end: string) => (nodeIds.includes(endOf(end)) ? addressOf(endOf(end)) : end)
+  type Link = { readonly from: string; readonly to: string }
+  const linkOf = ({ from, to }: Link) => ({ from: endOf(from), to: endOf(to) })
+  const describeLink = ({ from, to }: Link) => `from ${nameOf(from)} to ${nameOf(to)}`
+  const all = nodeIds.map(addressOf).join(" ")
+
+  /** Does something to the cluster, after a line in the trace. */
+  const act = <A, E2>(describe: () => string, effect: () => Effect.Effect<A, E2>) =>
+    Effect.suspend(() => {
+      testbed.trace.note("fault", describe())
+      return effect()
+    })
+  const onNetwork = (describe: () => string, change: () => void) => act(describe, () => Effect.sync(change))
+  const onNode = <A, E2>(what: string, nodeId: string, effect: (nodeId: string) => Effect.Effect<A, E2>) =>
+    act(
+      () => `${what} ${addressOf(checked(nodeId))}`,
+      () => effect(nodeId)
+    )
+
   return {
     nodeIds,
-    start: (nodeId) => Effect.andThen(cluster.start(checked(nodeId)), awaitApps),
-    stop: (nodeId) => cluster.stop(checked(nodeId)),
-    restart: (nodeId) => Effect.andThen(cluster.restart(checked(nodeId)), awaitApps),
-    kill: (nodeId, fate) => cluster.kill(checked(nodeId), fate),
-    wipe: (nodeId) => cluster.wipe(checked(nodeId)),
-    partition: (...groups) => Effect.sync(() => network.partition(groups.map((group) => group.map(checked)))),
-    isolate: (nodeId) => Effect.sync(() => network.isolate(checked(nodeId))),
-    cut: (link) => Effect.sync(() => network.cut(linkOf(link))),
-    heal: Effect.sync(() => network.heal()),
+    start: (nodeId) => Effect.andThen(onNode("start", nodeId, cluster.start), awaitApps),
+    stop: (nodeId) => onNode("stop", nodeId, cluster.stop),
+    restart: (nodeId) => Effect.andThen(onNode("restart", nodeId, cluster.restart), awaitApps),
+    kill: (nodeId, fate) => onNode("kill", nodeId, () => cluster.kill(nodeId, fate)),
+    wipe: (nodeId) => onNode("wipe", nodeId, cluster.wipe),
+    partition: (...sides) =>
+      onNetwork(
+        () => `partition ${sides.map((side) => `[${side.map(nameOf).join(" ")}]`).join(" ")}`,
+        () => network.partition(sides.map((side) => side.map(endOf)))
+      ),
+    isolate: (nodeId) =>
+      onNetwork(
+        () => `isolate ${nameOf(nodeId)}`,
+        () => network.isolate(endOf(nodeId))
+      ),
+    cut: (link) =>
+      onNetwork(
+        () => `cut ${describeLink(link)}`,
+        () => network.cut(linkOf(link))
+      ),
+    heal: onNetwork(() => `heal ${all}`, network.heal),
     setLinks: (changed, link) =>
-      Effect.sync(() =>
-        link === undefined
-          ? network.configure(LinkFaults.resolve(changed))
-          : network.configureLink(linkOf(link), LinkFaults.resolve(changed))
+      onNetwork(
+        () => `set the links ${link === undefined ? `of ${all}` : describeLink(link)} to ${show(changed)}`,
+        () =>
+          link === undefined
+            ? network.configure(LinkFaults.resolve(changed))
+            : network.configureLink(linkOf(link), LinkFaults.resolve(changed))
       ),
     disk: (nodeId) => {
+      const { disk } = cluster
       const owner = cluster.ownerOf(checked(nodeId))
       return {
-        hang: cluster.disk.hang(owner),
-        setWriteLatency: (latency) => cluster.disk.setWriteLatency(owner, latency),
-        failNextWrite: cluster.disk.failNextWrite(owner),
-        repair: cluster.disk.repair(owner)
+        hang: onNode("hang the disk of", nodeId, () => disk.hang(owner)),
+        setWriteLatency: (latency) =>
+          onNode(`set a write latency of ${Duration.toMillis(latency)} ms at`, nodeId, () =>
+            disk.setWriteLatency(owner, latency)
+          ),
+        failNextWrite: onNode("fail the next write of", nodeId, () => disk.failNextWrite(owner)),
+        repair: onNode("repair the disk of", nodeId, () => disk.repair(owner))
       }
     },
     awaitLeader: cluster.awaitLeader,
     until: cluster.until,
     drive: cluster.drive,
     advance: cluster.advance,
-    trace: cluster.trace
+    expectFailure: (matching, nodeId) => cluster.expectFailure(matching, nodeId && checked(nodeId)),
+    trace: cluster.trace,
+    note: (text) => Effect.sync(() => testbed.trace.note("test", text)),
+    "~testbed": testbed
   }
 }

@@ -71,19 +71,17 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
     return NodeState.leaderOf(state) === null ? 0 : state.currentTerm
   }
 
-  // Closing a session takes time, which passes only if the test advances it.
+  // Closing a session takes time, which passes only if the test waits for it.
   const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
-    Effect.gen(function* () {
-      const closing = yield* Effect.forkChild(Scope.close(opened, Exit.void), { startImmediately: true })
-      // Also after a violation, which each step reports, and which the cluster reports when it closes.
-      while (closing.pollUnsafe() === undefined) yield* Effect.exit(cluster.advance(5))
-    })
+    cluster.finish("the sessions close", Scope.close(opened, Exit.void))
   )
   const connectTo = (select: () => NodeId, exactlyOnce: boolean) =>
-    connect(
-      machine,
-      delegate(() => cluster.hosted(select(), name).channel),
-      { exactlyOnce }
+    cluster.time.track(
+      connect(
+        machine,
+        delegate(() => cluster.hosted(select(), name).channel),
+        { exactlyOnce }
+      )
     )
   const open = Effect.fnUntraced(function* (select: () => NodeId, exactlyOnce: boolean) {
     const channel = yield* Scope.provide(connectTo(select, exactlyOnce), scope)

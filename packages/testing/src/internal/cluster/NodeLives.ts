@@ -30,6 +30,9 @@ export interface Options<Handle> {
   readonly schedulerOf?: ((nodeId: NodeId) => Scheduler.Scheduler) | undefined
   /** The application of a node that has just started, if it has one. */
   readonly appOf: (nodeId: NodeId, node: Handle) => Omit<NodeApp.Options, "clock" | "seed"> | undefined
+  /** Called when a run of a node has started, and when it has closed. */
+  readonly onStarted?: (nodeId: NodeId) => void
+  readonly onClosed?: (nodeId: NodeId, app: NodeApp.NodeApp | undefined) => void
 }
 
 export interface NodeLives<Handle> {
@@ -84,6 +87,7 @@ export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
         apps.set(nodeId, yield* NodeApp.start({ ...app, ...run }))
       }
       running.set(nodeId, nodeScope)
+      options.onStarted?.(nodeId)
     }).pipe(Effect.ensuring(Effect.sync(() => starting.delete(nodeId))))
 
   const closeIfUp = (nodeId: NodeId, exit: Exit.Exit<void>) =>
@@ -94,8 +98,12 @@ export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
       const app = apps.get(nodeId)
       apps.delete(nodeId)
       const closeNode = Scope.close(nodeScope, exit)
-      if (app === undefined) return closeNode
-      return Exit.isSuccess(exit) ? Effect.ensuring(app.stop, closeNode) : app.kill(closeNode)
+      const closeAll =
+        app && (Exit.isSuccess(exit) ? Effect.ensuring(app.stop, closeNode) : app.kill(closeNode))
+      return Effect.ensuring(
+        closeAll ?? closeNode,
+        Effect.sync(() => options.onClosed?.(nodeId, app))
+      )
     })
 
   return {

@@ -4,6 +4,7 @@ import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
+import type { RaftErrorReason } from "@effect-raft/core/RaftError"
 import type { StartError } from "@effect-raft/core/RaftNode"
 import type { LocalNode, NodeState, LocalChannel, MachineService } from "@effect-raft/core/unstable"
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
@@ -12,6 +13,9 @@ import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type * as LogIndex from "@effect-raft/core/LogEntry"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import type * as MemoryNetwork from "../network/MemoryNetwork.ts"
+import type { Network } from "../network/Rpc.ts"
+import type { Time } from "../time/Time.ts"
+import type { Testbed } from "./Testbed.ts"
 
 /**
  * An awaited condition did not hold in time.
@@ -21,10 +25,11 @@ import type * as MemoryNetwork from "../network/MemoryNetwork.ts"
  */
 export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
   what: Schema.String,
-  withinMillis: Schema.Finite
+  withinMillis: Schema.Finite,
+  seed: Schema.String
 }) {
   override get message() {
-    return `${this.what}: not within ${this.withinMillis} ms`
+    return `${this.what}: not within ${this.withinMillis} ms (seed: ${this.seed})`
   }
 }
 
@@ -40,6 +45,12 @@ export interface Nodes extends AnyNodes<LocalNode.LocalNode> {
 /** The parts of a cluster that do not depend on what it replicates. `Handle` is what the start of a node returns. */
 export interface AnyNodes<Handle> {
   readonly nodeIds: ReadonlyArray<NodeId>
+  readonly testbed: Testbed
+  readonly time: Time
+  /** The name of a node among those of all clusters of the testbed. */
+  readonly addressOf: (nodeId: NodeId) => string
+  /** The network for the calls of a client with this name. */
+  readonly clientNetwork: (name: string) => Network["Service"]
   readonly network: MemoryNetwork.MemoryNetwork
   readonly disk: FaultyDisk
   readonly ownerOf: (nodeId: NodeId) => StoreOwner
@@ -53,8 +64,6 @@ export interface AnyNodes<Handle> {
   readonly awaitApps: Effect.Effect<void, unknown>
   /** The services of a running node and of its application; `undefined` while that is being built. */
   readonly app: (nodeId: NodeId) => Exit.Exit<Context.Context<never>, unknown> | undefined
-  /** Completes when the current run of a node's application ends. */
-  readonly appEnded: (nodeId: NodeId) => Effect.Effect<void>
   /** Stops a node in an orderly way. */
   readonly stop: (nodeId: NodeId) => Effect.Effect<void>
   /** Simulates a power failure: unsynced writes are lost, unless `fate` is "Kept". */
@@ -66,6 +75,8 @@ export interface AnyNodes<Handle> {
   readonly isUp: (nodeId: NodeId) => boolean
   /** Like `isUp`, but its start has finished. */
   readonly isRunning: (nodeId: NodeId) => boolean
+  /** Why a node's latest run has stopped, by itself or on request; `undefined` if it has not. */
+  readonly stopReason: (nodeId: NodeId) => RaftErrorReason | undefined
   /** A node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
   readonly local: (nodeId: NodeId) => Handle
   /** The state of a node after its last turn. */
@@ -78,6 +89,8 @@ export interface AnyNodes<Handle> {
     effect: Effect.Effect<A, E, R>,
     options?: { readonly within?: Duration.Input }
   ) => Effect.Effect<A, E | NotReached, R>
+  /** Like `drive`, for an effect that releases something: it goes on after a failure in the testbed, and dies if it does not end. */
+  readonly finish: (what: string, effect: Effect.Effect<void>) => Effect.Effect<void>
   /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
   readonly until: (
     what: string,
@@ -101,8 +114,11 @@ export interface AnyNodes<Handle> {
   readonly appliedAt: (index: LogIndex.LogIndex) => LogEntry | undefined
   /** The trace as text for people: one line for each event, in columns. */
   readonly trace: () => ReadonlyArray<string>
-  /** Never succeeds. Dies as soon as an invariant is violated. */
+  /** Never succeeds. Dies at the first failure in the testbed. */
   readonly violated: Effect.Effect<never>
-  /** Dies with the first violation, if there was one. */
-  readonly check: Effect.Effect<void>
+  /**
+   * Accepts failures of nodes and applications whose description has this text or pattern, at one node or at any. The test fails at its
+   * end if there was none.
+   */
+  readonly expectFailure: (matching: string | RegExp, nodeId?: NodeId) => Effect.Effect<void>
 }

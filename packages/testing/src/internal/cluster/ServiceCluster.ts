@@ -1,34 +1,75 @@
 /** A test cluster whose nodes run the `Raft` service, with a service of the test on top. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import type { NodeId } from "@effect-raft/core/Identity"
+import * as Layer from "effect/Layer"
 import { Raft } from "@effect-raft/core/Raft"
-import { fromReason, OutcomeUnknown, type RaftError, ShuttingDown } from "@effect-raft/core/RaftError"
 import { RaftService } from "@effect-raft/core/unstable"
+import * as SnapshotComparison from "../invariants/SnapshotComparison.ts"
+import { Network } from "../network/Rpc.ts"
 import type { AnyNodes } from "./Nodes.ts"
 import * as TestNodes from "./TestNodes.ts"
 
 export type ServiceCluster = AnyNodes<Raft["Service"]>
 
-/** Starts a cluster that runs until the scope closes. The service is `options.app`. */
-export const make = (options: TestNodes.Options) =>
-  TestNodes.make<Raft["Service"]>(options, () => ({
-    start: RaftService.make,
-    servicesOf: (raft) => Effect.succeed(Context.make(Raft, raft))
-  }))
+/**
+ * What the test kit needs to know about a service on `Raft`, whose bytes mean nothing to it. `A` is what the service's layer provides.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ServiceChecks<A = never> {
+  /**
+   * An effect that fails when the service has failed on a node, such as `KvServer.use((server) => server.failure)`. The test then fails
+   * with its cause. A service needs this if it catches the cause of its apply loop, which hides that cause from the kit.
+   */
+  readonly failure?: Effect.Effect<unknown, unknown, A> | undefined
+  /** Your words for a command in the trace. Default: its text if it is text, such as JSON, and otherwise its size. */
+  readonly describeCommand?: ((command: Uint8Array) => string) | undefined
+  /**
+   * Whether the snapshots that nodes hand in for the same index must be equal. `true` compares their bytes. If equal states can
+   * have different bytes, pass a function that decodes a snapshot; the failure then also names the field that differs. Default: false.
+   */
+  readonly compareSnapshots?: boolean | ((snapshot: Uint8Array) => unknown) | undefined
+}
 
-/** Runs an effect with the services of a node, and ends it with the node, as a broken connection would end a remote call. */
-export const call = <A, E, R>(
-  cluster: ServiceCluster,
-  nodeId: NodeId,
-  effect: Effect.Effect<A, E, R>
-): Effect.Effect<A, E | RaftError> =>
-  Effect.suspend(() => {
-    const services = cluster.app(nodeId)
-    if (services?._tag !== "Success") return Effect.fail(fromReason(new ShuttingDown()))
-    const lost = fromReason(new OutcomeUnknown({ detail: `${nodeId} stopped before it answered` }))
-    return Effect.raceFirst(
-      Effect.provideContext(effect, services.value as Context.Context<R>),
-      Effect.andThen(cluster.appEnded(nodeId), Effect.fail(lost))
-    )
-  })
+export interface Options extends TestNodes.Options, ServiceChecks {
+  /** Called for each two snapshots that were compared. Without it, a test fails at its end if there were none. */
+  readonly onSnapshotsCompared?: () => void
+}
+
+/** Starts a cluster that runs until the scope closes. The service is `options.app`. */
+export const make = ({ app, compareSnapshots = false, failure, onSnapshotsCompared, ...options }: Options) =>
+  TestNodes.make<Raft["Service"]>(
+    {
+      ...options,
+      app: app && failure ? withWatcher(app, failure) : app,
+      describeCommand: options.describeCommand ?? describeAsText
+    },
+    (violate) => {
+      const decode = typeof compareSnapshots === "function" ? compareSnapshots : undefined
+      const comparison =
+        compareSnapshots === false ? undefined : SnapshotComparison.make(decode, violate, onSnapshotsCompared)
+      return {
+        start: (nodeOptions) =>
+          Effect.map(RaftService.make(nodeOptions), (raft) => comparison?.watch(raft) ?? raft),
+        servicesOf: (raft, _, network) =>
+          Effect.succeed(Context.add(Context.make(Raft, raft), Network, network)),
+        applyChOf: ({ applyCh }) => applyCh,
+        checkAtEnd: onSnapshotsCompared === undefined ? comparison?.checkAtEnd : undefined
+      }
+    }
+  )
+
+/** Turns the service's failure into a fiber that dies, which `AppFailures` sees. */
+const withWatcher = (
+  service: Layer.Layer<never, unknown, unknown>,
+  failure: Effect.Effect<unknown, unknown>
+) => Layer.provideMerge(Layer.effectDiscard(Effect.forkScoped(Effect.orDie(failure))), service)
+
+const maxShownLength = 200
+
+const describeAsText = (command: Uint8Array): string => {
+  const text = new TextDecoder().decode(command)
+  if (text === "" || /[\p{Cc}\uFFFD]/u.test(text)) return `${command.byteLength}B`
+  return text.length > maxShownLength ? `${text.slice(0, maxShownLength)}…` : text
+}

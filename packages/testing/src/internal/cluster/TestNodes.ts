@@ -2,25 +2,21 @@
  * The nodes of a cluster in memory: complete nodes with their actor, log writer and applier, over a simulated network and simulated
  * disks. Their faults are derived from a seed.
  *
- * Time passes only when the test advances it. The safety properties of the Raft paper are checked at each step of each
- * node. A violation fails the call in progress, and the test at its end.
+ * Time passes only while the test waits for it. The safety properties of the Raft paper are checked at each step of each
+ * node. A violation, like any failure that the test does not expect, fails the waits in progress, and the test at its end.
  */
 import * as Clock from "effect/Clock"
-import * as Context from "effect/Context"
-import * as Deferred from "effect/Deferred"
-import * as Duration from "effect/Duration"
+import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import type * as Scheduler from "effect/Scheduler"
 import type * as Scope from "effect/Scope"
-import * as TestClock from "effect/testing/TestClock"
 import type { StartError } from "@effect-raft/core/RaftNode"
 import {
   defaultGroup,
   Membership,
-  NodeState,
   type RaftOptions,
   RaftRules,
   RaftTrace,
@@ -37,11 +33,16 @@ import type { Violation } from "../invariants/Invariant.ts"
 import * as Invariants from "../invariants/Invariants.ts"
 import type { LinkSettings } from "../network/LinkFaults.ts"
 import * as MemoryNetwork from "../network/MemoryNetwork.ts"
-import type * as NodeApp from "./NodeApp.ts"
+import * as Rpc from "../network/Rpc.ts"
+import * as TestClockMover from "../time/TestClockMover.ts"
+import type { Time } from "../time/Time.ts"
+import * as NodeFailures from "./NodeFailures.ts"
 import * as NodeLives from "./NodeLives.ts"
 import { NodeObserver } from "./NodeObserver.ts"
-import { type AnyNodes, NotReached } from "./Nodes.ts"
-import { TraceLog } from "./TraceLog.ts"
+import type { AnyNodes } from "./Nodes.ts"
+import * as Testbed from "./Testbed.ts"
+import type { Source } from "./TraceLog.ts"
+import * as Waits from "./Waits.ts"
 
 export interface Options {
   /** Number of members, with the ids n1, n2, … */
@@ -50,6 +51,11 @@ export interface Options {
   readonly spares?: number
   /** The source of all randomness: the same seed gives the same trace. */
   readonly seed: string
+  /** The Raft group, which becomes a part of each node's address. */
+  readonly groupId?: string | undefined
+  /** That of other clusters, which need other groups. It replaces `trace`. Default: a new one. */
+  readonly testbed?: Testbed.Testbed | undefined
+  readonly describeCommand?: Source["describeCommand"]
   readonly config?: RaftOptions.Options["config"]
   /** Multiplies how long `until` and `drive` wait by default, for a `config` with long timeouts. Default: 1. */
   readonly timeoutScale?: number
@@ -93,7 +99,13 @@ export interface Kind<Handle> {
   /** Called at each start of a node. */
   readonly start: (options: RaftOptions.Options, nodeId: NodeId) => NodeLives.Start<Handle>
   /** The services with which the application of a started node is built. */
-  readonly servicesOf: (node: Handle, nodeId: NodeId) => NodeApp.Options["services"]
+  readonly servicesOf: (
+    node: Handle,
+    nodeId: NodeId,
+    network: Rpc.Network["Service"]
+  ) => Effect.Effect<Context.Context<never>, never, Scope.Scope>
+  /** The queue that the application has to read. */
+  readonly applyChOf?: (node: Handle) => object
   readonly makeTracer?: ((nodeId: NodeId) => RaftTrace.RaftTracer) | undefined
   /** Called at the end of a test that has not failed, when the followers have caught up. */
   readonly checkAtEnd?: (() => void) | undefined
@@ -104,125 +116,147 @@ export const make = <Handle>(
   options: Options,
   makeKind: (violate: (violation: Violation) => never) => Kind<Handle>
 ): Effect.Effect<AnyNodes<Handle>, StartError, Scope.Scope> =>
+  Effect.flatMap(TestClockMover.current, (time) => time.track(makeOn(time, options, makeKind)))
+
+const makeOn = <Handle>(
+  time: Time,
+  options: Options,
+  makeKind: (violate: (violation: Violation) => never) => Kind<Handle>
+) =>
   Effect.gen(function* () {
     // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
     yield* Effect.yieldNow
     const clock = yield* Clock.Clock
-    const advance = yield* Advance
     const context = yield* Effect.context()
-    const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
+    const scope = yield* Effect.scope
+    const testbed = options.testbed ?? (yield* Testbed.make(options.seed, options.trace ?? true))
+    const { failures, trace } = testbed
 
-    const { timeoutScale = 1 } = options
+    const { describeCommand, groupId = defaultGroup, timeoutScale = 1 } = options
+    const prefix = options.groupId === undefined ? "" : `${groupId}/`
+    const addressOf = (nodeId: NodeId) => prefix + nodeId
+    const seed = prefix + options.seed
     const count = options.size + (options.spares ?? 0)
     const nodeIds = Array.from({ length: count }, (_, i) => NodeId.make(`n${i + 1}`))
     const bootstrapMembers = nodeIds.slice(0, options.size)
     const members = Object.fromEntries(bootstrapMembers.map((nodeId) => [nodeId, `memory:${nodeId}`]))
     const clusterName = ClusterName.make("test")
     /** One object per node, which a disk can use as a key. */
-    const owners = new Map(
-      nodeIds.map((nodeId): [NodeId, StoreOwner] => [nodeId, { clusterName, groupId: defaultGroup, nodeId }])
-    )
-    const ownerOf = (nodeId: NodeId): StoreOwner =>
-      owners.get(nodeId) ?? { clusterName, groupId: defaultGroup, nodeId }
+    const owners = new Map(nodeIds.map((nodeId) => [nodeId, { clusterName, groupId, nodeId }]))
+    const ownerOf = (nodeId: NodeId): StoreOwner => owners.get(nodeId) ?? { clusterName, groupId, nodeId }
 
     const network = yield* MemoryNetwork.make({
-      seed: options.seed,
+      seed,
       ...(options.network === undefined ? undefined : { settings: options.network }),
       notifyLost: options.notifyLost ?? true,
       ...(options.observeNetwork === undefined ? undefined : { observe: options.observeNetwork })
     })
-    const { disk = MemoryDisk.make() } = options
-    const trace = new TraceLog(nowMillis)
-    const observe = options.observe ?? (() => RaftTrace.silent)
-    const record =
-      options.trace === false ? () => RaftTrace.silent : (nodeId: NodeId) => trace.makeTracer(nodeId)
+    const nodeFailures = NodeFailures.make(testbed, addressOf)
+    const disk = nodeFailures.watchDisk(options.disk ?? MemoryDisk.make())
     const clockOf = options.clockOf ?? (() => clock)
-    const violated = Deferred.makeUnsafe<never>()
     const invariants = Invariants.make((violation) => {
-      Deferred.doneUnsafe(violated, Effect.die(explain(violation)))
+      const where = options.groupId === undefined ? "" : `In the group ${groupId}, `
+      failures.fail({ property: violation.property, detail: where + violation.message, cause: violation })
     })
     const kind = makeKind(invariants.violate)
     const observer = new NodeObserver()
 
     // --- nodes ------------------------------------------------------------------------------------
 
-    const makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => {
-      const watchers = [
-        record(nodeId),
+    const makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer =>
+      RaftTrace.all([
+        trace.makeTracer({ address: addressOf(nodeId), describeCommand }),
         invariants.makeTracer(nodeId),
-        observe(nodeId),
-        observer.makeTracer(nodeId)
-      ]
-      if (kind.makeTracer !== undefined) watchers.push(kind.makeTracer(nodeId))
-      return RaftTrace.all(watchers)
-    }
+        options.observe?.(nodeId) ?? RaftTrace.silent,
+        observer.makeTracer(nodeId),
+        kind.makeTracer?.(nodeId) ?? RaftTrace.silent,
+        nodeFailures.makeTracer(nodeId)
+      ])
 
     const optionsOf = (nodeId: NodeId): RaftOptions.Options => ({
       nodeId,
       ...(bootstrapMembers.includes(nodeId) ? { members } : { join: true }),
       clusterName,
+      groupId,
       attributes: options.attributesOf?.(nodeId) ?? {},
       config: { consistencyCheckIntervalMillis: 1000, ...options.config, ...options.configOf?.(nodeId) },
       ...options.optionsOf?.(nodeId)
     })
 
-    const { close, handleOf, isRunning, isStarting, runningApp, start } = NodeLives.make({
+    const makeNetwork = (caller: Pick<Rpc.Options, "from" | "isKilled" | "seed">) =>
+      Rpc.make({
+        ...caller,
+        hosts: testbed.hosts,
+        note: trace.note,
+        runFork: (journey) => void Fiber.runIn(Effect.runForkWith(context)(journey), scope)
+      })
+
+    const lives = NodeLives.make({
       nodeIds,
       startNode: (nodeId) => kind.start(optionsOf(nodeId), nodeId),
       appOf: (nodeId, node) =>
-        options.app && { layer: options.app, context, services: kind.servicesOf(node, nodeId) },
+        options.app && {
+          layer: options.app,
+          context: nodeFailures.watchApp(
+            nodeId,
+            trace.withLogger(addressOf(nodeId), context),
+            kind.applyChOf?.(node)
+          ),
+          services: (run) => kind.servicesOf(node, nodeId, makeNetwork({ ...run, from: addressOf(nodeId) }))
+        },
+      onStarted: nodeFailures.onStarted,
+      onClosed: (nodeId, app) =>
+        nodeFailures.onClosed(nodeId, isMember(nodeId) ? app?.building.pollUnsafe() : undefined),
       environment: Layer.mergeAll(
         Layer.succeed(RaftTransport, network.transport),
         Layer.succeed(RaftStorage, disk.storage),
         Layer.succeed(RaftTrace.RaftTrace, makeTracer),
         Layer.succeed(RaftRules, options.rules ?? Transition.apply)
       ),
-      seed: options.seed,
+      seed,
       clockOf: (nodeId) => clockOf(nodeId, clock),
       schedulerOf: options.schedulerOf
     })
-
-    /** A leader transfers its leadership before it stops, which takes time. */
-    const stop = (nodeId: NodeId) =>
-      Effect.gen(function* () {
-        const closing = yield* Effect.forkChild(close(nodeId, Exit.void), { startImmediately: true })
-        while (closing.pollUnsafe() === undefined) yield* advance(1)
-      })
+    const { isRunning, runningApp } = lives
+    const start = (nodeId: NodeId) => time.track(lives.start(nodeId))
+    const cutPower = (nodeId: NodeId, crash: Effect.Effect<void>) =>
+      time.track(nodeFailures.whileKilled(nodeId, Effect.andThen(crash, lives.close(nodeId, powerLost))))
 
     const kill = (nodeId: NodeId, fate: Fate = "Lost") =>
       Effect.suspend(() => {
-        trace.crash(nodeId, fate)
+        trace.crash(addressOf(nodeId), fate)
         // While the node's scope closes, it must not reach its disk or a peer.
         network.silence(nodeId)
-        return Effect.andThen(disk.crash(ownerOf(nodeId), fate), close(nodeId, powerLost))
+        return cutPower(nodeId, disk.crash(ownerOf(nodeId), fate))
       })
 
-    const local = (nodeId: NodeId) => handleOf(nodeId) ?? neverStarted(nodeId)
+    const local = (nodeId: NodeId) => lives.handleOf(nodeId) ?? neverStarted(nodeId)
     const state = (nodeId: NodeId) => observer.stateOf(nodeId) ?? neverStarted(nodeId)
+    const isMember = (nodeId: NodeId) => Membership.isMember(state(nodeId).membership, nodeId)
+    const up = () => nodeIds.filter(isRunning)
+    const waits = Waits.make({ time, testbed, timeoutScale, up, state })
 
-    // --- time -------------------------------------------------------------------------------------
+    /** A leader transfers its leadership before it stops, and the finalizers of an application may wait too. */
+    const stop = (nodeId: NodeId) =>
+      waits.finish(`${addressOf(nodeId)} stops`, lives.close(nodeId, Exit.void))
 
-    const until: AnyNodes<Handle>["until"] = (what, holds, waiting) =>
-      Effect.gen(function* () {
-        const withinMillis = Duration.toMillis(waiting?.within ?? 10_000 * timeoutScale)
-        const beganMillis = nowMillis()
-        const deadlineMillis = beganMillis + withinMillis
-        while (!holds()) {
-          if (nowMillis() >= deadlineMillis) return yield* new NotReached({ what, withinMillis })
-          // Most calls need no timer, and should not move the clock by a scaled step.
-          yield* advance(nowMillis() - beganMillis < 20 * stepMillis ? stepMillis : stepMillis * timeoutScale)
-          yield* check
-        }
+    for (const nodeId of nodeIds) {
+      const linkTo = (address: string, direction: "To" | "From") => {
+        const peer = nodeIds.find((each) => addressOf(each) === address)
+        const other = peer ?? address
+        const link = direction === "To" ? { from: nodeId, to: other } : { from: other, to: nodeId }
+        return { link, outsider: peer === undefined ? address : undefined }
+      }
+      testbed.hosts.set(addressOf(nodeId), {
+        isCut: (address, direction) => {
+          const { link, outsider } = linkTo(address, direction)
+          return link.from !== link.to && network.isCut(link, outsider)
+        },
+        settingsOf: (address, direction) => network.settingsOf(linkTo(address, direction).link),
+        awake: Effect.callback((resume) => network.unlessPaused(nodeId, () => resume(Effect.void))),
+        serve: (handler) => runningApp(nodeId)?.serve(handler)
       })
-
-    const drive: AnyNodes<Handle>["drive"] = (effect, waiting) =>
-      Effect.gen(function* () {
-        const fiber = yield* Effect.forkChild(effect, { startImmediately: true })
-        yield* until("the call ends", () => fiber.pollUnsafe() !== undefined, waiting).pipe(
-          Effect.onError(() => Fiber.interrupt(fiber))
-        )
-        return yield* Fiber.join(fiber)
-      })
+    }
 
     // --- applications -----------------------------------------------------------------------------
 
@@ -233,54 +267,18 @@ export const make = <Handle>(
       const findFailed = () => up().find((nodeId) => builtOf(nodeId)?._tag === "Failure")
       // An application may wait for a leader, and so for the nodes that the test starts next.
       const hasMajority = () => up().length * 2 > options.size
-      const members = () => up().filter((nodeId) => Membership.isMember(state(nodeId).membership, nodeId))
-      const hasEnded = () => findFailed() !== undefined || !hasMajority() || members().every(builtOf)
-      if (!hasEnded()) yield* advance(0)
+      const hasEnded = () =>
+        findFailed() !== undefined || !hasMajority() || up().filter(isMember).every(builtOf)
       yield* Effect.orDie(
-        until("the app is built on every member", hasEnded, { within: 60_000 * timeoutScale })
+        waits.until("the app is built on every member", hasEnded, { within: 60_000 * timeoutScale })
       )
       const failed = findFailed()
-      if (failed !== undefined) yield* Effect.ensuring(builtOf(failed)!, stop(failed))
+      if (failed === undefined) return
+      nodeFailures.onFailedBuildReturned()
+      yield* Effect.ensuring(builtOf(failed)!, stop(failed))
     })
 
-    // --- state -----------------------------------------------------------------------------------------
-
-    const up = () => nodeIds.filter(isRunning)
-
-    const leaders = () =>
-      up()
-        .filter((nodeId) => state(nodeId).role._tag === "Leader")
-        .sort((a, b) => state(b).currentTerm - state(a).currentTerm)
-
-    const awaitLeader: AnyNodes<Handle>["awaitLeader"] = (waiting) =>
-      Effect.gen(function* () {
-        const among = waiting?.among ?? nodeIds
-        const find = () => leaders().find((nodeId) => among.includes(nodeId) && isFollowed(nodeId))
-        yield* until("a leader is elected", () => find() !== undefined, waiting)
-        return find()!
-      })
-
-    /** Whether a majority of the voters follow it in its term. */
-    const isFollowed = (leader: NodeId): boolean =>
-      Membership.votingSets(state(leader).membership).every((voters) => {
-        const followers = voters.filter(
-          (nodeId) =>
-            isRunning(nodeId) &&
-            NodeState.leaderOf(state(nodeId)) === leader &&
-            state(nodeId).currentTerm === state(leader).currentTerm
-        )
-        return followers.length * 2 > voters.length
-      })
-
-    const explain = (violation: Violation) => {
-      const last = trace.lines(40).join("\n")
-      return new Error(`${violation.message}\nseed: ${options.seed}\n${last}`, { cause: violation })
-    }
-
-    const check = Effect.suspend(() => {
-      const [first] = invariants.violations()
-      return first === undefined ? Effect.void : Effect.die(explain(first))
-    })
+    // --- start and end ----------------------------------------------------------------------------
 
     if (options.isCreated ?? options.startDown === true) {
       yield* Effect.forEach(bootstrapMembers, (nodeId, at) =>
@@ -298,31 +296,43 @@ export const make = <Handle>(
         )
       )
     }
-    if (options.startDown !== true) yield* Effect.forEach(nodeIds, start, { discard: true })
     /** Followers learn of the last commit with the next heartbeat. One that is cut off is compared as far as it got. */
     const compareStates = Effect.gen(function* () {
-      const lags = () => new Set(up().map((nodeId) => observer.appliedIndexOf(nodeId))).size > 1
+      const haveCaughtUp = () => new Set(up().map((nodeId) => observer.appliedIndexOf(nodeId))).size <= 1
       const heartbeatMillis = options.config?.heartbeatIntervalMillis ?? 100
-      for (let waits = 0; waits < 3 && lags(); waits++) yield* advance(heartbeatMillis)
+      if (!haveCaughtUp()) yield* time.until(haveCaughtUp, 3 * heartbeatMillis)
       kind.checkAtEnd?.()
     })
     yield* Effect.addFinalizer((exit) =>
       Effect.gen(function* () {
-        if (kind.checkAtEnd !== undefined && Exit.isSuccess(exit)) yield* compareStates
-        yield* Effect.forEach(nodeIds, (nodeId) => close(nodeId, powerLost), { discard: true })
-        yield* check
+        yield* Effect.forEach(nodeIds, (nodeId) => cutPower(nodeId, Effect.void), { discard: true })
+        if (Exit.isSuccess(exit)) nodeFailures.checkExpectations()
+        yield* testbed.checkAtEnd(exit)
       })
     )
+    if (kind.checkAtEnd !== undefined)
+      yield* Effect.addFinalizer((exit) => (Exit.isSuccess(exit) ? compareStates : Effect.void))
+    if (options.startDown !== true) yield* Effect.forEach(nodeIds, start, { discard: true })
 
     const nodes: AnyNodes<Handle> = {
+      ...waits,
       nodeIds,
+      testbed,
+      time,
+      addressOf,
+      clientNetwork: (name) => {
+        if (nodeIds.includes(name) || testbed.hosts.has(name))
+          throw new Error(`invalid client name "${name}": that is a node. Use a name such as "clerk"`)
+        if (!testbed.clients.has(name))
+          testbed.clients.set(name, makeNetwork({ from: name, isKilled: () => false, seed: options.seed }))
+        return testbed.clients.get(name)!
+      },
       network,
       disk,
       ownerOf,
       start,
       awaitApps,
       app: builtOf,
-      appEnded: (nodeId) => runningApp(nodeId)?.ended ?? Effect.void,
       stop,
       kill,
       wipe: (nodeId) =>
@@ -334,21 +344,16 @@ export const make = <Handle>(
           })
         ),
       restart: (nodeId) => Effect.andThen(stop(nodeId), start(nodeId)),
-      isUp: (nodeId) => isRunning(nodeId) || isStarting(nodeId),
+      isUp: (nodeId) => isRunning(nodeId) || lives.isStarting(nodeId),
       isRunning,
+      stopReason: nodeFailures.stopReason,
       local,
       state,
-      advance: (duration) => Effect.andThen(advance(duration), check),
-      drive,
-      until,
-      leaders,
-      awaitLeader,
       applied: (nodeId) => observer.appliedBy(nodeId),
       appliedIndex: (nodeId) => observer.appliedIndexOf(nodeId),
       appliedAt: (index) => observer.appliedAt(index),
       trace: () => trace.lines(),
-      violated: Deferred.await(violated),
-      check
+      expectFailure: nodeFailures.expect
     }
     return nodes
   })
@@ -356,26 +361,6 @@ export const make = <Handle>(
 /** The exit of a node that loses its power. */
 const powerLost = Exit.die(new Error("the power was lost"))
 
-/** How far the time advances between two checks of the cluster. */
-const stepMillis = 5
-
 const neverStarted = (nodeId: NodeId): never => {
   throw new Error(`${nodeId} was never started`)
 }
-
-/**
- * Advances the time of a test. By default it moves the `TestClock`; a runtime with its own clock replaces it by a
- * sleep.
- */
-export const Advance = Context.Reference<(duration: Duration.Input) => Effect.Effect<void>>(
-  "@effect-raft/testing/Advance",
-  { defaultValue: () => (duration) => Effect.andThen(TestClock.adjust(duration), settle) }
-)
-
-/**
- * Turns of the event loop after each step. `adjust` waits only for fibers that a timer wakes; fibers that the test
- * itself has started need these turns to continue.
- */
-const settlingTurns = 16
-
-const settle = Effect.repeat(Effect.yieldNow, { times: settlingTurns })

@@ -1,34 +1,54 @@
 /**
  * Records what all nodes do, in the order in which it happens, and formats it for people: one line for each event, message
- * and decision, after the node's state in columns.
+ * and decision, after the node's state in columns. *Notes* come in between: the faults, the calls of a service, and what the test and the
+ * service have to say. Each line begins with its time in milliseconds.
  *
  * A trace depends only on the seed, so two runs of a seed can be compared byte by byte.
  */
-import type { NodeId } from "@effect-raft/core/Identity"
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { NodeState, type RaftTrace } from "@effect-raft/core/unstable"
+import { NodeState, RaftTrace } from "@effect-raft/core/unstable"
+import * as Arr from "effect/Array"
+import * as Cause from "effect/Cause"
+import * as Context from "effect/Context"
+import * as Logger from "effect/Logger"
 import type { Fate } from "../disk/FaultyDisk.ts"
+import { show } from "../invariants/Difference.ts"
 
 /** An object whose fields are printed, after its tag if it has one. */
 type Details = object
 
-interface Line {
+/** A node, and the user's words for its commands. */
+export interface Source {
+  readonly address: string
+  readonly describeCommand: ((command: Uint8Array) => string) | undefined
+}
+
+interface NodeLine {
   readonly millis: number
+  readonly source: Source
   /** States are immutable, so a line keeps the one of its moment. */
   readonly state: NodeState.NodeState
   readonly prefix: string
   readonly details: Details
 }
 
-/** Lines are formatted only on request, because most traces are never read. */
-export class TraceLog {
-  private readonly recorded: Array<Line> = []
-  /** The state of each running node. A node that has crashed records nothing more. */
-  private readonly running = new Map<NodeId, { state: NodeState.NodeState }>()
-  private readonly nowMillis: () => number
+interface Note {
+  readonly millis: number
+  readonly who: string
+  readonly text: string
+}
 
-  constructor(nowMillis: () => number) {
+/** The lines of nodes are formatted only on request, because most traces are never read. */
+export class TraceLog {
+  private readonly recorded: Array<NodeLine | Note> = []
+  /** The state of each running node, by address. A node that has crashed records nothing more. */
+  private readonly running = new Map<string, { source: Source; state: NodeState.NodeState }>()
+  private readonly nowMillis: () => number
+  readonly isOn: boolean
+
+  constructor(nowMillis: () => number, isOn: boolean) {
     this.nowMillis = nowMillis
+    this.isOn = isOn
   }
 
   /** The last `last` lines; all by default. */
@@ -36,15 +56,40 @@ export class TraceLog {
     return this.recorded.slice(Math.max(0, this.recorded.length - last)).map(formatLine)
   }
 
+  /** The last `last` notes up to a time, without the lines of Raft. */
+  notes(last: number, untilMillis: number): ReadonlyArray<string> {
+    return this.recorded
+      .filter((line) => "who" in line && line.millis <= untilMillis)
+      .slice(-last)
+      .map(formatLine)
+  }
+
+  readonly note = (who: string, text: string | (() => string)): void => {
+    if (this.isOn)
+      this.recorded.push({ millis: this.nowMillis(), who, text: typeof text === "string" ? text : text() })
+  }
+
+  /** Adds a logger that turns each `Effect.log` into a note. */
+  withLogger<R>(who: string, context: Context.Context<R>): Context.Context<R> {
+    if (!this.isOn) return context
+    const logger = Logger.make<unknown, void>(({ cause, message }) => {
+      const parts = [...Arr.ensure(message), ...Cause.prettyErrors(cause).map(String)]
+      this.note(who, parts.map((part) => (typeof part === "string" ? part : show(part))).join(" "))
+    })
+    const loggers = Context.get(context, Logger.CurrentLoggers)
+    return Context.add(context, Logger.CurrentLoggers, new Set([...loggers, logger]))
+  }
+
   /** Returns the tracer for a node's next run. */
-  makeTracer(nodeId: NodeId): RaftTrace.RaftTracer {
-    let run: { state: NodeState.NodeState }
+  makeTracer(source: Source): RaftTrace.RaftTracer {
+    if (!this.isOn) return RaftTrace.silent
+    let run: { source: Source; state: NodeState.NodeState }
     const add = (details: Details, prefix = "") => {
-      if (this.running.get(nodeId) === run) this.add(run.state, details, prefix)
+      if (this.running.get(source.address) === run) this.add(run, details, prefix)
     }
     return {
       onStart: (state) => {
-        this.running.set(nodeId, (run = { state }))
+        this.running.set(source.address, (run = { source, state }))
         add({ _tag: "Started", base: state.log.base, membership: state.membership })
       },
       onEvent: (event) => (event._tag === "Received" ? add(event.message, `<< ${event.from} `) : add(event)),
@@ -53,21 +98,24 @@ export class TraceLog {
         for (const decision of decisionsIn(step)) add(decision)
       },
       onSend: (to, message) => add(message, `>> ${to} `),
-      onApplied: ({ index, kind, term }) => add({ _tag: "Applied", index, term, kind }),
+      onApplied: ({ index, kind, payload, term }) => {
+        const command = source.describeCommand && kind === "Command" ? { payload } : undefined
+        add({ _tag: "Applied", index, term, kind, command })
+      },
       onRestored: (index) => add({ _tag: "Restored", index }),
       onStop: (reason) => add({ _tag: "Stopped", reason: reason._tag, detail: reason.message })
     }
   }
 
   /** Records a power failure. */
-  crash(nodeId: NodeId, unsynced: Fate): void {
-    const run = this.running.get(nodeId)
-    if (run !== undefined) this.add(run.state, { _tag: "Crashed", unsynced }, "")
-    this.running.delete(nodeId)
+  crash(address: string, unsynced: Fate): void {
+    const run = this.running.get(address)
+    if (run !== undefined) this.add(run, { _tag: "Crashed", unsynced }, "")
+    this.running.delete(address)
   }
 
-  private add(state: NodeState.NodeState, details: Details, prefix: string): void {
-    this.recorded.push({ millis: this.nowMillis(), state, prefix, details })
+  private add({ source, state }: Pick<NodeLine, "source" | "state">, details: Details, prefix: string): void {
+    this.recorded.push({ millis: this.nowMillis(), source, state, prefix, details })
   }
 }
 
@@ -85,36 +133,47 @@ function* decisionsIn({ actions, after, before }: RaftTrace.Step) {
   yield* actions.filter(({ _tag }) => _tag !== "SendNow" && _tag !== "SendWhenDurable")
 }
 
-/** Time, node, role, term, vote, commit index and last index, and then what happened. */
-const formatLine = ({ details, millis, prefix, state }: Line): string =>
+const formatLine = (line: NodeLine | Note): string =>
+  `${line.millis.toFixed(3).padStart(12)} ${"who" in line ? `${line.who.padEnd(4)} ${line.text}` : formatNodeLine(line)}`
+
+/** Node, role, term, vote, commit index and last index, and then what happened. */
+const formatNodeLine = ({ details, prefix, source, state }: NodeLine): string =>
   [
-    millis.toFixed(3).padStart(12),
-    state.self.padEnd(4),
+    source.address.padEnd(4),
     state.role._tag.padEnd(12),
     `term ${state.currentTerm}`.padEnd(8),
     `vote ${state.votedFor ?? "-"}`.padEnd(8),
     `commit ${state.commitIndex}`.padEnd(11),
     `last ${state.log.lastIndex}`.padEnd(9),
-    prefix + formatFields(details)
+    prefix + formatFields(details, source)
   ].join(" ")
 
-const formatFields = ({ _tag, ...fields }: { readonly _tag?: string }): string =>
+const formatFields = ({ _tag, ...fields }: { readonly _tag?: string }, source: Source): string =>
   [
     ...(_tag === undefined ? [] : [_tag]),
     ...Object.entries(fields).flatMap(([name, value]) =>
-      value === undefined ? [] : [`${name}=${formatValue(value)}`]
+      value === undefined ? [] : [`${name}=${formatValue(value, source)}`]
     )
   ].join(" ")
 
-const formatValue = (value: unknown): string => {
+const formatValue = (value: unknown, source: Source): string => {
   if (value === null) return "-"
   if (typeof value !== "object") return typeof value === "string" ? value : JSON.stringify(value)
-  if (Array.isArray(value)) return `[${value.map(formatValue).join(" ")}]`
+  if (Array.isArray(value)) return `[${value.map((item) => formatValue(item, source)).join(" ")}]`
   if (value instanceof Uint8Array) return `${value.byteLength}B`
   if ("offsets" in value) return formatBlock(value as LogEntry.EntryBlock)
   // A proposal also has the Deferred of its caller.
-  if ("payload" in value && !("_tag" in value)) return formatValue(value.payload)
-  return `(${formatFields(value)})`
+  if ("payload" in value && !("_tag" in value)) return formatCommand(value.payload as Uint8Array, source)
+  return `(${formatFields(value, source)})`
+}
+
+/** A trace is read when something is wrong, and that may be a command which the user's decoder refuses. */
+const formatCommand = (command: Uint8Array, { describeCommand }: Source): string => {
+  try {
+    return describeCommand?.(new Uint8Array(command)) ?? `${command.byteLength}B`
+  } catch (error) {
+    return `${command.byteLength}B (describeCommand throws ${String(error)})`
+  }
 }
 
 /** `3..9@2` means the entries 3 to 9 of term 2, and `3..9@2-4` that the last one has term 4. */

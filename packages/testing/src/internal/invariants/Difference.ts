@@ -46,6 +46,8 @@ const partsOf = (one: unknown, other: unknown): Iterable<Part> | undefined => {
       other,
       (map, key) => Option.getOrUndefined(HashMap.get(map, key))
     )
+  if (one instanceof Map && other instanceof Map)
+    return byKey([...one.keys(), ...other.keys()], one, other, (map, key) => map.get(key))
   if (HashSet.isHashSet(one) && HashSet.isHashSet(other))
     return byKey([...one, ...other], one, other, (set, key) => HashSet.has(set, key))
   if (Option.isOption(one) && Option.isOption(other))

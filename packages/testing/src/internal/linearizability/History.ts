@@ -4,13 +4,14 @@
  * A history has one record for each client operation, with the times between which it took effect, if it did. A
  * recorder writes it while a workload runs, `Linearizability` checks it, and `KvModel` converts it to and from text.
  *
- * Times are nanoseconds since the start of the recorder. No two times of a recorder are equal, so the order of events
+ * Times are nanoseconds since the start of the recorder, or under a `TestClock` since the start of that, like those of a trace. No two times of a recorder are equal, so the order of events
  * is preserved even if the clock does not move, as in a test between two steps.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import { isTestClock } from "../time/TestClockMover.ts"
 
 /** The outcome of an operation, as its client knows it. */
 export type Outcome<Output> =
@@ -124,10 +125,12 @@ export const make = <Input, Output>(): Effect.Effect<Recorder<Input, Output>> =>
 
 /** Returns the clock's time, or one nanosecond after the last result if the clock has not moved. */
 const makeStamp = (clock: Clock.Clock): (() => number) => {
-  const origin = clock.monotonicTimeNanosUnsafe()
+  const startNanos = clock.monotonicTimeNanosUnsafe()
+  // After 52 days of virtual time, too few numbers are left that can tell one nanosecond from the next.
+  const origin = isTestClock(clock) && startNanos < 2n ** 52n ? 0n : startNanos
   let last = -1
   // Creating big integers is expensive, and a simulated clock rarely moves.
-  let [knownNanos, knownSince] = [origin, 0]
+  let [knownNanos, knownSince] = [startNanos, Number(startNanos - origin)]
   return () => {
     const nanos = clock.monotonicTimeNanosUnsafe()
     if (nanos !== knownNanos) [knownNanos, knownSince] = [nanos, Number(nanos - origin)]

@@ -5,7 +5,7 @@
  * The problem is NP-complete, so the number of steps is limited, and the verdict is `TooHard` at the limit.
  * `linearizability/Search` describes the search; a `Model`, such as `KvModel`, describes the object.
  */
-import { isWitness, renderCounterexample } from "./Counterexample.ts"
+import { type Counterexample, isWitness, renderCounterexample, toCounterexample } from "./Counterexample.ts"
 import { Demand } from "./Demand.ts"
 import type { Operation } from "./History.ts"
 import type { Model, Part } from "./Model.ts"
@@ -15,7 +15,6 @@ import { findContradiction } from "./Zones.ts"
 
 export { Unknown } from "./Model.ts"
 export type { Model } from "./Model.ts"
-export type { DeadEnd } from "./Search.ts"
 
 /**
  * The result of a check. `TooHard` is not a pass: the search reached its limit of steps.
@@ -30,7 +29,7 @@ export type Verdict<State, Input, Output> =
       /** The name of the part without a valid order, such as a key. */
       readonly partition: string
       /** The longest order found, and the operations that do not fit after it. */
-      readonly counterexample: DeadEnd<State, Input, Output>
+      readonly counterexample: Counterexample<State, Input, Output>
       readonly steps: number
     }
   | {
@@ -89,7 +88,8 @@ export const check = <State, Input, Output>(
     const found = decide(model, part.operations, options?.maxSteps ?? defaultMaxSteps)
     steps += found.steps
     if (found._tag === "NoOrder") {
-      return { _tag: "NotLinearizable", partition: part.name, counterexample: found.longest, steps }
+      const counterexample = toCounterexample(found.longest, part.operations)
+      return { _tag: "NotLinearizable", partition: part.name, counterexample, steps }
     }
     if (found._tag === "OutOfSteps") tooHard ??= part.name
   }

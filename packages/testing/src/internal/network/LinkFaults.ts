@@ -221,13 +221,17 @@ export class Topology {
   private readonly isolated = new Set<NodeId>()
   private groups: ReadonlyMap<NodeId, number> | undefined
 
-  /** Whether messages from `from` to `to` are lost. */
-  isCut(direction: Direction): boolean {
+  /**
+   * Whether messages from `from` to `to` are lost. An `outsider` is the end that is not one of the nodes, such as a client. It
+   * reaches all sides of a partition that does not name it.
+   */
+  isCut(direction: Direction, outsider?: string): boolean {
+    const groups = outsider === undefined || this.groups?.has(outsider) ? this.groups : undefined
     return (
       this.isolated.has(direction.from) ||
       this.isolated.has(direction.to) ||
       this.cuts.has(keyOf(direction)) ||
-      (this.groups !== undefined && this.groups.get(direction.from) !== this.groups.get(direction.to))
+      groups?.get(direction.from) !== groups?.get(direction.to)
     )
   }
 

@@ -89,6 +89,11 @@ export interface MemoryNetwork {
    * introduces itself like `to`, and so as a member of the same cluster.
    */
   readonly inject: (from: NodeId, to: NodeId, message: RaftMessage.RaftMessage) => void
+  /** The state of a link, for the calls of a service (see `Rpc`). One of its ends may be an `outsider`, which is no node of this network. */
+  readonly isCut: (direction: Direction, outsider?: string) => boolean
+  readonly settingsOf: (direction: Direction) => LinkSettings
+  /** Calls `act` now, or when the node resumes. */
+  readonly unlessPaused: (node: NodeId, act: () => void) => void
   /** The messages sent since the start or the last `resetTraffic`, including lost ones. */
   readonly traffic: (filter?: TrafficFilter) => Traffic
   readonly resetTraffic: () => void
@@ -375,6 +380,9 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
           })
         }
       },
+      isCut: (direction, outsider) => topology.isCut(direction, outsider),
+      settingsOf,
+      unlessPaused,
       traffic: ({ from, tag } = {}) => {
         const sum = { messages: 0, bytes: 0 }
         eachLink((link) => {

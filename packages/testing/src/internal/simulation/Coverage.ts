@@ -27,6 +27,8 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   snapshotsTaken: number
   /** Snapshots received from a leader that replaced a follower's log. */
   snapshotsInstalled: number
+  /** Snapshots of a service that were compared with an earlier one for the same index. */
+  snapshotsCompared: number
   /** Reads confirmed by a lease. */
   leaseReads: number
   /** Committed membership changes, completed joint ones, and started leadership transfers. */
@@ -89,6 +91,7 @@ export const zero = (): Counters => ({
   unknownOutcomes: 0,
   snapshotsTaken: 0,
   snapshotsInstalled: 0,
+  snapshotsCompared: 0,
   heldBack: 0,
   leaseReads: 0,
   membershipChanges: 0,

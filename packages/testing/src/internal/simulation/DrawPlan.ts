@@ -4,7 +4,7 @@ import { NodeId } from "@effect-raft/core/Identity"
 import { type Rng, makeRng } from "../network/LinkFaults.ts"
 import * as DrawOverload from "./DrawOverload.ts"
 import type { Fault, Plan, ScheduledFault, Victim } from "./Plan.ts"
-import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
+import { defaultPreemptAfterSteps } from "../time/VirtualRuntime.ts"
 
 /** Values that the caller fixes. The others are derived from the seed. */
 export interface Bounds {
@@ -20,6 +20,8 @@ export interface Bounds {
   readonly stateOnDisk?: boolean | undefined
   /** Whether wall clocks are wrong by up to a year. Default: in a tenth of the runs with faults. */
   readonly wrongClocks?: boolean | undefined
+  /** The number of nodes that are in no cluster until an operator adds them. */
+  readonly spares?: number | undefined
 }
 
 /** The plan for a seed. The same seed and bounds give the same plan. */
@@ -86,7 +88,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     notifyLost: rng.happens(0.5),
     faults: drawFaults(rng, nodes, durationMillis)
   }
-  return withWrongClocks(withBackups(withRestarts(withOutsiders(withOperators(plan)))), bounds)
+  return withWrongClocks(withBackups(withRestarts(withOutsiders(withOperators(plan, bounds)))), bounds)
 }
 
 /** Without pre-vote and check-quorum, elections are frequent; with small appends a log is repaired entry by entry. */
@@ -284,12 +286,12 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
  * Adds an operator's actions to the plan: in some runs membership changes and leadership transfers, in some reads by
  * lease. They are drawn separately, so that the rest of the plan does not change.
  */
-const withOperators = (plan: Plan): Plan => {
+const withOperators = (plan: Plan, bounds: Bounds): Plan => {
   const rng = makeRng(`${plan.seed}/operators`)
   const leases =
     plan.config.checkQuorum && rng.happens(0.5) ? { leaseReads: true, maxClockDriftPercent: drift } : {}
   const isBusy = rng.happens(0.4)
-  const spares = isBusy ? rng.within([0, 3]) : 0
+  const spares = bounds.spares ?? (isBusy ? rng.within([0, 3]) : 0)
   const lag = isBusy ? { maxPromotionLagBytes: rng.oneOf([0, 100, 1_000_000]) } : {}
   const actions = isBusy ? drawActions(rng, namesOf(plan.size + spares), plan.durationMillis) : []
   const faults = [...plan.faults, ...actions].sort((one, other) => one.atMillis - other.atMillis)

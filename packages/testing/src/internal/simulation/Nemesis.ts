@@ -5,8 +5,8 @@ import * as Schedule from "effect/Schedule"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { Nodes } from "../cluster/Nodes.ts"
-import { Rng } from "../network/LinkFaults.ts"
+import type { AnyNodes } from "../cluster/Nodes.ts"
+import { reliable, Rng } from "../network/LinkFaults.ts"
 import type { Counters } from "./Coverage.ts"
 import type { LostData } from "./LostData.ts"
 import type { NodeProcess } from "./NodeProcess.ts"
@@ -14,41 +14,25 @@ import * as Outsider from "./Outsider.ts"
 import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
 import type { Rush } from "./Rush.ts"
 
-type Operated = Pick<RaftNode.RaftNode["Service"], "changeMembership" | "transferLeadership">
+export type Operated = Pick<RaftNode.RaftNode["Service"], "changeMembership" | "transferLeadership">
 
 /** What the faults can affect. */
 export interface Target {
-  readonly cluster: Pick<
-    Nodes,
-    | "nodeIds"
-    | "network"
-    | "disk"
-    | "ownerOf"
-    | "start"
-    | "stop"
-    | "kill"
-    | "wipe"
-    | "isUp"
-    | "state"
-    | "leaders"
-  > & {
-    /** The operations of an operator at a node. */
-    readonly node: (nodeId: NodeId) => Operated
-  }
+  readonly cluster: AnyNodes<unknown>
+  /** The operations of an operator at a node. */
+  readonly operate: (nodeId: NodeId) => Operated
   /** The first members of the cluster. */
   readonly bootstrapMembers: ReadonlyArray<NodeId>
   readonly processOf: (nodeId: NodeId) => NodeProcess
-  /** Whether a node has stopped, by itself or by a fault. */
-  readonly hasStopped: (nodeId: NodeId) => boolean
   /** The duration of a write without a fault. */
   readonly diskMillisOf: (nodeId: NodeId) => number
   readonly setStorm: (isOn: boolean) => void
   /** Sets the members in a node's options for its next start; `undefined` restores the original ones. */
   readonly setMembers: (nodeId: NodeId, members: ReadonlyArray<string> | undefined) => void
   readonly lostData: LostData
-  /** Takes a backup at a node, as soon as that is possible. */
-  readonly backUp: (nodeId: NodeId) => Effect.Effect<void>
-  readonly rush: (rush: Rush, millis: number) => Effect.Effect<void>
+  /** Takes a backup at a node, as soon as that is possible. Only state machines have backups and rushes. */
+  readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
+  readonly rush?: (rush: Rush, millis: number) => Effect.Effect<void>
   readonly counters: Counters
 }
 
@@ -59,21 +43,44 @@ export const run = (
 ): Effect.Effect<void, RaftNode.StartError> =>
   Effect.forEach(
     faults,
-    ({ atMillis, forMillis, fault }) =>
-      Effect.suspend(() => inject(target, fault, forMillis)).pipe(Effect.delay(atMillis)),
+    (scheduled) =>
+      Effect.delay(
+        Effect.suspend(() => injectWithNotes(target, scheduled)),
+        scheduled.atMillis
+      ),
     { concurrency: "unbounded", discard: true }
   )
+
+const injectWithNotes = (target: Target, { fault, forMillis, groupId }: ScheduledFault) => {
+  const { addressOf, testbed } = target.cluster
+  const node = "node" in fault && fault.node !== "all" ? find(target.cluster, fault.node) : undefined
+  const injected = inject(target, fault, node, forMillis)
+  if (injected === undefined) return Effect.void
+  const describe = () => {
+    const { _tag, ...fields } = node === undefined ? fault : { ...fault, node: addressOf(node) }
+    const group = node === undefined && groupId !== undefined ? [`group=${groupId}`] : []
+    const details = Object.entries(fields).map(
+      ([name, value]) => `${name}=${JSON.stringify(value).replaceAll('"', "")}`
+    )
+    return [_tag, ...group, ...details].join(" ")
+  }
+  testbed.trace.note("fault", describe)
+  if (forMillis === 0) return injected
+  return Effect.map(injected, () => testbed.trace.note("fault", () => `end of ${describe()}`))
+}
 
 /** Ends all faults and starts all stopped nodes. */
 export const healAll = (target: Target): Effect.Effect<void, RaftNode.StartError> =>
   Effect.gen(function* () {
-    const { cluster, hasStopped, setStorm } = target
+    const { cluster, setStorm } = target
+    cluster.testbed.trace.note("fault", "all faults end")
     cluster.network.heal()
     setStorm(false)
     yield* resumeAll(target)
     for (const nodeId of cluster.nodeIds) {
-      if (hasStopped(nodeId)) yield* restart(cluster, nodeId, Effect.void)
+      if (cluster.stopReason(nodeId) !== undefined) yield* restart(cluster, nodeId, Effect.void)
     }
+    cluster.network.configure(reliable)
   })
 
 /** Resumes paused nodes, and repairs handlers and disks. A node that is paused or waits for its disk cannot be stopped. */
@@ -120,19 +127,21 @@ const crash = (
     yield* startIfDown(cluster, nodeId)
   })
 
+/** Returns `undefined` if the fault is not possible now. `victim` is the node that the fault names. */
 const inject = (
   target: Target,
   fault: Fault,
+  victim: NodeId | undefined,
   forMillis: number
-): Effect.Effect<void, RaftNode.StartError> => {
+): Effect.Effect<void, RaftNode.StartError> | undefined => {
   const { cluster, counters, diskMillisOf, processOf, setStorm } = target
   const time = Effect.sleep(forMillis)
   const { network, disk, ownerOf } = cluster
   const during = (begin: Effect.Effect<void>, end: Effect.Effect<void>) =>
     begin.pipe(Effect.andThen(time), Effect.andThen(end))
   const between = (begin: () => void, end: () => void) => during(Effect.sync(begin), Effect.sync(end))
-  const node = "node" in fault && fault.node !== "all" ? find(cluster, fault.node) : cluster.nodeIds[0]!
-  const nodes = "node" in fault && fault.node === "all" ? cluster.nodeIds : [node]
+  const node = victim ?? cluster.nodeIds[0]!
+  const nodes = victim === undefined ? cluster.nodeIds : [victim]
   const forEachNode = (change: (nodeId: NodeId) => Effect.Effect<void>) =>
     Effect.forEach(nodes, change, { discard: true })
   switch (fault._tag) {
@@ -148,11 +157,16 @@ const inject = (
         () => network.repair(direction)
       )
     }
-    case "Isolate":
+    case "Isolate": {
+      const links = cluster.nodeIds.flatMap((peer) => [
+        { from: node, to: peer },
+        { from: peer, to: node }
+      ])
       return between(
-        () => network.isolate(node),
-        () => network.rejoin(node)
+        () => (fault.onlyFromPeers ? links.forEach(network.cut) : network.isolate(node)),
+        () => (fault.onlyFromPeers ? links.forEach(network.repair) : network.rejoin(node))
       )
+    }
     case "Flap":
       return flap(network, fault, time)
     case "Crash":
@@ -163,10 +177,10 @@ const inject = (
         discard: true
       })
     case "Restart":
-      return cluster.isUp(node) ? restart(cluster, node, time) : Effect.void
+      return cluster.isUp(node) ? restart(cluster, node, time) : undefined
     case "OtherMembers":
       // Before its cluster is created a node needs the right options.
-      if (!cluster.isUp(node) || !cluster.state(node).hasCluster) return Effect.void
+      if (!cluster.isUp(node) || !cluster.state(node).hasCluster) return undefined
       target.setMembers(node, [node, ...fault.members, "stranger"])
       return restart(cluster, node, time)
     case "Wipe":
@@ -176,7 +190,7 @@ const inject = (
             concurrency: "unbounded",
             discard: true
           })
-        : Effect.void
+        : undefined
     case "Pause":
       counters.pauses += 1
       return pause(processOf(node), forMillis)
@@ -198,7 +212,7 @@ const inject = (
         () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = 0))
       )
     case "Rush":
-      return target.rush(fault, forMillis)
+      return target.rush?.(fault, forMillis)
     case "SlowDisk":
       counters.slowDisks += nodes.length
       return during(
@@ -216,13 +230,13 @@ const inject = (
     case "ClockJump":
       return Effect.sync(() => processOf(node).clock.jump(fault.byMillis))
     case "ChangeMembership":
-      return atLeader(cluster, (node) => node.changeMembership(fault.change))
+      return atLeader(target, (node) => node.changeMembership(fault.change))
     case "Transfer":
-      return atLeader(cluster, (node) =>
+      return atLeader(target, (node) =>
         node.transferLeadership(fault.to === null ? undefined : { to: fault.to })
       )
     case "Backup":
-      return Effect.raceFirst(target.backUp(node), time)
+      return target.backUp && Effect.raceFirst(target.backUp(node), time)
     case "Storm":
       return between(
         () => setStorm(true),
@@ -262,19 +276,19 @@ const wipe = (target: Target, nodeId: NodeId, whileDown: Effect.Effect<void>) =>
     yield* whileDown
     yield* startIfDown(cluster, nodeId)
     const address = `memory:${nodeId}`
-    yield* atLeader(cluster, (node) => node.changeMembership({ _tag: "Remove", nodeId }))
-    yield* atLeader(cluster, (node) =>
+    yield* atLeader(target, (node) => node.changeMembership({ _tag: "Remove", nodeId }))
+    yield* atLeader(target, (node) =>
       node.changeMembership({ _tag: "AddLearner", nodeId, address, autoPromote: true })
     )
   })
 
 /** The cluster may refuse an operator's request or leave its outcome unknown. */
 const atLeader = (
-  cluster: Target["cluster"],
+  { cluster, operate }: Target,
   ask: (node: Operated) => Effect.Effect<unknown, RaftError>
 ): Effect.Effect<void> => {
   const [leader] = cluster.leaders()
-  return leader === undefined ? Effect.void : Effect.ignore(ask(cluster.node(leader)))
+  return leader === undefined ? Effect.void : Effect.ignore(ask(operate(leader)))
 }
 
 /** If no node has the role, the fault affects the first node. */

@@ -7,10 +7,8 @@
  * were acknowledged. The timestamps of entries never decrease.
  */
 import * as Bytes from "effect/Bytes"
-import type { RaftErrorReason } from "@effect-raft/core/RaftError"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import { EvaluatedCommand, LogIndex, type RaftTrace, type Tagged } from "@effect-raft/core/unstable"
-import type { NodeId } from "@effect-raft/core/Identity"
+import { EvaluatedCommand, LogIndex, type Tagged } from "@effect-raft/core/unstable"
 import type { Outcome } from "../linearizability/History.ts"
 import { type Answer, type Call, isRead } from "./Workload.ts"
 
@@ -191,36 +189,3 @@ const timeGoneBack = (applied: AppliedAt): string | undefined => {
 
 /** Bytes as text, one character for each. */
 const textOf = (bytes: Uint8Array): string => String.fromCharCode(...bytes)
-
-// --- nodes that stop -----------------------------------------------------------------------------------
-
-/**
- * Records which nodes have stopped. A failed disk or a shutdown are valid reasons; a broken invariant or an exception in
- * the state machine are not.
- */
-export interface Breakdowns {
-  readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
-  /** Whether a node has stopped for any reason. */
-  readonly hasStopped: (nodeId: NodeId) => boolean
-}
-
-/** `onBreakdown` is called with a description of a node that stopped because of a defect. */
-export const make = (onBreakdown: (what: string) => void): Breakdowns => {
-  const stopped = new Set<NodeId>()
-  return {
-    hasStopped: (nodeId) => stopped.has(nodeId),
-    makeTracer: (nodeId) => ({
-      onStart: () => {
-        stopped.delete(nodeId)
-      },
-      onStop: (reason) => {
-        stopped.add(nodeId)
-        if (isBreakdown(reason)) onBreakdown(`${nodeId} stopped itself: ${reason.message}`)
-      }
-    })
-  }
-}
-
-/** Whether a node has stopped because of a bug, and not because of an injected fault or a deploy. */
-const isBreakdown = ({ _tag, outcome }: RaftErrorReason): boolean =>
-  outcome === "unknown" || _tag === "StateDiverged" || _tag === "HistoryChanged"

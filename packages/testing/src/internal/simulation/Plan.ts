@@ -19,12 +19,12 @@ const VictimOrAll = Schema.Union([Victim, Schema.Literal("all")])
 
 /** A fault. Each ends by itself, except those that a restart of the node ends. */
 export const Fault = Schema.TaggedUnion({
-  /** The groups cannot reach each other. */
-  Partition: { groups: Schema.Array(Nodes) },
+  /** The groups cannot reach each other. They may also name clients of a service; other clients reach all nodes. */
+  Partition: { groups: Schema.Array(Schema.Array(Schema.String)) },
   /** Messages in one direction are lost; the other direction works. */
   OneWay: { from: Victim, to: NodeId },
-  /** A node is cut off from all others. */
-  Isolate: { node: Victim },
+  /** A node is cut off from all others, and unless `onlyFromPeers` also from the callers of its service. */
+  Isolate: { node: Victim, onlyFromPeers: Schema.optionalKey(Schema.Boolean) },
   /** A link breaks and recovers every `periodMillis`. */
   Flap: { one: NodeId, other: NodeId, periodMillis: Schema.Int },
   /** The machine loses its power and restarts. `keepsUnsynced`: unsynced writes are not lost. */
@@ -78,6 +78,8 @@ export type Fault = typeof Fault.Type
 export const ScheduledFault = Schema.Struct({
   atMillis: Schema.Int,
   forMillis: Schema.Int,
+  /** The cluster that it hits, if a service has several. */
+  groupId: Schema.optionalKey(Schema.String),
   fault: Fault
 })
 export type ScheduledFault = typeof ScheduledFault.Type

@@ -1,21 +1,34 @@
 /**
- * Tests state machines in many simulated runs, one for each seed.
+ * Tests state machines, or a service on `Raft`, in many simulated runs, one for each seed.
  *
  * The first failing run ends the simulation. The error has the seed, the reduced plan and the last events. The same
  * seed gives the same failure on every machine.
  */
+import { GroupId } from "@effect-raft/core/Identity"
+import type * as Raft from "@effect-raft/core/Raft"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
+import { decodeOption, NodeOptions } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import type * as Layer from "effect/Layer"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import type { Failed } from "../cluster/Failures.ts"
+import type { ServiceChecks } from "../cluster/ServiceCluster.ts"
 import { toList } from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
+import type { Operation } from "../linearizability/History.ts"
+import type { Network } from "../network/Rpc.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
+import * as DrawServicePlan from "./DrawServicePlan.ts"
 import * as Expectations from "./Expectations.ts"
 import type * as Plan from "./Plan.ts"
+import type * as Run from "./Run.ts"
+import * as ServiceSimulation from "./ServiceSimulation.ts"
+import type { ServiceWorkload } from "./ServiceSimulation.ts"
+import { shrink } from "./Shrink.ts"
 import * as Simulation from "./Simulation.ts"
-import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
 import type { Call, WorkloadFor } from "./Workload.ts"
 
 /**
@@ -76,6 +89,30 @@ export interface SimulateOptions<M extends Machines> extends RunOptions<M> {
 }
 
 /**
+ * Settings of a series of runs of a service. `A` is what its layer provides.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface SimulateServiceOptions<A, Input, Output>
+  extends ServiceChecks<A>, Pick<SimulateOptions<never>, "disks" | "duration" | "runs" | "seed" | "trace"> {
+  /** The number of members of each group. Default: 3 or 5, depending on the seed. */
+  readonly size?: number | undefined
+  /** The number of clients. Default: 3 to 6, depending on the seed. */
+  readonly clients?: number | undefined
+  /** The rate of requests that all clients together would reach if answers took no time. Default: 20 or 50, depending on the seed. */
+  readonly operationsPerSecond?: number | undefined
+  /** The `config` of every node. Default: `snapshotTrailingEntries` depends on the seed, like some of Raft's internal limits. */
+  readonly config?: Raft.Config | undefined
+  /** "swarm" selects a random set of faults for each seed, and "none" runs without faults. Default: "swarm". */
+  readonly faults?: "swarm" | "none" | undefined
+  /** Called after each run that passed. Return `false` to end the simulation early. */
+  readonly onRun?:
+    | ((progress: Summary, report: Report<Operation<Input, Output>>) => boolean | undefined)
+    | undefined
+}
+
+/**
  * Totals of all runs. `counters` says how often each dangerous situation was reached, such as `truncations`.
  *
  * @category models
@@ -92,21 +129,23 @@ export interface Summary {
 }
 
 /**
- * The result of one run.
+ * The result of one run. `Entry` is a call in its history.
  *
  * @category models
  * @since 0.1.0
  */
-export interface Report<State, Command> extends Omit<Summary, "runs"> {
+export interface Report<Entry> extends Omit<Summary, "runs"> {
   /** `undefined` if all checks passed. `property` names the check, such as "Divergence" or "Liveness". */
   readonly failure: { readonly property: string; readonly message: string } | undefined
-  /** The calls of one workload after the other, each with the name of its machine. */
-  readonly history: ReadonlyArray<Call<State, Command> & { readonly machine: string }>
+  /** The calls of the clients. With machines, those of one workload come after the other, each with the name of its machine. */
+  readonly history: ReadonlyArray<Entry>
   /** The trace as text; empty without the option `trace`. */
   readonly trace: ReadonlyArray<string>
 }
 
-type ReportFor<M extends Machines> = Report<StateOf<Each<M>>, CommandOf<Each<M>>>
+type ReportFor<M extends Machines> = Report<
+  Call<StateOf<Each<M>>, CommandOf<Each<M>>> & { readonly machine: string }
+>
 
 type Workloads<M extends Machines> = WorkloadFor<Each<M>> | ReadonlyArray<WorkloadFor<Each<M>>>
 
@@ -119,11 +158,12 @@ type Workloads<M extends Machines> = WorkloadFor<Each<M>> | ReadonlyArray<Worklo
 export class SimulationFailed extends Error {
   override readonly name = "SimulationFailed"
   /** The run with that shortest schedule, and its trace. */
-  readonly report: Report<never, unknown>
+  readonly report!: Report<Operation<unknown, unknown>>
 
-  constructor(message: string, report: Report<never, unknown>) {
-    super(message)
-    this.report = report
+  constructor(message: string, report: SimulationFailed["report"], cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause })
+    // Not enumerable, or a test runner would print the whole trace.
+    Object.defineProperty(this, "report", { value: report, enumerable: false })
   }
 }
 
@@ -158,33 +198,141 @@ export const simulate = <const M extends Machines>(
   workloads: NoInfer<Workloads<M>>,
   options: NoInfer<SimulateOptions<M>> = {}
 ): Effect.Effect<Summary> =>
-  Effect.gen(function* () {
-    const { onRun, runs = 100, seed: first = 1 } = options
+  Effect.flatMap(Effect.context(), (context) => {
     const application = toApplication(machines, workloads, options)
-    const run = (plan: Plan.Plan, trace: boolean | undefined) =>
-      Simulation.runApplication(application, plan, { disks: options.disks, trace, checksHandlers: true })
-    let summary = emptySummary(first)
-    for (let seed = first; seed < first + runs; seed++) {
-      const result = run(drawPlan(seed, options), options.trace)
-      const { failure, plan } = result
-      if (failure !== undefined) {
-        const stillFails = (smaller: Plan.Plan) => run(smaller, false).failure?.property === failure.property
-        // Expectations fit only their own plan: without its rush, any cluster would miss the goodput.
-        const shrunk = failure.property === Expectations.property ? plan : shrink(plan, stillFails)
-        const again = run(shrunk, true)
-        // A machine that is not deterministic may pass this time.
-        const traced = { ...again, failure: again.failure ?? failure }
-        const message = describe({ seed, failure: traced.failure, report: traced })
-        return yield* Effect.die(new SimulationFailed(message, toReport(seed, traced)))
-      }
-      const report = toReport(seed, result)
-      summary = addToSummary(summary, report)
-      if (onRun?.(summary, report) === false) break
-      // A run is one synchronous call; other fibers can run between two runs.
-      yield* Effect.yieldNow
-    }
-    return summary
+    return sweep({
+      ...options,
+      draw: (seed) => drawPlan(seed, options),
+      settingsOf: ({ faults: _, ...settings }) => settings,
+      run: (plan, trace) =>
+        Simulation.runApplication(application, plan, {
+          context,
+          disks: options.disks,
+          trace,
+          checksHandlers: true
+        })
+    })
   })
+
+/**
+ * Like {@link simulate}, for a service of your own on `Raft`. Its clerks call it through the simulated `Network`, while the nodes have
+ * the same faults as there, apart from backups. A run fails if a safety property of Raft is violated, if the service fails on a node,
+ * if the history is not linearizable, or if a client gets no answer after the faults have ended.
+ *
+ * For a service with several Raft groups, pass a layer for each `groupId`. Each group gets a cluster of the same size, and each fault
+ * hits one of them. The layers and the clerks must wait for nothing but fibers and the `Clock`. Other requirements of the layers come from the
+ * caller. All runs share those, so a seed repeats only if they have no state.
+ *
+ * @example
+ * ```ts
+ * import type { Raft } from "@effect-raft/core/Raft"
+ * import { Linearizability, RaftTest } from "@effect-raft/testing"
+ * import { Context, Effect, type Layer } from "effect"
+ *
+ * class Store extends Context.Service<
+ *   Store,
+ *   { readonly handle: (input: Linearizability.KvInput) => Effect.Effect<string | null, Error> }
+ * >()("app/Store") {}
+ * declare const layer: Layer.Layer<Store, never, Raft>
+ *
+ * const test = RaftTest.simulateService(layer, {
+ *   model: Linearizability.KvModel,
+ *   next: ({ client, count, rng }) =>
+ *     rng.happens(0.5) ? { op: "get", key: "k" } : { op: "put", key: "k", value: `${client}.${count}` },
+ *   // This clerk tries each server in turn, which may apply a put twice.
+ *   makeClerk: ({ addresses }) =>
+ *     RaftTest.Network.useSync(({ connect }) => (input) =>
+ *       Effect.firstSuccessOf(addresses.map((address) => connect(Store, address).handle(input)))
+ *     )
+ * })
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const simulateService = <
+  Service extends Layer.Any | Readonly<Record<string, Layer.Any>>,
+  State,
+  Input,
+  Output
+>(
+  service: Service,
+  workload: Pick<ServiceWorkload<State, Input, Output>, "model"> &
+    NoInfer<ServiceWorkload<State, Input, Output>>,
+  options: NoInfer<SimulateServiceOptions<Layer.Success<LayerOf<Service>>, Input, Output>> = {}
+): Effect.Effect<Summary, never, Exclude<Layer.Services<LayerOf<Service>>, Raft.Raft | Network>> =>
+  Effect.gen(function* () {
+    const context = yield* Effect.context()
+    const { compareSnapshots, describeCommand, disks, failure } = options
+    const config = yield* NodeOptions.toConfig(options.config, NodeOptions.configNames)
+    const layers = new Map(Layer.isLayer(service) ? [[undefined, service]] : yield* toGroups(service))
+    const tested = { layers, config, compareSnapshots, describeCommand, failure } as ServiceSimulation.Service
+    return yield* sweep({
+      ...options,
+      draw: (seed) => DrawServicePlan.draw(String(seed), toBounds(options), Array.from(layers.keys())),
+      settingsOf: DrawServicePlan.settingsOf,
+      run: (plan, trace) => ServiceSimulation.run(tested, workload, plan, { context, disks, trace })
+    })
+  }).pipe(Effect.orDie)
+
+type LayerOf<Service> = Service extends Layer.Any ? Service : Extract<Service[keyof Service], Layer.Any>
+
+const toGroups = Effect.fnUntraced(function* (layers: object) {
+  const groups: Array<[string | undefined, unknown]> = Object.entries(layers)
+  if (groups.length === 0 || !groups.every(([, layer]) => Layer.isLayer(layer)))
+    return yield* new InvalidOptions({
+      option: "service",
+      detail: "expected a Layer, or a Layer for each groupId"
+    })
+  for (const [groupId] of groups) yield* decodeOption("groupId", GroupId, groupId)
+  return groups
+})
+
+/** Runs one seed after the other, and dies with the first failure after it has reduced its plan. */
+const sweep = Effect.fnUntraced(function* <Entry extends Operation<unknown, unknown>>(
+  options: Pick<SimulateOptions<never>, "clients" | "runs" | "seed" | "size" | "trace"> & {
+    readonly onRun?: ((progress: Summary, report: Report<Entry>) => boolean | undefined) | undefined
+    readonly draw: (seed: number) => Plan.Plan
+    /** What the message of a failure shows of a plan, beside its faults. */
+    readonly settingsOf: (plan: Plan.Plan) => object
+    readonly run: (plan: Plan.Plan, trace: boolean | undefined) => Run.Report<Entry>
+  }
+) {
+  const { draw, onRun, run, runs = 100, seed: first = 1 } = options
+  // With 0 the test would pass, and have tested nothing.
+  for (const name of ["runs", "size", "clients"] as const)
+    yield* Effect.orDie(
+      decodeOption(name, Schema.optional(Schema.Int.check(Schema.isGreaterThan(0))), options[name])
+    )
+  yield* Effect.orDie(decodeOption("seed", Schema.Int, first))
+  let summary = emptySummary(first)
+  for (let seed = first; seed < first + runs; seed++) {
+    const result = run(draw(seed), options.trace)
+    const { failure, plan } = result
+    if (failure !== undefined) {
+      const stillFails = (smaller: Plan.Plan) => run(smaller, false).failure?.property === failure.property
+      // Expectations fit only their own plan: without its rush, any cluster would miss the goodput.
+      const shrunk = failure.property === Expectations.property ? plan : shrink(plan, stillFails)
+      const again = run(shrunk, true)
+      // Code that is not deterministic may pass this time.
+      const last = again.failure ?? failure
+      const report = toReport(seed, { ...again, failure: last })
+      return yield* Effect.die(
+        new SimulationFailed(
+          describe(seed, last, options.settingsOf(shrunk), shrunk.faults),
+          report,
+          last.cause
+        )
+      )
+    }
+    const report = toReport(seed, result)
+    summary = addToSummary(summary, report)
+    if (onRun?.(summary, report) === false) break
+    // A run is one synchronous call; other fibers can run between two runs.
+    yield* Effect.yieldNow
+  }
+  return summary
+})
 
 /**
  * Runs one seed in one synchronous call, for example on a worker thread. A failure is reported, and not reduced.
@@ -224,24 +372,27 @@ const toApplication = <M extends Machines>(
 }
 
 const drawPlan = (seed: number, options: Omit<RunOptions, "app">): Plan.Plan =>
-  DrawPlan.draw(String(seed), {
-    size: options.size,
-    clients: options.clients,
-    operationsPerSecond: options.operationsPerSecond,
-    durationMillis: toMillis(options.duration),
-    heartbeatIntervalMillis: toMillis(options.heartbeatInterval),
-    faults: options.faults,
-    stateOnDisk: options.stateOnDisk
-  })
+  DrawPlan.draw(String(seed), toBounds(options))
+
+const toBounds = (options: Omit<RunOptions, "app">): DrawPlan.Bounds => ({
+  size: options.size,
+  clients: options.clients,
+  operationsPerSecond: options.operationsPerSecond,
+  durationMillis: toMillis(options.duration),
+  heartbeatIntervalMillis: toMillis(options.heartbeatInterval),
+  faults: options.faults,
+  stateOnDisk: options.stateOnDisk
+})
 
 const toMillis = (duration: Duration.Input | undefined) =>
   duration === undefined ? undefined : Math.ceil(Duration.toMillis(duration))
 
-const toReport = <State, Command>(
+const toReport = <Entry>(
   seed: number,
-  { plan: _, ...report }: Simulation.Report<State, Command>
-): Report<State, Command> => ({
+  { failure, plan: _, ...report }: Run.Report<Entry>
+): Report<Entry> => ({
   ...report,
+  failure: failure && { property: failure.property, message: failure.detail },
   seed,
   operations: report.history.length
 })
@@ -279,102 +430,21 @@ export const addToSummary = (
   counters: Coverage.add(summary.counters, { ...Coverage.zero(), ...run.counters })
 })
 
-/** Number of events in the message. */
-const shownEvents = 60
-
-const describe = (options: {
-  readonly seed: number
-  readonly failure: Simulation.Failed
-  readonly report: Pick<Simulation.Report<never, never>, "plan" | "trace">
-}): string => {
-  const { faults, ...rest } = options.report.plan
-  return [
-    `${options.failure.property}: ${options.failure.message.split("\n")[0]}`,
+const describe = (
+  seed: number,
+  { detail, events, property }: Failed,
+  settings: object,
+  faults: Plan.Plan["faults"]
+): string =>
+  [
+    `${property}: ${detail}`,
     "",
-    `seed ${options.seed}; repeat it with: simulate(machines, workloads, { seed: ${options.seed}, runs: 1 })`,
-    `after shrinking: ${JSON.stringify(rest)}`,
+    `seed ${seed}; to repeat it, add the options { seed: ${seed}, runs: 1 }`,
+    `after shrinking: ${JSON.stringify(settings)}`,
     ...faults.map(
-      ({ atMillis, forMillis, fault }) => `  at ${atMillis} ms for ${forMillis} ms: ${JSON.stringify(fault)}`
+      ({ atMillis, fault, forMillis, groupId }) =>
+        `  at ${atMillis} ms for ${forMillis} ms${groupId === undefined ? "" : ` in ${groupId}`}: ${JSON.stringify(fault)}`
     ),
     "",
-    ...options.report.trace.slice(-shownEvents)
+    ...events
   ].join("\n")
-}
-
-// --- reducing a failing plan ---------------------------------------------------------------------------
-
-/** Maximum number of attempts. */
-const maxTries = 150
-
-/**
- * Reduces a failing plan. Each step removes something: half of the faults, single faults, clients, time, network
- * faults, clock drift. A step is kept if `stillFails` returns true, which runs the plan and checks for the same
- * failure. The result is the smallest plan found within {@link maxTries}.
- */
-const shrink = (plan: Plan.Plan, stillFails: (plan: Plan.Plan) => boolean): Plan.Plan => {
-  let tries = 0
-  const fails = (candidate: Plan.Plan): boolean => tries++ < maxTries && stillFails(candidate)
-  let smallest = withFewerFaults(plan, fails)
-  for (const simplify of simplifications) {
-    let candidate = simplify(smallest)
-    while (candidate !== undefined && fails(candidate)) {
-      smallest = candidate
-      candidate = simplify(smallest)
-    }
-  }
-  return withFewerFaults(smallest, fails)
-}
-
-/** Removes faults in chunks of decreasing size (delta debugging). */
-const withFewerFaults = (plan: Plan.Plan, fails: (plan: Plan.Plan) => boolean): Plan.Plan => {
-  let smallest = plan
-  for (let size = Math.ceil(plan.faults.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let at = 0; at < smallest.faults.length;) {
-      const faults = smallest.faults.filter((_, i) => i < at || i >= at + size)
-      const candidate = { ...smallest, faults }
-      if (fails(candidate)) smallest = candidate
-      else at += size
-    }
-  }
-  return smallest
-}
-
-/** Each returns a simpler plan, or `undefined` if it cannot simplify further. */
-const simplifications: ReadonlyArray<(plan: Plan.Plan) => Plan.Plan | undefined> = [
-  (plan) =>
-    plan.durationMillis > 1_000
-      ? { ...plan, durationMillis: Math.floor(plan.durationMillis / 2) }
-      : undefined,
-  (plan) => (plan.clients > 1 ? { ...plan, clients: plan.clients - 1 } : undefined),
-  (plan) =>
-    plan.operationsPerSecond > 2
-      ? { ...plan, operationsPerSecond: Math.floor(plan.operationsPerSecond / 2) }
-      : undefined,
-  (plan) => (plan.sessions === null ? undefined : { ...plan, sessions: null }),
-  (plan) => plan.stateOnDisk && { ...plan, stateOnDisk: undefined },
-  (plan) => (plan.interleave ? { ...plan, interleave: false } : undefined),
-  (plan) =>
-    plan.preemptAfterSteps < defaultPreemptAfterSteps
-      ? { ...plan, preemptAfterSteps: defaultPreemptAfterSteps }
-      : undefined,
-  (plan) => withNetwork(plan, plan.network.loss > 0, { loss: 0 }),
-  (plan) => withNetwork(plan, plan.network.duplication > 0, { duplication: 0 }),
-  (plan) => withNetwork(plan, plan.network.heldRequests > 0, { heldRequests: 0 }),
-  (plan) => withNetwork(plan, plan.network.heldReplies > 0, { heldReplies: 0 }),
-  (plan) => withNetwork(plan, plan.network.delayMillis[1] > 0, { delayMillis: [0, 0] }),
-  (plan) =>
-    plan.driftPerMille.some((drift) => drift !== 0)
-      ? { ...plan, driftPerMille: plan.driftPerMille.map(() => 0) }
-      : undefined,
-  (plan) =>
-    plan.diskMillis.some((millis) => millis > 0)
-      ? { ...plan, diskMillis: plan.diskMillis.map(() => 0) }
-      : undefined,
-  (plan) => (plan.notifyLost ? { ...plan, notifyLost: false } : undefined)
-]
-
-const withNetwork = (
-  plan: Plan.Plan,
-  applies: boolean,
-  simpler: Partial<Plan.Plan["network"]>
-): Plan.Plan | undefined => (applies ? { ...plan, network: { ...plan.network, ...simpler } } : undefined)

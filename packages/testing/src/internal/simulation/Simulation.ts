@@ -1,5 +1,5 @@
 /**
- * One simulated run of a cluster under faults.
+ * One simulated run of a cluster with state machines under faults.
  *
  * A run starts a cluster of complete nodes according to its plan (how many nodes, which network, which faults at what
  * time), and clients send requests while the faults happen. Then all faults end, and the cluster must elect a leader,
@@ -10,69 +10,37 @@
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { Any, Class } from "@effect-raft/core/StateMachine"
-import { type Channel, LogIndex, RaftTrace, Replicas, type Tagged } from "@effect-raft/core/unstable"
-import * as Cause from "effect/Cause"
+import { type Channel, LogIndex, Replicas, type Tagged } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
-import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
-import * as Fiber from "effect/Fiber"
 import type * as Layer from "effect/Layer"
-import * as Logger from "effect/Logger"
-import * as Option from "effect/Option"
-import * as References from "effect/References"
-import * as Scheduler from "effect/Scheduler"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { type Nodes, NotReached } from "../cluster/Nodes.ts"
+import type { Nodes } from "../cluster/Nodes.ts"
 import * as TestCluster from "../cluster/TestCluster.ts"
-import type * as FaultyDisk from "../disk/FaultyDisk.ts"
-import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import { StateDisk } from "../disk/StateDisk.ts"
-import { Violation } from "../invariants/Invariant.ts"
 import * as History from "../linearizability/History.ts"
-import * as LinkFaults from "../network/LinkFaults.ts"
-import { type LinkSettings, makeRng, reliable } from "../network/LinkFaults.ts"
+import { makeRng } from "../network/LinkFaults.ts"
 import * as Backups from "./Backups.ts"
 import * as Clients from "./Clients.ts"
-import * as Coverage from "./Coverage.ts"
-import * as DiskChecks from "./DiskChecks.ts"
 import * as Expectations from "./Expectations.ts"
-import { LostData } from "./LostData.ts"
+import type { LostData } from "./LostData.ts"
 import * as Nemesis from "./Nemesis.ts"
-import { NodeClock, NodeProcess, type World } from "./NodeProcess.ts"
+import { NodeClock } from "./NodeProcess.ts"
 import * as Oracle from "./Oracle.ts"
 import type * as Plan from "./Plan.ts"
+import * as Run from "./Run.ts"
+import { recoveryMillis } from "./Run.ts"
 import * as Rush from "./Rush.ts"
 import { ScheduleCheck } from "./ScheduleCheck.ts"
 import * as SessionClients from "./SessionClients.ts"
-import * as VirtualRuntime from "./VirtualRuntime.ts"
+import * as SimulatedCluster from "./SimulatedCluster.ts"
 import type { Answer, Call, Read, Workload, WorkloadFor } from "./Workload.ts"
 
-/** A property did not hold in a run. */
-export class Failed extends Error {
-  /** Identifies the kind of failure: an invariant's name, "Oracle", "Liveness", … */
-  readonly property: string
-
-  constructor(property: string, detail: string, options?: ErrorOptions) {
-    super(detail, options)
-    this.name = "Failed"
-    this.property = property
-  }
-}
+type MachineCall<State, Command> = Call<State, Command> & { readonly machine: string }
 
 /** The result of one run. */
-export interface Report<State, Command> {
-  readonly plan: Plan.Plan
-  /** `undefined` if the run succeeded. */
-  readonly failure: Failed | undefined
-  readonly counters: Coverage.Counters
-  readonly history: ReadonlyArray<Call<State, Command> & { readonly machine: string }>
-  readonly events: number
-  readonly virtualMillis: number
-  /** The trace as text, if requested. */
-  readonly trace: ReadonlyArray<string>
-}
+export type Report<State, Command> = Run.Report<MachineCall<State, Command>>
 
 /**
  * Starts other clients on the cluster of a run, which end with the Scope. The returned effect runs after the recovery. It
@@ -92,20 +60,10 @@ export interface Application {
   readonly releaseOf?: (nodeId: NodeId, nowMillis: number) => ReadonlyArray<Any>
 }
 
-export interface RunOptions {
-  /** Receives the nodes' log from the level Info. Default: nothing is logged. */
-  readonly logger?: Logger.Logger<unknown, void>
-  /** Replaces Raft's rules, to test the simulation itself. */
-  readonly rules?: TestCluster.Options["rules"]
-  readonly trace?: boolean | undefined
+export interface RunOptions extends Run.Options {
   /** Whether the handlers and the workload's `invariant` are checked, which costs time. Default: false. */
   readonly checksHandlers?: boolean
-  /** Makes the disks of a run. Default: `MemoryDisk`. */
-  readonly disks?: FaultyDisk.Make | undefined
 }
-
-/** How long the cluster may take to recover after the faults, in virtual time. */
-const recoveryMillis = 20_000
 
 /** {@link runApplication} for one machine. */
 export const run = <Self, Name extends string, State, Command, Methods>(
@@ -128,344 +86,156 @@ export const runApplication = (
   plan: Plan.Plan,
   options: RunOptions = {},
   alongside?: Alongside<unknown, unknown, unknown>
-): Report<unknown, unknown> => {
-  const notes: RunState = {
-    history: () => [],
-    counters: Coverage.zero(),
-    keepsTrace: options.trace ?? false,
-    rules: options.rules,
-    checksHandlers: options.checksHandlers ?? false,
-    disks: options.disks ?? MemoryDisk.make,
-    trace: () => []
-  }
-  const { logger } = options
-  const simulation = simulate(application, plan, notes, alongside).pipe(
-    Effect.provideService(References.MinimumLogLevel, logger === undefined ? "None" : "Info")
+): Report<unknown, unknown> =>
+  Run.execute(plan, options, (started) =>
+    simulate(started, application, options.checksHandlers ?? false, alongside)
   )
-  const logged = logger && Effect.provideService(simulation, Logger.CurrentLoggers, new Set([logger]))
-  const { exit, events, virtualMillis } = VirtualRuntime.run(logged ?? simulation, {
-    seed: plan.seed,
-    interleave: plan.interleave,
-    preemptAfterSteps: plan.preemptAfterSteps
-  })
-  const { counters } = notes
-  const history = notes.history()
-  counters.unknownOutcomes = history.filter(({ outcome }) => outcome._tag === "Unknown").length
-  const failure = Exit.isSuccess(exit) ? undefined : toFailed(exit.cause)
-  const trace = notes.trace()
-  return { plan, failure, counters, history, events, virtualMillis, trace }
-}
-
-const toFailed = (cause: Cause.Cause<unknown>): Failed => {
-  const error = Cause.squash(cause)
-  if (error instanceof Failed) return error
-  if (error instanceof NotReached) return new Failed("Liveness", error.message, { cause: error })
-  if (!(error instanceof Error)) return new Failed("Defect", String(error))
-  const property = error.cause instanceof Violation ? error.cause.property : error.name
-  return new Failed(property, error.message, { cause: error })
-}
-
-interface RunState {
-  /** Returns the history so far. */
-  history: () => Report<unknown, unknown>["history"]
-  readonly counters: Coverage.Counters
-  readonly keepsTrace: boolean
-  readonly checksHandlers: boolean
-  readonly rules: TestCluster.Options["rules"]
-  readonly disks: FaultyDisk.Make
-  /** Returns the trace so far. */
-  trace: () => ReadonlyArray<string>
-}
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
-const simulate = (
+const simulate = Effect.fnUntraced(function* (
+  run: Run.Run<MachineCall<unknown, unknown>>,
   { app, machines, releaseOf, workloads }: Application,
-  plan: Plan.Plan,
-  notes: RunState,
+  checksHandlers: boolean,
   alongside: Alongside<unknown, unknown, unknown> | undefined
-) =>
-  Effect.gen(function* () {
-    const worldClock = yield* Clock.Clock
-    const world: World = {
-      clock: worldClock,
-      scheduler: yield* Scheduler.Scheduler,
-      setTimer: yield* LinkFaults.make,
-      network: () => cluster.network
-    }
-    const processes = new Map<NodeId, NodeProcess>()
-    const processOf = (nodeId: NodeId): NodeProcess => {
-      if (!processes.has(nodeId))
-        processes.set(nodeId, new NodeProcess(nodeId, world, ofNode(plan.driftPerMille, nodeId)))
-      return processes.get(nodeId)!
-    }
-    const failed = Deferred.makeUnsafe<never>()
-    const fail = (property: string, message: string) => {
-      Deferred.doneUnsafe(failed, Exit.die(new Failed(property, message)))
-    }
-    const cover = Coverage.makeTracer(notes.counters)
-    const breakdowns = Oracle.make((what) => fail("Breakdown", what))
-    const lostData = new LostData(notes.counters, (what) => fail("Lost Data", what))
-    const disks = DiskChecks.of(() => cluster, lostData)
-    const checkDurability = DiskChecks.durabilityTracer(disks, (what) => fail("Promises", what))
-    const checkCommitment = DiskChecks.commitmentTracer(disks, (what) => fail("Commitment", what))
-    const checkVotes = DiskChecks.votesTracer(disks, (what) => fail("Votes", what))
-    const hasOtherClients = alongside !== undefined || app !== undefined
-    const hasRush = plan.faults.some(({ fault }) => fault._tag === "Rush")
-    const sessions = new Map(
-      machines.map(({ internals: { machine }, key }) => [
-        key,
-        SessionClients.make(
-          machine.id,
-          notes.counters,
-          (what) => fail("Sessions", what),
-          !hasOtherClients && !hasRush
-        )
-      ])
-    )
-    const schedules = new ScheduleCheck(notes.counters, (what) => fail("Schedule", what))
-    const trackLostData = (nodeId: NodeId) => lostData.makeTracer(nodeId)
-    const watch = [
-      trackLostData,
-      cover,
-      ...Array.from(sessions.values(), ({ makeTracer }) => makeTracer),
-      schedules.makeTracer,
-      breakdowns.makeTracer,
-      checkDurability,
-      checkCommitment,
-      checkVotes,
-      (nodeId: NodeId) => processOf(nodeId).makeTracer(notes.counters)
-    ]
-    const members = new Map<NodeId, Readonly<Record<string, string>>>()
-    const started = new Set<NodeId>()
-    let isStorm = false
-    const onEvent = (event: keyof Coverage.Counters): void => {
-      notes.counters[event] += 1
-    }
-
-    const states =
-      plan.stateOnDisk &&
-      new StateDisk({
-        ...plan.stateOnDisk,
-        seed: plan.seed,
-        onEvent,
-        onMisuse: (what) => fail("OnDisk", what)
-      })
-    const invariants = workloads.flatMap(({ machine, workload }) =>
-      workload.invariant === undefined ? [] : [{ machine, holds: workload.invariant }]
-    )
-    const backups: Array<Backups.Backup> = []
-
-    const clusterOptions: TestCluster.Options = {
-      app,
-      around: (machine, nodeId) => processOf(nodeId).withSlowEvaluation(schedules.around(machine)),
-      size: plan.size,
-      spares: plan.spares ?? 0,
-      seed: plan.seed,
-      network: linkSettings(plan),
-      notifyLost: plan.notifyLost,
-      // The checks read the disks through the cluster, and on slow disks the first nodes vote before the last has started.
-      startDown: true,
-      isCreated: false,
-      config: { ...plan.config, ...plan.sessions },
-      configOf: (nodeId) => {
-        const isHeld = plan.rollsOut === true && !started.has(nodeId)
-        started.add(nodeId)
-        return isHeld ? { maxMachineVersion: 0 } : {}
-      },
-      disk: notes.disks({ seed: plan.seed, onEvent }),
-      states,
-      trace: notes.keepsTrace,
-      checks: notes.checksHandlers ? { invariants, mustNotThrow: true } : undefined,
-      ...(notes.rules === undefined ? undefined : { rules: notes.rules }),
-      clockOf: (nodeId) => processOf(nodeId).clock,
-      schedulerOf: (nodeId) => processOf(nodeId).scheduler,
-      ...(hasRush && { attributesOf: Rush.attributesOf }),
-      optionsOf: (nodeId) => {
-        const named = members.get(nodeId)
-        return named === undefined ? {} : { members: named, join: false }
-      },
-      observe: (nodeId) => RaftTrace.all(watch.map((makeTracer) => makeTracer(nodeId)))
-    }
-    const cluster: TestCluster.Cluster<unknown, unknown> = yield* TestCluster.make(
-      machines as never,
-      clusterOptions,
-      (nodeId) => releaseOf?.(nodeId, worldClock.currentTimeMillisUnsafe()) ?? machines
-    )
-    notes.trace = cluster.trace
-    yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
-    const loads = yield* Effect.forEach(workloads, ({ machine, workload }) =>
-      Effect.map(History.make<Tagged | Read<unknown>, Answer>(), (recorder): Clients.Load => ({
-        internals: machine.internals,
-        workload: workload as never,
-        recorder
-      }))
-    )
-    notes.history = () =>
-      loads.flatMap(({ internals, recorder }) =>
-        Effect.runSync(recorder.operations).map((call) => ({ ...call, machine: internals.machine.name }))
-      )
-
-    const target: Nemesis.Target = {
-      cluster,
-      bootstrapMembers: cluster.nodeIds.slice(0, plan.size),
-      lostData,
-      backUp: (nodeId) => Effect.map(Backups.take(cluster, nodeId), (taken) => void backups.push(taken)),
-      processOf,
-      counters: notes.counters,
-      rush: Rush.make({ loads, cluster, plan, counters: notes.counters }),
-      hasStopped: breakdowns.hasStopped,
-      diskMillisOf: (nodeId) => ofNode(plan.diskMillis, nodeId),
-      setStorm: (isOn) => {
-        isStorm = isOn
-      },
-      setMembers: (nodeId, names) => {
-        if (names === undefined) members.delete(nodeId)
-        else members.set(nodeId, Object.fromEntries(names.map((name) => [name, `memory:${name}`])))
-      }
-    }
-    const clients = Clients.run({ loads, cluster, plan, isStorm: () => isStorm, counters: notes.counters })
-
-    const work = Effect.gen(function* () {
-      for (const nodeId of cluster.nodeIds) {
-        yield* cluster.disk.setWriteLatency(cluster.ownerOf(nodeId), target.diskMillisOf(nodeId))
-      }
-      const working = yield* Effect.forkChild(clients)
-      const checkOthers = yield* alongside?.(cluster) ?? Effect.succeed(Effect.succeed(undefined))
-      const subscriberChecks = yield* Effect.forEach(loads, (load) =>
-        startSubscribers(machines, load, plan, cluster)
-      )
-      const expectations = Expectations.run(
-        { cluster, history: notes.history },
-        plan.expectations ?? [],
-        (what) => fail(Expectations.property, what)
-      )
-      yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults), expectations], {
-        concurrency: "unbounded"
-      })
-      yield* Nemesis.healAll(target)
-      cluster.network.configure(reliable)
-      // Without a majority of its disks the cluster remains safe but cannot recover.
-      if (!cluster.nodeIds.every((nodeId) => lostData.leavesQuorum(nodeId, cluster.state(nodeId))))
-        return yield* Effect.sleep(recoveryMillis)
-      yield* everyCallEnds(working)
-      yield* recover(cluster, lostData)
-      yield* failIf(yield* checkOthers, "Alongside")
-      for (const check of subscriberChecks) yield* failIf(yield* check, "Subscribers")
-      const findOverdue = schedules.watchDue()
-      yield* cluster.until(`the scheduled ${findOverdue()} runs`, () => findOverdue() === undefined, {
-        within: recoveryMillis
-      })
-      if (app !== undefined) yield* recoverApp(cluster)
-    })
-    // Ends at the first failure, so that the trace ends there too.
-    yield* Effect.raceAllFirst([work, cluster.violated, Deferred.await(failed)]).pipe(
-      Effect.onError(() => Nemesis.resumeAll(target))
-    )
-    for (const {
-      internals: { machine },
-      recorder,
-      workload
-    } of loads) {
-      const history = yield* recorder.operations
-      const isEvaluated = machine.kind === "Disk"
-      const attempts = Oracle.attemptsOf(history, isEvaluated ? Oracle.encodeName : machine.command.encode)
-      const { unwrap } = sessions.get(machine.name)!
-      const applied: Oracle.AppliedAt = (index) => {
-        const entry = unwrap(cluster.appliedAt(index))
-        return hasRush && !isEvaluated && entry !== undefined ? Rush.withoutCaller(entry) : entry
-      }
-      yield* failIf(
-        Oracle.check(attempts, isEvaluated ? Oracle.withNames(applied) : applied, hasOtherClients),
-        "Oracle"
-      )
-      yield* failIf(workload.check?.(history), "History")
-    }
-
-    if (backups.length === 0) return
-    // The old cluster is gone when a backup is needed.
-    for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
-    const restoring: Backups.RestoreOptions = {
-      machines: machines.map(({ internals }) => internals.machine),
-      appliedAt: cluster.appliedAt,
-      plan,
-      states,
-      clock: new NodeClock(worldClock, 0)
-    }
-    for (const [number, backup] of backups.entries()) {
-      const restored = Backups.restore(backup, number, restoring)
-      yield* failIf(yield* Effect.raceFirst(restored, Deferred.await(failed)), "Restore")
-      notes.counters.backupsRestored += 1
-    }
-  }).pipe(Effect.scoped)
-
-const linkSettings = ({ network }: Plan.Plan): LinkSettings => ({
-  ...reliable,
-  requestDelayMillis: network.delayMillis,
-  replyDelayMillis: network.delayMillis,
-  requestLoss: network.loss,
-  replyLoss: network.loss,
-  duplication: network.duplication,
-  heldRequests: network.heldRequests,
-  heldReplies: network.heldReplies,
-  inOrder: network.inOrder
-})
-
-/** The value for a node in a list that begins with n1's. */
-const ofNode = (list: ReadonlyArray<number>, nodeId: NodeId): number => list[Number(nodeId.slice(1)) - 1] ?? 0
-
-/** Without faults every call must end. */
-const everyCallEnds = (working: Fiber.Fiber<void>) =>
-  Fiber.join(working).pipe(
-    Effect.timeoutOption(recoveryMillis),
-    Effect.flatMap((ended) =>
-      failIf(
-        Option.isSome(ended) ? undefined : `a client still waits for its answer after ${recoveryMillis} ms`,
-        "Every call ends"
-      )
-    )
+) {
+  const { counters, plan, testbed } = run
+  const worldClock = yield* Clock.Clock
+  const failWith = (property: string) => (detail: string) => void testbed.failures.fail({ property, detail })
+  const hasOtherClients = alongside !== undefined || app !== undefined
+  const hasRush = plan.faults.some(({ fault }) => fault._tag === "Rush")
+  const sessions = new Map(
+    machines.map(({ internals: { machine }, key }) => [
+      key,
+      SessionClients.make(machine.id, counters, failWith("Sessions"), !hasOtherClients && !hasRush)
+    ])
   )
+  const schedules = new ScheduleCheck(counters, failWith("Schedule"))
+  const states =
+    plan.stateOnDisk &&
+    new StateDisk({
+      ...plan.stateOnDisk,
+      seed: plan.seed,
+      onEvent: (event) => void (counters[event] += 1),
+      onMisuse: failWith("OnDisk")
+    })
+  const invariants = workloads.flatMap(({ machine, workload }) =>
+    workload.invariant === undefined ? [] : [{ machine, holds: workload.invariant }]
+  )
+  const started = new Set<NodeId>()
+  const configOf = (nodeId: NodeId) => {
+    const isHeld = plan.rollsOut === true && !started.has(nodeId)
+    started.add(nodeId)
+    return isHeld ? { maxMachineVersion: 0 } : {}
+  }
 
-/** Liveness: without faults the cluster elects a leader, and all members that have their data apply the whole log. */
-const recover = (cluster: Nodes, lostData: LostData) =>
-  Effect.gen(function* () {
-    yield* cluster.awaitLeader({ within: recoveryMillis })
-    const haveAllApplied = () => {
-      const [leader] = cluster.leaders()
-      if (leader === undefined) return false
-      const { log, membership } = cluster.state(leader)
-      return (
-        membership._tag === "Simple" &&
-        Membership.allMembers(membership).every(
-          ({ id }) => lostData.has(id) || cluster.appliedIndex(id) === log.lastIndex
-        )
-      )
-    }
-    yield* cluster.until("every member has applied the whole log", haveAllApplied, { within: recoveryMillis })
-    const isReady = ({ id }: { readonly id: NodeId }) =>
-      lostData.has(id) || cluster.local(id).running.health.current().state !== "Checking"
-    const areAllReady = () =>
-      cluster
-        .leaders()
-        .some((leader) => Membership.allMembers(cluster.state(leader).membership).every(isReady))
-    yield* cluster.until("every member has checked its state", areAllReady, { within: recoveryMillis })
+  const simulated = yield* SimulatedCluster.start(run, {
+    make: (settings, processOf): Effect.Effect<TestCluster.Cluster<unknown, unknown>, unknown, Scope.Scope> =>
+      TestCluster.make(
+        machines as never,
+        {
+          ...settings,
+          app,
+          around: (machine, nodeId) => processOf(nodeId).withSlowEvaluation(schedules.around(machine)),
+          configOf,
+          states,
+          checks: checksHandlers ? { invariants, mustNotThrow: true } : undefined,
+          ...(hasRush && { attributesOf: Rush.attributesOf })
+        },
+        (nodeId) => releaseOf?.(nodeId, worldClock.currentTimeMillisUnsafe()) ?? machines
+      ),
+    operate: (cluster, nodeId) => cluster.raftNode(nodeId),
+    tracers: [...Array.from(sessions.values(), ({ makeTracer }) => makeTracer), schedules.makeTracer]
   })
+  const cluster: TestCluster.Cluster<unknown, unknown> = simulated.cluster
+  const loads = yield* Effect.forEach(workloads, ({ machine, workload }) =>
+    Effect.map(History.make<Tagged | Read<unknown>, Answer>(), (recorder): Clients.Load => ({
+      internals: machine.internals,
+      workload: workload as never,
+      recorder
+    }))
+  )
+  run.history = () =>
+    loads.flatMap(({ internals, recorder }) =>
+      Effect.runSync(recorder.operations).map((call) => ({ ...call, machine: internals.machine.name }))
+    )
 
-/** A fault may have failed the start of an application. Like a process supervisor, this starts those nodes again. */
-const recoverApp = (cluster: Nodes) =>
-  Effect.gen(function* () {
-    for (const nodeId of cluster.nodeIds)
-      if (cluster.app(nodeId)?._tag === "Failure") yield* cluster.restart(nodeId)
-    const leader = yield* cluster.awaitLeader({ within: recoveryMillis })
-    yield* cluster.until("the leader's app is built", () => cluster.app(leader) !== undefined, {
+  const backups: Array<Backups.Backup> = []
+  const target: Nemesis.Target = {
+    ...simulated,
+    backUp: (nodeId) => Effect.map(Backups.take(cluster, nodeId), (taken) => void backups.push(taken)),
+    rush: Rush.make({ loads, cluster, plan, counters })
+  }
+
+  const work = Effect.gen(function* () {
+    const clients = yield* Effect.forkChild(
+      Clients.run({ loads, cluster, plan, isStorm: () => run.isStorm, counters })
+    )
+    const checkOthers = yield* alongside?.(cluster) ?? Effect.succeed(Effect.succeed(undefined))
+    const subscriberChecks = yield* Effect.forEach(loads, (load) =>
+      startSubscribers(machines, load, plan, cluster)
+    )
+    const expectations = Expectations.run(
+      { cluster, history: run.history },
+      plan.expectations ?? [],
+      failWith(Expectations.property)
+    )
+    yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults), expectations], {
+      concurrency: "unbounded"
+    })
+    yield* Nemesis.healAll(target)
+    if (!SimulatedCluster.canRecover(target)) return yield* Effect.sleep(recoveryMillis)
+    yield* Run.everyCallEnds(run, clients, recoveryMillis)
+    yield* SimulatedCluster.recover(target)
+    yield* awaitStartChecks(cluster, target.lostData)
+    yield* Run.failIf(run, yield* checkOthers, "Alongside")
+    for (const check of subscriberChecks) yield* Run.failIf(run, yield* check, "Subscribers")
+    const findOverdue = schedules.watchDue()
+    yield* cluster.until(`the scheduled ${findOverdue()} runs`, () => findOverdue() === undefined, {
       within: recoveryMillis
     })
-    const built = cluster.app(leader)!
-    if (Exit.isFailure(built))
-      yield* failIf(`the app of ${leader} fails: ${Cause.pretty(built.cause)}`, "App")
+    if (app !== undefined) yield* SimulatedCluster.recoverApp(run, target)
   })
+  // Ends at the first failure, so that the trace ends there too.
+  yield* Effect.onError(Effect.raceFirst(work, cluster.violated), () => Nemesis.resumeAll(target))
+  for (const { internals, recorder, workload } of loads) {
+    const { machine } = internals
+    const history = yield* recorder.operations
+    const isEvaluated = machine.kind === "Disk"
+    const attempts = Oracle.attemptsOf(history, isEvaluated ? Oracle.encodeName : machine.command.encode)
+    const { unwrap } = sessions.get(machine.name)!
+    const applied: Oracle.AppliedAt = (index) => {
+      const entry = unwrap(cluster.appliedAt(index))
+      return hasRush && !isEvaluated && entry !== undefined ? Rush.withoutCaller(entry) : entry
+    }
+    const wrong = Oracle.check(attempts, isEvaluated ? Oracle.withNames(applied) : applied, hasOtherClients)
+    yield* Run.failIf(run, wrong, "Oracle")
+    yield* Run.failIf(run, workload.check?.(history), "History")
+  }
 
-const failIf = (problem: string | undefined, property: string): Effect.Effect<void> =>
-  problem === undefined ? Effect.void : Effect.die(new Failed(property, problem))
+  if (backups.length === 0) return
+  // The old cluster is gone when a backup is needed.
+  for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
+  const restoring: Backups.RestoreOptions = {
+    machines: machines.map(({ internals }) => internals.machine),
+    appliedAt: cluster.appliedAt,
+    plan,
+    states,
+    clock: new NodeClock(worldClock, 0)
+  }
+  for (const [number, backup] of backups.entries()) {
+    const restored = Backups.restore(backup, number, restoring)
+    yield* Run.failIf(run, yield* Effect.raceFirst(restored, cluster.violated), "Restore")
+    counters.backupsRestored += 1
+  }
+})
+
+const awaitStartChecks = (cluster: Nodes, lostData: LostData) => {
+  const isReady = ({ id }: { readonly id: NodeId }) =>
+    lostData.has(id) || cluster.local(id).running.health.current().state !== "Checking"
+  const areAllReady = () =>
+    cluster.leaders().some((leader) => Membership.allMembers(cluster.state(leader).membership).every(isReady))
+  return cluster.until("every member has checked its state", areAllReady, { within: recoveryMillis })
+}
 
 /**
  * Runs a workload's subscribers, and gives them the items that they should have received.

@@ -16,10 +16,11 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
+import { constVoid, identity } from "effect/Function"
 import type * as Scheduler from "effect/Scheduler"
-import { Advance } from "../cluster/TestNodes.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
 import { Rng, hashText } from "../network/LinkFaults.ts"
+import { Endless, endWaits, OfRuntime, type Time, type Wait } from "./Time.ts"
 
 /** No task is ready, no timer is set, and the program has not ended. */
 export class Stuck extends Error {
@@ -30,16 +31,6 @@ export class Stuck extends Error {
         `other fibers or for the Clock can be simulated`
     )
     this.name = "Stuck"
-  }
-}
-
-/** The program runs without end while no time passes. */
-class Endless extends Error {
-  constructor(nowMillis: number) {
-    super(
-      `The simulated program ran ${maxEventsAtOnce} steps without waiting; virtual time is ${nowMillis} ms`
-    )
-    this.name = "Endless"
   }
 }
 
@@ -89,6 +80,7 @@ export class Execution<A, E> {
   private eventsNow = 0
   private endless: Exit.Exit<never> | undefined
   private readonly timers = new TimerHeap()
+  private readonly waits = new Set<Wait>()
   private readonly ready: ReadyTasks
   private readonly fiber: Fiber.Fiber<A, E>
 
@@ -99,7 +91,7 @@ export class Execution<A, E> {
         Clock.Clock,
         makeClock(this.timers, () => this.nowMillis)
       ),
-      Effect.provideService(Advance, (duration) => Effect.sleep(duration)),
+      Effect.provideService(OfRuntime, { until: this.until, advance: Effect.sleep, track: identity }),
       Effect.provideService(LinkFaults.Timers, (afterMillis, onTime) => {
         this.timers.push(dueMillisOf(this.nowMillis, afterMillis), onTime)
       })
@@ -107,6 +99,27 @@ export class Execution<A, E> {
     this.fiber = Effect.runFork(program, {
       scheduler: new SimulationScheduler(this.ready, options.preemptAfterSteps)
     })
+  }
+
+  private readonly until: Time["until"] = (holds, withinMillis) =>
+    Effect.callback<boolean>((resume) => {
+      const deadlineMillis = dueMillisOf(this.nowMillis, withinMillis)
+      // The timer only makes the clock stop at the deadline.
+      const timer = Number.isFinite(withinMillis) ? this.timers.push(deadlineMillis, constVoid) : undefined
+      const cancel = Effect.sync(() => {
+        this.waits.delete(wait)
+        if (timer !== undefined) this.timers.cancel(timer)
+      })
+      const wait: Wait = { holds, deadlineMillis, resume: (result) => resume(Effect.andThen(cancel, result)) }
+      this.waits.add(wait)
+      return cancel
+    })
+
+  /** Returns whether the current moment is over, and has ended a wait. */
+  private endWaits(): boolean {
+    const isMomentOver =
+      this.waits.size > 0 && !this.ready.hasNext && this.timers.nextDueMillis > this.nowMillis
+    return isMomentOver && endWaits(this.waits, this.nowMillis)
   }
 
   /** The result, as soon as the program has ended. */
@@ -118,14 +131,14 @@ export class Execution<A, E> {
   step(): boolean {
     this.events++
     if (++this.eventsNow > maxEventsAtOnce) {
-      this.endless = Exit.die(new Endless(this.nowMillis))
+      this.endless = Exit.die(new Endless(maxEventsAtOnce, this.nowMillis))
       return true
     }
     // A timer is overdue only if a test has moved the clock, for code that takes time. It comes first, as in an event loop.
     const task = this.timers.nextDueMillis < this.nowMillis ? undefined : this.ready.take()
     if (task !== undefined) {
       task()
-    } else {
+    } else if (!this.endWaits()) {
       const timer = this.timers.pop()
       if (timer === undefined) return false
       if (timer.dueMillis > this.nowMillis) this.eventsNow = 0
@@ -137,8 +150,10 @@ export class Execution<A, E> {
 
   /** Runs everything that is due until the given time, and sets the clock to it. The program may end before. */
   runUntil(untilMillis: number): void {
-    while (this.exit === undefined && (this.ready.hasNext || this.timers.nextDueMillis <= untilMillis))
-      this.step()
+    while (this.exit === undefined) {
+      if (this.ready.hasNext || this.timers.nextDueMillis <= untilMillis) this.step()
+      else if (!this.endWaits()) break
+    }
     if (this.exit !== undefined || untilMillis <= this.nowMillis) return
     this.nowMillis = untilMillis
     this.eventsNow = 0

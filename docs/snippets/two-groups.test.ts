@@ -1,0 +1,51 @@
+import { Raft } from "@effect-raft/core/Raft"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import { RaftTest } from "@effect-raft/testing"
+import { assert, it } from "@effect/vitest"
+import { Context, Effect, Layer, Queue } from "effect"
+
+/** Each node of both groups serves this. */
+class Inbox extends Context.Service<
+  Inbox,
+  {
+    readonly deliver: (text: string) => Effect.Effect<void, RaftError>
+    readonly forward: (to: string, text: string) => Effect.Effect<void, RaftError>
+  }
+>()("app/Inbox") {}
+
+/** How the service reaches a node of another group. In production this makes HTTP requests. */
+class Peers extends Context.Service<Peers, (address: string) => Inbox["Service"]>()("app/Peers") {}
+
+const layerInbox = Layer.effect(
+  Inbox,
+  Effect.gen(function* () {
+    const [raft, peerAt] = [yield* Raft, yield* Peers]
+    yield* Effect.forkScoped(Effect.forever(Queue.take(raft.applyCh)))
+    return {
+      deliver: (text) => Effect.asVoid(raft.start(new TextEncoder().encode(text))),
+      forward: (to, text) => Effect.andThen(Effect.log("forwarding", text), peerAt(to).deliver(text))
+    }
+  })
+)
+
+const simulatedPeers = Layer.effect(
+  Peers,
+  RaftTest.Network.useSync((network) => (address: string) => network.connect(Inbox, address))
+)
+const service = Layer.provide(layerInbox, simulatedPeers)
+
+it.effect("a message between groups may arrive although its sender gets an error", () =>
+  Effect.gen(function* () {
+    const east = yield* RaftTest.makeService(service, { groupId: "east", seed: "7" })
+    const west = yield* RaftTest.makeService(service, { groupId: "west", beside: east })
+    const leader = yield* west.awaitLeader()
+
+    yield* west.cut({ from: leader, to: "east/n1" })
+    yield* west.note("only the reply is cut off")
+    const sender = east.client("ann").connect(Inbox, "east/n1")
+    const error = yield* east.drive(Effect.flip(sender.forward(`west/${leader}`, "hello")))
+
+    assert.strictEqual(error.outcome, "unknown")
+    assert.match(east.trace().join("\n"), /west\/n\d .* Applied .* command=hello/)
+  })
+)

@@ -1,0 +1,102 @@
+/** The ways in which a test waits for its cluster. Each lets the time pass, and dies as soon as something has failed in the testbed. */
+import type { NodeId } from "@effect-raft/core/Identity"
+import { Membership, NodeState } from "@effect-raft/core/unstable"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import type { Time } from "../time/Time.ts"
+import { type AnyNodes, NotReached } from "./Nodes.ts"
+import type { Testbed } from "./Testbed.ts"
+
+export interface Options {
+  readonly time: Time
+  readonly testbed: Testbed
+  readonly timeoutScale: number
+  /** The running nodes. */
+  readonly up: () => ReadonlyArray<NodeId>
+  readonly state: (nodeId: NodeId) => NodeState.NodeState
+}
+
+type Waits = Pick<
+  AnyNodes<never>,
+  "advance" | "awaitLeader" | "drive" | "finish" | "leaders" | "until" | "violated"
+>
+
+/** Longer than any grace period of the library. */
+const finishMillis = 600_000
+
+export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits => {
+  const { check, hasFailed, seed } = testbed
+
+  const until: Waits["until"] = Effect.fnUntraced(function* (what, holds, waiting) {
+    const withinMillis = toMillis("within", waiting?.within ?? 10_000 * timeoutScale)
+    const isReached = holds() || (yield* time.until(() => hasFailed() || holds(), withinMillis))
+    if (testbed.failures.first !== undefined || !isReached) yield* check
+    if (!isReached) return yield* new NotReached({ what, withinMillis, seed })
+  })
+
+  const fork = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
+    Effect.forkChild(time.track(effect), { startImmediately: true })
+
+  const drive: Waits["drive"] = Effect.fnUntraced(function* (effect, waiting) {
+    const fiber = yield* fork(effect)
+    yield* until("the call ends", () => fiber.pollUnsafe() !== undefined, waiting).pipe(
+      Effect.onError(() => Fiber.interrupt(fiber))
+    )
+    return yield* Fiber.join(fiber)
+  })
+
+  const finish: Waits["finish"] = Effect.fnUntraced(function* (what, effect) {
+    // Detached, because a finalizer that hangs cannot be interrupted, and would hold up the end of the test.
+    const fiber = yield* Effect.forkDetach(time.track(effect), { startImmediately: true })
+    const hasEnded = () => fiber.pollUnsafe() !== undefined
+    const withinMillis = finishMillis * timeoutScale
+    if (hasEnded() || (yield* time.until(hasEnded, withinMillis))) return yield* Fiber.join(fiber)
+    return yield* Effect.die(new NotReached({ what, withinMillis, seed }))
+  })
+
+  const leaders = () =>
+    up()
+      .filter((nodeId) => state(nodeId).role._tag === "Leader")
+      .sort((a, b) => state(b).currentTerm - state(a).currentTerm)
+
+  /** Whether a majority of the voters follow it in its term. */
+  const isFollowed = (leader: NodeId): boolean =>
+    Membership.votingSets(state(leader).membership).every((voters) => {
+      const followers = up().filter(
+        (nodeId) =>
+          voters.includes(nodeId) &&
+          NodeState.leaderOf(state(nodeId)) === leader &&
+          state(nodeId).currentTerm === state(leader).currentTerm
+      )
+      return followers.length * 2 > voters.length
+    })
+
+  const awaitLeader: Waits["awaitLeader"] = Effect.fnUntraced(function* (waiting) {
+    let leader: NodeId | undefined
+    const isElected = () => {
+      leader = leaders().find((nodeId) => (waiting?.among?.includes(nodeId) ?? true) && isFollowed(nodeId))
+      return leader !== undefined
+    }
+    yield* until("a leader is elected", isElected, waiting)
+    return leader!
+  })
+
+  return {
+    advance: (duration) =>
+      Effect.suspend(() => Effect.andThen(time.advance(toMillis("advance", duration)), check)),
+    until,
+    drive,
+    finish,
+    leaders,
+    awaitLeader,
+    violated: Effect.andThen(time.until(hasFailed, Infinity), Effect.andThen(check, Effect.never))
+  }
+}
+
+/** With a duration that is no number, or infinite, a wait would never end. */
+const toMillis = (name: string, duration: Duration.Input): number => {
+  const millis = typeof duration === "number" ? duration : Duration.toMillis(duration)
+  if (Number.isFinite(millis) && millis >= 0) return millis
+  throw new Error(`invalid ${name}: expected a finite duration of 0 or more, got ${millis} ms`)
+}

@@ -1,0 +1,117 @@
+/** Runs a plan on virtual time, and reports how it went. What runs is a simulation of state machines, or of a service on `Raft`. */
+import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Logger from "effect/Logger"
+import * as Random from "effect/Random"
+import * as References from "effect/References"
+import * as Scheduler from "effect/Scheduler"
+import type * as Scope from "effect/Scope"
+import type { Failed, Failure } from "../cluster/Failures.ts"
+import { NotReached } from "../cluster/Nodes.ts"
+import * as Testbed from "../cluster/Testbed.ts"
+import type * as TestNodes from "../cluster/TestNodes.ts"
+import type * as FaultyDisk from "../disk/FaultyDisk.ts"
+import type { Operation } from "../linearizability/History.ts"
+import * as VirtualRuntime from "../time/VirtualRuntime.ts"
+import * as Coverage from "./Coverage.ts"
+import type { Plan } from "./Plan.ts"
+
+export interface Options {
+  /** Receives the nodes' log from the level Info. Default: nothing is logged. */
+  readonly logger?: Logger.Logger<unknown, void>
+  /** Replaces Raft's rules, to test the simulation itself. */
+  readonly rules?: TestNodes.Options["rules"]
+  readonly trace?: boolean | undefined
+  /** Makes the disks of a run. Default: `MemoryDisk`. */
+  readonly disks?: FaultyDisk.Make | undefined
+  /** The services of the test. Those that would make the run depend on more than its plan are left out. Default: none. */
+  readonly context?: Context.Context<never> | undefined
+}
+
+/** A run in progress. */
+export interface Run<Call> extends Options {
+  readonly plan: Plan
+  readonly testbed: Testbed.Testbed
+  readonly counters: Coverage.Counters
+  /** Whether the clients skip their pauses. */
+  isStorm: boolean
+  /** Returns the calls so far. The simulation sets it when its clients begin. */
+  history: () => ReadonlyArray<Call>
+}
+
+export interface Report<Call> {
+  readonly plan: Plan
+  /** `undefined` if the run succeeded. */
+  readonly failure: Failed | undefined
+  readonly counters: Coverage.Counters
+  readonly history: ReadonlyArray<Call>
+  readonly events: number
+  readonly virtualMillis: number
+  /** The trace as text, if requested. */
+  readonly trace: ReadonlyArray<string>
+}
+
+/** How long a cluster may take to recover after the faults, in virtual time. */
+export const recoveryMillis = 20_000
+
+/** Runs to the end, or to the first failure, in one synchronous call. */
+export const execute = <Call extends Operation<unknown, unknown>>(
+  plan: Plan,
+  options: Options,
+  simulate: (run: Run<Call>) => Effect.Effect<void, unknown, Scope.Scope>
+): Report<Call> => {
+  const { logger, trace = false } = options
+  let run!: Run<Call>
+  const fail = (cause: Cause.Cause<unknown>) => {
+    // A fiber that has died explains more than the timeout that follows from it.
+    run.testbed.conclude()
+    return run.testbed.failures.fail(toFailure(cause))
+  }
+  const program = Effect.flatMap(Testbed.make(plan.seed, trace), (testbed) => {
+    run = { ...options, plan, testbed, counters: Coverage.zero(), isStorm: false, history: () => [] }
+    return Effect.onError(simulate(run), (cause) => Effect.sync(() => fail(cause)))
+  }).pipe(
+    Effect.scoped,
+    // What an application logs goes into the trace.
+    Effect.provideService(References.MinimumLogLevel, logger === undefined && !trace ? "None" : "Info"),
+    Effect.provideService(Logger.CurrentLoggers, new Set(logger === undefined ? [] : [logger])),
+    Effect.provideContext(
+      Context.omit(Clock.Clock, Random.Random, Scheduler.Scheduler)(options.context ?? Context.empty())
+    )
+  )
+  const { exit, events, virtualMillis } = VirtualRuntime.run(program, plan)
+  const { counters, testbed } = run
+  const history = run.history()
+  counters.unknownOutcomes = history.filter(({ outcome }) => outcome._tag === "Unknown").length
+  const failure = Exit.isSuccess(exit) ? undefined : fail(exit.cause)
+  return { plan, failure, counters, history, events, virtualMillis, trace: testbed.trace.lines() }
+}
+
+const toFailure = (cause: Cause.Cause<unknown>): Failure => {
+  const error = Cause.squash(cause)
+  if (!(error instanceof Error)) return { property: "Defect", detail: String(error) }
+  return {
+    property: error instanceof NotReached ? "Liveness" : error.name,
+    detail: error.message,
+    cause: error
+  }
+}
+
+export const failIf = (
+  run: Run<unknown>,
+  detail: string | undefined,
+  property: string
+): Effect.Effect<void> =>
+  detail === undefined ? Effect.void : Effect.die(run.testbed.failures.fail({ property, detail }))
+
+/** Without faults every call must end. */
+export const everyCallEnds = (run: Run<unknown>, clients: Fiber.Fiber<void>, withinMillis: number) =>
+  Effect.timeoutOrElse(Fiber.join(clients), {
+    duration: withinMillis,
+    orElse: () =>
+      failIf(run, `a client still waits for its answer after ${withinMillis} ms`, "Every call ends")
+  })
