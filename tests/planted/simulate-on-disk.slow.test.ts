@@ -1,7 +1,6 @@
 /** The simulator with the state on disk. `pnpm sim --state disk` does the same for longer. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
-import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,7 +12,7 @@ import { Shelf } from "./Shelf.ts"
 import { workload } from "./ShelfWorkload.ts"
 
 it("recovery, marks and transfers pass all checks under faults", () => {
-  let summary = Simulate.emptySummary(1)
+  let summary = RaftTest.emptySummary(1)
   const isReached = () => situations.every((name) => summary.counters[name] > 0)
   const situations = [
     "statesRecovered",
@@ -34,7 +33,7 @@ it("recovery, marks and transfers pass all checks under faults", () => {
     }))
     const report = Simulation.run(Shelf, workload, { ...plan, faults })
     assert.isUndefined(report.failure, `seed ${seed}`)
-    summary = Simulate.addToSummary(summary, { ...report, seed, operations: report.history.length })
+    summary = RaftTest.addToSummary(summary, { ...report, seed, operations: report.history.length })
   }
 })
 

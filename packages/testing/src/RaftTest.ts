@@ -33,18 +33,19 @@ export type { Invariant } from "./internal/invariants/MachineChecks.ts"
 export { Network, type Remote } from "./internal/network/Rpc.ts"
 export type { ServiceWorkload } from "./internal/simulation/ServiceSimulation.ts"
 export {
-  addToSummary,
-  emptySummary,
-  type Report,
   type RunOptions,
   simulate,
   type SimulateOptions,
-  simulateSeed,
-  simulateService,
-  type SimulateServiceOptions,
+  simulateSeed
+} from "./internal/simulation/Simulate.ts"
+export { simulateService, type SimulateServiceOptions } from "./internal/simulation/SimulateService.ts"
+export {
+  addToSummary,
+  emptySummary,
+  type Report,
   SimulationFailed,
   type Summary
-} from "./internal/simulation/Simulate.ts"
+} from "./internal/simulation/Sweep.ts"
 export {
   type Answer,
   type Call,

@@ -208,7 +208,7 @@ const tests: ReadonlyArray<Group> = [
     "Simulation of a service on Raft",
     "The options of `RaftTest.simulateService`. It also takes `duration`, `disks`, `trace`, `seed` and `runs`, as `simulate` does",
     ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"],
-    ["testing/src/internal/simulation/Simulate.ts", "SimulateServiceOptions"]
+    ["testing/src/internal/simulation/SimulateService.ts", "SimulateServiceOptions"]
   ]
 ]
 

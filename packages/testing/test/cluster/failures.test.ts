@@ -112,6 +112,7 @@ describe("a fiber of an app", () => {
       "in a FiberSet that nobody joins",
       andLive(Effect.flatMap(FiberSet.make(), (set) => FiberSet.run(set, bug)))
     ],
+    ["whose defect a race drops", Effect.race(later, Effect.sleep(500))],
     ["that passes on the defect of a timeout", Effect.timeout(later, 500)]
   ])("fails the test: one $0", ([, program]) =>
     Effect.map(outcomeOf(runOnN2(program)), (outcome) =>
@@ -207,10 +208,26 @@ describe("the apply loop of a service", () => {
       })
   )
 
+  type Around = NonNullable<Notebook.Options["around"]>
+  it.effect.each<readonly [string, Around]>([
+    ["within a timeout", (loop) => Effect.timeout(loop, "1 hour")],
+    ["among other fibers", (loop) => Effect.all([loop, Effect.never], { concurrency: 2 })],
+    ["that has found its first message waiting", (loop) => Effect.delay(loop, 100)]
+  ])("that ends with an error fails the test: one $0", ([, around]) =>
+    Effect.map(run({ onCommand: onN3(Effect.fail("undecodable")), around }), (outcome) =>
+      assert.match(outcome, /app of n3 has no fiber left that reads applyCh: .*undecodable/)
+    )
+  )
+
   it.effect("that is slow or paused has not failed", () =>
     Effect.gen(function* () {
       assert.strictEqual(yield* run({ onCommand: onN3(Effect.sleep("50 seconds")) }), "passes")
       assert.strictEqual(yield* run({ onCommand: onN3(Latch.makeUnsafe().await) }), "passes")
+      const around: Around = (loop) =>
+        Effect.flatMap(Effect.forkChild(loop), (fiber) =>
+          Effect.andThen(Effect.delay(Fiber.interrupt(fiber), 10), Effect.never)
+        )
+      assert.strictEqual(yield* run({ around }), "passes")
     })
   )
 })

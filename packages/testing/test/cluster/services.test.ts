@@ -148,6 +148,25 @@ describe("clusters beside each other", () => {
     })
   )
 
+  it.effect(
+    "refuse a fault that would do nothing, and apply the settings that the caller's cluster has for a link",
+    () =>
+      Effect.gen(function* () {
+        const { a, b, relayTo } = yield* startBoth()
+        a.client("ann")
+        for (const [fault, expected] of [
+          [a.cut({ from: "b/n1", to: "ann" }), "use the cluster of a node at one of its ends"],
+          [a.partition(["ann"], ["n1", "b/n1"]), "use the cluster of a node at one of its ends"],
+          [a.partition(["n1"], ["a/n1"]), "names n1 twice"],
+          [a.isolate("b/n1"), "expected one of n1, n2, n3"],
+          [a.cut({ from: "n1", to: "an" }), "expected one of n1, n2, n3, ann, b/n1"]
+        ] as const)
+          assert.include(yield* outcomeOf(fault), expected)
+        yield* b.setLinks({ requestLoss: 1 }, { from: "n1", to: "a/n2" })
+        assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("a/n1")], ["OutcomeUnknown", "ok"])
+      })
+  )
+
   it.effect("get no call from the finalizer of a node that was killed", () =>
     Effect.gen(function* () {
       const { b } = yield* startBoth()

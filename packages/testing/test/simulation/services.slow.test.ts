@@ -12,7 +12,7 @@ import * as RaftTest from "../../src/RaftTest.ts"
 import { bytes, text } from "../support/Notebook.ts"
 
 type Input = Linearizability.KvInput
-type Mistake = "none" | "applies duplicates" | "reads locally" | "throws" | "never answers"
+type Mistake = "none" | "applies duplicates" | "reads locally" | "throws" | "never answers" | "cannot start"
 const Mistake = Context.Reference<Mistake>("test/Mistake", { defaultValue: () => "none" })
 
 class Store extends Context.Service<
@@ -25,6 +25,7 @@ const layer = Layer.effect(
   Store,
   Effect.gen(function* () {
     const [raft, mistake] = [yield* Raft, yield* Mistake]
+    if (mistake === "cannot start" && raft.nodeId === "n3") return yield* Effect.die("no port")
     let value: string | null = null
     const applied = new Set<string>()
     const waiters = new Map<string, Deferred.Deferred<string | null>>()
@@ -139,7 +140,8 @@ it.effect("a failure that needs no fault is reduced to none", () =>
 
 it.effect.each([
   ["reads locally", "History"],
-  ["never answers", "Liveness"]
+  ["never answers", "Liveness"],
+  ["cannot start", "App"]
 ] as const)("a service that $0 fails with $1", ([mistake, property]) =>
   Effect.map(failureWith(mistake), ({ report }) => assert.strictEqual(report.failure?.property, property))
 )
@@ -147,7 +149,9 @@ it.effect.each([
 it.effect.each([
   [{ runs: 0 }, /^runs: /],
   [{ clients: 0 }, /^clients: /],
-  [{ size: 0 }, /^size: /]
+  [{ size: 0 }, /^size: /],
+  [{ duration: 0 }, /^duration: /],
+  [{ runs: 1, duration: 1000, compareSnapshots: true }, /has compared nothing/]
 ] as const)("options with which nothing would be tested are refused: $0", ([wrong, expected]) =>
   RaftTest.simulateService(layer, workloadOf([""]), wrong).pipe(
     Effect.catchDefect(Effect.succeed),

@@ -199,3 +199,39 @@ describe("a process that stands still does not change the run", () => {
     })
   )
 })
+
+describe("time passes for what the kit has to wait for", () => {
+  it.effect("the finalizer of a call that drive gives up on", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Counter)
+      const slow = Effect.ensuring(Effect.never, Effect.sleep(7))
+      const error = yield* Effect.flip(cluster.drive(slow, { within: 100 }))
+      assert.match(
+        error.message,
+        /^Waited in vain for 100 ms .* until the call ends\nseed: 1\n[^]*RoleChanged/
+      )
+      assert.strictEqual(yield* now, 107)
+    })
+  )
+
+  it.effect("a start that writes to a slow disk", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Counter, { size: 1 })
+      yield* Effect.andThen(cluster.wipe("n1"), cluster.disk("n1").setWriteLatency(10))
+      assert.isAtLeast(yield* millisOf(cluster.start("n1")), 10)
+    })
+  )
+
+  it.effect("a graceful stop, but a kill in its middle does not wait", () =>
+    Effect.gen(function* () {
+      const app = Layer.effectDiscard(Effect.addFinalizer(() => Effect.sleep("5 seconds")))
+      const cluster = yield* RaftTest.make(Counter, { app })
+      assert.strictEqual(yield* millisOf(cluster.restart("n1")), 5000)
+      const stopping = yield* Effect.forkChild(millisOf(cluster.stop("n2")))
+      yield* cluster.advance(10)
+      assert.strictEqual(yield* millisOf(cluster.kill("n2")), 0)
+      assert.strictEqual(yield* Fiber.join(stopping), 10)
+      yield* Effect.andThen(cluster.start("n2"), cluster.at(Counter, "n2").Add())
+    })
+  )
+})

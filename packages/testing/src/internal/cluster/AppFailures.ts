@@ -1,9 +1,8 @@
 /**
  * Finds the fibers of an application that fail without anybody noticing. Effect does not report those.
  *
- * A defect is *observed* if another fiber was waiting for its fiber, or if it is raised again in another fiber, as by a later
- * `Fiber.join`. A Supervisor sees the first, and a Tracer the second. The Supervisor alone is not enough: `Effect.timeout` and
- * `Effect.all` do not wait for a fiber that dies in its first step.
+ * A defect is *observed* if it is raised again in another fiber, as by `Fiber.join`, `Effect.timeout` or `Effect.all`, or if another fiber
+ * was waiting for that very fiber's exit. A Supervisor sees a fiber die and wait, and a Tracer sees a defect being raised.
  */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
@@ -15,8 +14,6 @@ import * as Tracer from "effect/Tracer"
 type AnyFiber = Fiber.Fiber<unknown, unknown>
 
 export interface Options {
-  /** A queue that the application has to go on reading. */
-  readonly applyCh: object | undefined
   /** Whether its node still runs. What fails afterwards is a consequence, and a real process would have exited. */
   readonly isAlive: () => boolean
   /** Describes a failure with the events up to now. It is reported if the returned function is called. */
@@ -31,16 +28,15 @@ interface Defect {
 
 export class AppFailures implements Supervisor.Supervisor {
   private readonly options: Options
-  private readonly forkers = new WeakMap<AnyFiber, AnyFiber>()
-  /** What each blocked fiber waits for, if that is a fiber or a collection. */
-  private readonly joins = new Map<AnyFiber, AnyFiber | Iterable<unknown>>()
+  /** The running fibers of the application, each with the fiber that has started it. */
+  private readonly forkers = new WeakMap<AnyFiber, AnyFiber | undefined>()
+  /** The fibers for whose exits each blocked fiber waits. */
+  private readonly joins = new Map<AnyFiber, ReadonlyArray<unknown>>()
   private unobserved: ReadonlyArray<Defect> = []
-  /** The fiber that has last waited for `applyCh`. */
-  private reader: AnyFiber | undefined
-  /** Set while that fiber has ended, and no other has taken over. */
+  /** The running fibers that have used `applyCh`, or have started one that has. */
+  private readonly readers = new Set<AnyFiber>()
+  /** Set while the last of those has ended by itself. */
   private reportReader: (() => void) | undefined
-  /** A reported defect is the likely reason why the reader has ended, and the test may expect it. */
-  private hasReported = false
 
   constructor(options: Options) {
     this.options = options
@@ -63,14 +59,32 @@ export class AppFailures implements Supervisor.Supervisor {
     )
   }
 
-  onStart(fiber: AnyFiber, forker: AnyFiber | undefined): void {
-    if (forker !== undefined) this.forkers.set(fiber, forker)
+  /** The same queue, whose readers are noted. A Supervisor would miss one that finds a message waiting, and so never blocks. */
+  watchReaders<Queue extends object>(applyCh: Queue): Queue {
+    return new Proxy(applyCh, {
+      get: (target, key) => {
+        let fiber = Fiber.getCurrent()
+        for (
+          ;
+          fiber && this.forkers.has(fiber) && !this.readers.has(fiber);
+          fiber = this.forkers.get(fiber)
+        ) {
+          this.readers.add(fiber)
+          this.reportReader = undefined
+        }
+        return target[key as keyof Queue]
+      }
+    })
   }
 
+  onStart(fiber: AnyFiber, forker: AnyFiber | undefined): void {
+    // The fibers of a race or a FiberSet have no parent.
+    this.forkers.set(fiber, forker ?? Fiber.getCurrent())
+  }
+
+  /** A race waits for a Set of fibers, and may drop their defects. */
   onBlock(fiber: AnyFiber, on: object | undefined): void {
-    if (Fiber.isFiber(on) || Array.isArray(on) || on instanceof Set) this.joins.set(fiber, on)
-    else if (on !== undefined && on === this.options.applyCh)
-      [this.reader, this.reportReader] = [fiber, undefined]
+    if (Fiber.isFiber(on) || Array.isArray(on)) this.joins.set(fiber, Array.isArray(on) ? on : [on])
   }
 
   onUnblock(fiber: AnyFiber): void {
@@ -78,17 +92,17 @@ export class AppFailures implements Supervisor.Supervisor {
   }
 
   onEnd(fiber: AnyFiber, exit: Exit.Exit<unknown, unknown>): void {
+    const forker = this.forkers.get(fiber)
+    this.forkers.delete(fiber)
+    const wasLastReader = this.readers.delete(fiber) && this.readers.size === 0
     const hasDied = Exit.hasDies(exit)
-    const wasReading = fiber === this.reader && !Exit.hasInterrupts(exit)
-    if (!(hasDied || wasReading) || !this.options.isAlive() || this.isAwaited(fiber)) return
+    if (!(hasDied || wasLastReader) || !this.options.isAlive()) return
     const cause = Exit.isFailure(exit) ? exit.cause : undefined
-    if (hasDied) {
+    if (hasDied && !Array.from(this.joins.values()).some((fibers) => fibers.includes(fiber))) {
       const report = this.options.suspect("has a fiber that has died", cause)
-      this.unobserved = [
-        ...this.unobserved,
-        { defects: defectsOf(exit), forker: this.forkers.get(fiber), report }
-      ]
-    } else {
+      this.unobserved = [...this.unobserved, { defects: defectsOf(exit), forker, report }]
+    } else if (wasLastReader && !Exit.hasInterrupts(exit)) {
+      // An interruption is how a service pauses its loop.
       const advice = cause
         ? ""
         : ".\nIf the fiber that did catches its cause, pass it on with the option `failure`"
@@ -105,20 +119,13 @@ export class AppFailures implements Supervisor.Supervisor {
   /** Reports all that is left. Call it when the application has ended. */
   conclude(): void {
     this.reportDefects(() => true)
-    if (!this.hasReported) this.reportReader?.()
+    this.reportReader?.()
   }
 
   private reportDefects(isFinal: (defect: Defect) => boolean): void {
     const final = this.unobserved.filter(isFinal)
     this.unobserved = this.unobserved.filter((defect) => !final.includes(defect))
-    this.hasReported ||= final.length > 0
     for (const { report } of final) report()
-  }
-
-  private isAwaited(fiber: AnyFiber): boolean {
-    return Array.from(this.joins.values()).some((on) =>
-      Fiber.isFiber(on) ? on === fiber : Array.from(on).includes(fiber)
-    )
   }
 
   /** Some fiber of the application goes on with this exit. */

@@ -83,7 +83,7 @@ export interface ClusterControl<E = never> {
   readonly isolate: (nodeId: string) => Effect.Effect<void>
   /** Drops the messages of one direction, including those in transit. One end may be a caller on the `Network`. */
   readonly cut: (link: { readonly from: string; readonly to: string }) => Effect.Effect<void>
-  /** Undoes every `partition`, `isolate` and `cut`. */
+  /** Undoes every `partition`, `isolate` and `cut` of this cluster. */
   readonly heal: Effect.Effect<void>
   /** Replaces the settings of one direction, or of all links. */
   readonly setLinks: (
@@ -175,6 +175,7 @@ export const toSettings = Effect.fnUntraced(function* (
 ) {
   const { disk, groupId, seed = "1", size = 3, spares = 0, timeoutScale = 1, trace = true } = options
   yield* decodeOption("size", Schema.Int.check(Schema.isGreaterThan(0)), size)
+  yield* decodeOption("spares", Schema.Natural, spares)
   yield* decodeOption("groupId", Schema.optional(GroupId), groupId)
   const testbed = options.beside && (yield* join(options.beside["~testbed"] as Testbed, options))
   const settings: TestNodes.Options = {
@@ -192,10 +193,11 @@ export const toSettings = Effect.fnUntraced(function* (
   return settings
 })
 
-/** A fault for a misspelled id would do nothing, and the test would pass. */
-export const known = ({ nodeIds }: AnyNodes<unknown>, nodeId: string): string => {
-  if (nodeIds.includes(nodeId)) return nodeId
-  throw new Error(`invalid node id "${nodeId}": expected one of ${nodeIds.join(", ")}`)
+/** Returns the id of a node that is named by its id or its address. A fault for a misspelled one would do nothing, and the test would pass. */
+export const known = ({ addressOf, nodeIds }: AnyNodes<unknown>, name: string): string => {
+  const nodeId = nodeIds.find((each) => each === name || addressOf(each) === name)
+  if (nodeId !== undefined) return nodeId
+  throw new Error(`invalid node id "${name}": expected one of ${nodeIds.join(", ")}`)
 }
 
 export const appOf = <A>(cluster: AnyNodes<unknown>, nodeId: string): Context.Context<A> => {
@@ -204,18 +206,41 @@ export const appOf = <A>(cluster: AnyNodes<unknown>, nodeId: string): Context.Co
   throw new Error(`${nodeId} has no app: it is stopped, its app is still being built, or there is none`)
 }
 
+/** A start takes time if it has to write to a slow disk. */
+export const start = (cluster: AnyNodes<unknown>, nodeId: string) =>
+  cluster.finish(`${cluster.addressOf(nodeId)} starts`, cluster.start(nodeId))
+
 export const make = <E>(cluster: AnyNodes<unknown>): ClusterControl<E> => {
   const { addressOf, network, nodeIds, testbed } = cluster
   const awaitApps = cluster.awaitApps as Effect.Effect<void, E>
   const checked = (nodeId: string) => known(cluster, nodeId)
+  const isOwn = (name: string) => nodeIds.some((nodeId) => nodeId === name || addressOf(nodeId) === name)
   /** One end of a link: a node of this cluster, a client, or a node of another cluster. */
   const endOf = (name: string) => {
-    const own = nodeIds.find((nodeId) => addressOf(nodeId) === name)
-    return own ?? (testbed.clients.has(name) || testbed.hosts.has(name) ? name : checked(name))
+    const others = [...testbed.clients.keys(), ...testbed.hosts.keys()].filter((other) => !isOwn(other))
+    if (isOwn(name) || others.length === 0) return checked(name)
+    if (others.includes(name)) return name
+    throw new Error(`invalid node or client "${name}": expected one of ${[...nodeIds, ...others].join(", ")}`)
   }
-  const nameOf = (end: string) => (nodeIds.includes(endOf(end)) ? addressOf(endOf(end)) : end)
+  const nameOf = (end: string) => (isOwn(end) ? addressOf(checked(end)) : endOf(end))
   type Link = { readonly from: string; readonly to: string }
-  const linkOf = ({ from, to }: Link) => ({ from: endOf(from), to: endOf(to) })
+  /** A cluster's faults hit only its own links. Any other would be accepted, and do nothing. */
+  const linkOf = ({ from, to }: Link) => {
+    if (isOwn(from) || isOwn(to)) return { from: endOf(from), to: endOf(to) }
+    throw new Error(
+      `invalid link ${describeLink({ from, to })}: use the cluster of a node at one of its ends`
+    )
+  }
+  const sidesOf = (sides: ReadonlyArray<ReadonlyArray<string>>) => {
+    const ends = sides.map((side) => side.map(endOf))
+    const twice = ends.flat().find((end, at, named) => named.indexOf(end) !== at)
+    if (twice !== undefined) throw new Error(`invalid partition: it names ${twice} twice`)
+    ends.forEach((side, at) => {
+      const foreign = side.filter((end) => !isOwn(end) && testbed.hosts.has(end))
+      for (const to of foreign) for (const from of ends.toSpliced(at, 1).flat()) linkOf({ from, to })
+    })
+    return ends
+  }
   const describeLink = ({ from, to }: Link) => `from ${nameOf(from)} to ${nameOf(to)}`
   const all = nodeIds.map(addressOf).join(" ")
 
@@ -229,25 +254,33 @@ export const make = <E>(cluster: AnyNodes<unknown>): ClusterControl<E> => {
   const onNode = <A, E2>(what: string, nodeId: string, effect: (nodeId: string) => Effect.Effect<A, E2>) =>
     act(
       () => `${what} ${addressOf(checked(nodeId))}`,
-      () => effect(nodeId)
+      () => effect(checked(nodeId))
     )
 
   return {
     nodeIds,
-    start: (nodeId) => Effect.andThen(onNode("start", nodeId, cluster.start), awaitApps),
+    start: (nodeId) =>
+      Effect.andThen(
+        onNode("start", nodeId, (id) => start(cluster, id)),
+        awaitApps
+      ),
     stop: (nodeId) => onNode("stop", nodeId, cluster.stop),
-    restart: (nodeId) => Effect.andThen(onNode("restart", nodeId, cluster.restart), awaitApps),
-    kill: (nodeId, fate) => onNode("kill", nodeId, () => cluster.kill(nodeId, fate)),
+    restart: (nodeId) =>
+      Effect.andThen(
+        onNode("restart", nodeId, (id) => Effect.andThen(cluster.stop(id), start(cluster, id))),
+        awaitApps
+      ),
+    kill: (nodeId, fate) => onNode("kill", nodeId, (id) => cluster.kill(id, fate)),
     wipe: (nodeId) => onNode("wipe", nodeId, cluster.wipe),
     partition: (...sides) =>
       onNetwork(
         () => `partition ${sides.map((side) => `[${side.map(nameOf).join(" ")}]`).join(" ")}`,
-        () => network.partition(sides.map((side) => side.map(endOf)))
+        () => network.partition(sidesOf(sides))
       ),
     isolate: (nodeId) =>
       onNetwork(
         () => `isolate ${nameOf(nodeId)}`,
-        () => network.isolate(endOf(nodeId))
+        () => network.isolate(checked(nodeId))
       ),
     cut: (link) =>
       onNetwork(

@@ -4,6 +4,7 @@ import type { RaftErrorReason } from "@effect-raft/core/RaftError"
 import type { StartError } from "@effect-raft/core/RaftNode"
 import { Membership } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
+import * as Control from "./ClusterControl.ts"
 import { properties } from "./NodeFailures.ts"
 import type { Nodes } from "./Nodes.ts"
 
@@ -50,7 +51,7 @@ export const restart = Effect.fnUntraced(function* (cluster: Nodes, nodeId: Node
     ),
     (end) => Effect.sync(end)
   )
-  yield* cluster.start(nodeId)
+  yield* Control.start(cluster, nodeId)
   // A node that cannot reach a leader keeps waiting, while the test goes on.
   yield* Effect.result(cluster.until("the node has caught up", isDecided))
   const reason = stopReason(nodeId)

@@ -48,11 +48,7 @@ export class Failures {
   }
 
   fail(failure: Failure): Failed {
-    return (this.first ??= new Failed(failure, this.seed, failure.events ?? this.lastEvents()))
-  }
-
-  lastEvents(): ReadonlyArray<string> {
-    return this.trace.lines(shownEvents)
+    return (this.first ??= new Failed(failure, this.seed, failure.events ?? this.trace.lines(shownEvents)))
   }
 
   /** Fails, unless the incident is expected, or follows from a fault that the test has injected. */

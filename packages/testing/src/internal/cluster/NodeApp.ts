@@ -29,16 +29,19 @@ export interface NodeApp {
   /** Builds the layer. That may need a leader, and so other nodes and time. */
   readonly building: Fiber.Fiber<Context.Context<never>, unknown>
   readonly serve: Host["serve"]
-  /** Waits for the finalizers, while the node still runs. */
+  /** Waits for the finalizers, while the node still runs. The wait ends if the application is killed meanwhile. */
   readonly stop: Effect.Effect<void>
-  /** Closes the node first, so that the finalizers cannot reach the cluster, and does not wait for them. */
-  readonly kill: (closeNode: Effect.Effect<void>) => Effect.Effect<void>
+  /** Stops its timers and its calls. Close the node next, so that the finalizers cannot reach the cluster. */
+  readonly kill: () => void
+  /** Runs the finalizers of an application that was killed, and does not wait for them. */
+  readonly release: Effect.Effect<void>
 }
 
 export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed, services }: Options) {
   const scope = yield* Scope.make()
   const ended = Deferred.makeUnsafe<undefined>()
-  let isKilled = false
+  const killed = Deferred.makeUnsafe<void>()
+  const isKilled = () => Deferred.isDoneUnsafe(killed)
   // A finalizer that waits delays the interruption of other fibers. No timer may wake those in a dead process.
   const mortalClock: Clock.Clock = {
     currentTimeMillis: clock.currentTimeMillis,
@@ -47,7 +50,8 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
     currentTimeNanosUnsafe: () => clock.currentTimeNanosUnsafe(),
     monotonicTimeNanos: clock.monotonicTimeNanos,
     monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe(),
-    sleep: (duration) => Effect.flatMap(clock.sleep(duration), () => (isKilled ? Effect.never : Effect.void))
+    sleep: (duration) =>
+      Effect.flatMap(clock.sleep(duration), () => (isKilled() ? Effect.never : Effect.void))
   }
   const own = context.pipe(
     Context.add(Clock.Clock, mortalClock),
@@ -55,11 +59,16 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
   ) as Context.Context<unknown>
   const inApp = Effect.provideContext(own)
 
-  const whole = Layer.provideMerge(layer, Layer.effectContext(services({ seed, isKilled: () => isKilled })))
+  const whole = Layer.provideMerge(layer, Layer.effectContext(services({ seed, isKilled })))
   const building = yield* Effect.forkDetach(inApp(Layer.buildWithScope(Layer.fresh(whole), scope)), {
     startImmediately: true
   })
-  const stop = inApp(Effect.andThen(Fiber.interrupt(building), Scope.close(scope, Exit.void)))
+  const close = Effect.forkDetach(
+    inApp(Effect.andThen(Fiber.interrupt(building), Scope.close(scope, Exit.void))),
+    {
+      startImmediately: true
+    }
+  )
   const app: NodeApp = {
     building,
     serve: (handler) => {
@@ -73,14 +82,15 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
         return Effect.raceFirst(Deferred.await(ended), answered)
       })
     },
-    stop: Effect.andThen(Deferred.succeed(ended, undefined), stop),
-    kill: (closeNode) =>
-      Effect.gen(function* () {
-        isKilled = true
-        Deferred.doneUnsafe(ended, Effect.undefined)
-        yield* closeNode
-        yield* Effect.forkDetach(stop, { startImmediately: true })
-      })
+    stop: Effect.gen(function* () {
+      yield* Deferred.succeed(ended, undefined)
+      yield* Effect.raceFirst(Deferred.await(killed), Fiber.join(yield* close))
+    }),
+    kill: () => {
+      Deferred.doneUnsafe(killed, Effect.void)
+      Deferred.doneUnsafe(ended, Effect.undefined)
+    },
+    release: Effect.asVoid(close)
   }
   return app
 })

@@ -6,11 +6,11 @@ import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftErrorReason } from "@effect-raft/core/RaftError"
 import type { RaftTrace } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
-import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type { FaultyDisk } from "../disk/FaultyDisk.ts"
 import { AppFailures } from "./AppFailures.ts"
+import { shownEvents } from "./Failures.ts"
 import type { Testbed } from "./Testbed.ts"
 
 /** The `property` of each kind of incident. The `cause` of a breakdown is the reason with which the node has stopped. */
@@ -70,20 +70,19 @@ export const make = ({ failures, reviews, trace }: Testbed, addressOf: (nodeId: 
       reportStop(nodeId, run.stopped)
     },
 
-    /** Returns the services with which the application of the current run is watched. */
-    watchApp: (nodeId: NodeId, context: Context.Context<never>, applyCh: object | undefined) => {
+    /** Returns the watcher for the application of the current run. */
+    watchApp: (nodeId: NodeId): AppFailures => {
       const run = runs.get(nodeId)!
       run.app = new AppFailures({
-        applyCh,
         isAlive: () => run.stopped === undefined && !killed.has(nodeId),
         suspect: (what, cause) => {
           const incident = toIncident(nodeId, properties.app, what, cause)
           trace.note(incident.address, incident.detail.split("\n")[0]!)
-          const events = failures.lastEvents()
+          const events = trace.story(shownEvents)
           return () => failures.report({ ...incident, events })
         }
       })
-      return run.app.install(context)
+      return run.app
     },
 
     onFailedBuildReturned: (): void => void (knowsOfFailedBuild = true),

@@ -55,6 +55,8 @@ export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
   const starts = new Map<NodeId, number>()
   const handles = new Map<NodeId, Handle>()
   const apps = new Map<NodeId, NodeApp.NodeApp>()
+  /** The exits of the kills in progress. */
+  const kills = new Map<NodeId, Exit.Exit<void>>()
   const locks = new Map(nodeIds.map((nodeId) => [nodeId, Semaphore.makeUnsafe(1)]))
 
   const Started = Context.Service<Handle>("@effect-raft/testing/NodeLives/Handle")
@@ -96,22 +98,35 @@ export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
       if (nodeScope === undefined) return Effect.void
       running.delete(nodeId)
       const app = apps.get(nodeId)
-      apps.delete(nodeId)
-      const closeNode = Scope.close(nodeScope, exit)
-      const closeAll =
-        app && (Exit.isSuccess(exit) ? Effect.ensuring(app.stop, closeNode) : app.kill(closeNode))
+      if (Exit.isFailure(exit)) app?.kill()
+      const closeNode = Effect.suspend(() => Scope.close(nodeScope, kills.get(nodeId) ?? exit))
+      const closeAll = Exit.isSuccess(exit)
+        ? Effect.ensuring(app?.stop ?? Effect.void, closeNode)
+        : Effect.andThen(closeNode, app?.release ?? Effect.void)
       return Effect.ensuring(
-        closeAll ?? closeNode,
-        Effect.sync(() => options.onClosed?.(nodeId, app))
+        closeAll,
+        Effect.sync(() => {
+          apps.delete(nodeId)
+          options.onClosed?.(nodeId, app)
+        })
       )
     })
 
+  /** A kill does not queue up behind the application's finalizers. */
+  const kill = (nodeId: NodeId, exit: Exit.Exit<void>) =>
+    Effect.suspend(() => {
+      kills.set(nodeId, exit)
+      apps.get(nodeId)?.kill()
+      return withLock(nodeId, closeIfUp(nodeId, exit))
+    }).pipe(Effect.ensuring(Effect.sync(() => kills.delete(nodeId))))
+
   return {
     start: (nodeId) => withLock(nodeId, startIfDown(nodeId)),
-    close: (nodeId, exit) => withLock(nodeId, closeIfUp(nodeId, exit)),
+    close: (nodeId, exit) =>
+      Exit.isSuccess(exit) ? withLock(nodeId, closeIfUp(nodeId, exit)) : kill(nodeId, exit),
     isRunning: (nodeId) => running.has(nodeId),
     isStarting: (nodeId) => starting.has(nodeId),
     handleOf: (nodeId) => handles.get(nodeId),
-    runningApp: (nodeId) => apps.get(nodeId)
+    runningApp: (nodeId) => (running.has(nodeId) ? apps.get(nodeId) : undefined)
   }
 }

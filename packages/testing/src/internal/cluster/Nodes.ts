@@ -26,10 +26,16 @@ import type { Testbed } from "./Testbed.ts"
 export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
   what: Schema.String,
   withinMillis: Schema.Finite,
-  seed: Schema.String
+  seed: Schema.String,
+  /** The last lines of the trace, without the messages of Raft. */
+  events: Schema.Array(Schema.String)
 }) {
+  get summary() {
+    return `Waited in vain for ${this.withinMillis} ms of virtual time until ${this.what}`
+  }
+
   override get message() {
-    return `${this.what}: not within ${this.withinMillis} ms (seed: ${this.seed})`
+    return [this.summary, `seed: ${this.seed}`, ...this.events].join("\n")
   }
 }
 
@@ -89,8 +95,8 @@ export interface AnyNodes<Handle> {
     effect: Effect.Effect<A, E, R>,
     options?: { readonly within?: Duration.Input }
   ) => Effect.Effect<A, E | NotReached, R>
-  /** Like `drive`, for an effect that releases something: it goes on after a failure in the testbed, and dies if it does not end. */
-  readonly finish: (what: string, effect: Effect.Effect<void>) => Effect.Effect<void>
+  /** Like `drive`, for an effect that must not be left half done: it goes on after a failure in the testbed, and dies if it does not end. */
+  readonly finish: <E>(what: string, effect: Effect.Effect<void, E>) => Effect.Effect<void, E>
   /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
   readonly until: (
     what: string,

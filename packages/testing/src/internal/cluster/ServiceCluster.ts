@@ -52,10 +52,15 @@ export const make = ({ app, compareSnapshots = false, failure, onSnapshotsCompar
       return {
         start: (nodeOptions) =>
           Effect.map(RaftService.make(nodeOptions), (raft) => comparison?.watch(raft) ?? raft),
-        servicesOf: (raft, _, network) =>
-          Effect.succeed(Context.add(Context.make(Raft, raft), Network, network)),
-        applyChOf: ({ applyCh }) => applyCh,
-        checkAtEnd: onSnapshotsCompared === undefined ? comparison?.checkAtEnd : undefined
+        servicesOf: (raft, { network, watcher }) => {
+          // With `failure`, the service itself tells why its reader has ended.
+          const watched = failure ? raft : { ...raft, applyCh: watcher.watchReaders(raft.applyCh) }
+          return Effect.succeed(Context.add(Context.make(Raft, watched), Network, network))
+        },
+        checkAtEnd:
+          onSnapshotsCompared === undefined && comparison
+            ? () => comparison.checkAtEnd(options.groupId)
+            : undefined
       }
     }
   )

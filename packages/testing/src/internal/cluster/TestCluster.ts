@@ -81,7 +81,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       }
       return {
         start: (nodeOptions, nodeId) => LocalNode.start(machinesOf(nodeId), nodeOptions),
-        servicesOf: (node, nodeId) =>
+        servicesOf: (node, { nodeId }) =>
           toContext(toList(versionOf(nodeId)) as ReadonlyArray<AnyClass>, node, {}),
         makeTracer: options.isDeterministic === false ? undefined : compare,
         checkAtEnd: checks?.atEnd

@@ -36,6 +36,8 @@ import * as MemoryNetwork from "../network/MemoryNetwork.ts"
 import * as Rpc from "../network/Rpc.ts"
 import * as TestClockMover from "../time/TestClockMover.ts"
 import type { Time } from "../time/Time.ts"
+import type { AppFailures } from "./AppFailures.ts"
+import { shownEvents } from "./Failures.ts"
 import * as NodeFailures from "./NodeFailures.ts"
 import * as NodeLives from "./NodeLives.ts"
 import { NodeObserver } from "./NodeObserver.ts"
@@ -101,11 +103,8 @@ export interface Kind<Handle> {
   /** The services with which the application of a started node is built. */
   readonly servicesOf: (
     node: Handle,
-    nodeId: NodeId,
-    network: Rpc.Network["Service"]
+    run: { readonly nodeId: NodeId; readonly network: Rpc.Network["Service"]; readonly watcher: AppFailures }
   ) => Effect.Effect<Context.Context<never>, never, Scope.Scope>
-  /** The queue that the application has to read. */
-  readonly applyChOf?: (node: Handle) => object
   readonly makeTracer?: ((nodeId: NodeId) => RaftTrace.RaftTracer) | undefined
   /** Called at the end of a test that has not failed, when the followers have caught up. */
   readonly checkAtEnd?: (() => void) | undefined
@@ -156,7 +155,10 @@ const makeOn = <Handle>(
     const clockOf = options.clockOf ?? (() => clock)
     const invariants = Invariants.make((violation) => {
       const where = options.groupId === undefined ? "" : `In the group ${groupId}, `
-      failures.fail({ property: violation.property, detail: where + violation.message, cause: violation })
+      const { message, property } = violation
+      // What a service does wrong is hard to see among the messages of Raft.
+      const events = describeCommand && property === "Divergence" ? trace.story(shownEvents) : undefined
+      failures.fail({ property, detail: where + message, cause: violation, events })
     })
     const kind = makeKind(invariants.violate)
     const observer = new NodeObserver()
@@ -194,16 +196,17 @@ const makeOn = <Handle>(
     const lives = NodeLives.make({
       nodeIds,
       startNode: (nodeId) => kind.start(optionsOf(nodeId), nodeId),
-      appOf: (nodeId, node) =>
-        options.app && {
+      appOf: (nodeId, node) => {
+        if (options.app === undefined) return undefined
+        const watcher = nodeFailures.watchApp(nodeId)
+        const from = addressOf(nodeId)
+        return {
           layer: options.app,
-          context: nodeFailures.watchApp(
-            nodeId,
-            trace.withLogger(addressOf(nodeId), context),
-            kind.applyChOf?.(node)
-          ),
-          services: (run) => kind.servicesOf(node, nodeId, makeNetwork({ ...run, from: addressOf(nodeId) }))
-        },
+          context: watcher.install(trace.withLogger(from, context)),
+          services: (run) =>
+            kind.servicesOf(node, { nodeId, watcher, network: makeNetwork({ ...run, from }) })
+        }
+      },
       onStarted: nodeFailures.onStarted,
       onClosed: (nodeId, app) =>
         nodeFailures.onClosed(nodeId, isMember(nodeId) ? app?.building.pollUnsafe() : undefined),
@@ -253,6 +256,7 @@ const makeOn = <Handle>(
           return link.from !== link.to && network.isCut(link, outsider)
         },
         settingsOf: (address, direction) => network.settingsOf(linkTo(address, direction).link),
+        hasOwnSettings: (address, direction) => network.hasOwnSettings(linkTo(address, direction).link),
         awake: Effect.callback((resume) => network.unlessPaused(nodeId, () => resume(Effect.void))),
         serve: (handler) => runningApp(nodeId)?.serve(handler)
       })

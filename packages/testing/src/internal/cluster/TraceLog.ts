@@ -56,12 +56,14 @@ export class TraceLog {
     return this.recorded.slice(Math.max(0, this.recorded.length - last)).map(formatLine)
   }
 
-  /** The last `last` notes up to a time, without the lines of Raft. */
-  notes(last: number, untilMillis: number): ReadonlyArray<string> {
-    return this.recorded
-      .filter((line) => "who" in line && line.millis <= untilMillis)
-      .slice(-last)
-      .map(formatLine)
+  /** The last `last` lines up to a time that show what a service sees: notes, and a few events of the nodes. */
+  story(last: number, untilMillis = Infinity): ReadonlyArray<string> {
+    const lines: Array<string> = []
+    for (let at = this.recorded.length - 1; at >= 0 && lines.length < last; at--) {
+      const line = this.recorded[at]!
+      if (line.millis <= untilMillis && ("who" in line || isInStory(line))) lines.unshift(formatLine(line))
+    }
+    return lines
   }
 
   readonly note = (who: string, text: string | (() => string)): void => {
@@ -117,6 +119,18 @@ export class TraceLog {
   private add({ source, state }: Pick<NodeLine, "source" | "state">, details: Details, prefix: string): void {
     this.recorded.push({ millis: this.nowMillis(), source, state, prefix, details })
   }
+}
+
+/** Followers apply the same entries as their leader. */
+const isInStory = ({ details, state }: NodeLine): boolean => {
+  const tag = "_tag" in details ? details._tag : undefined
+  return tag === "Applied"
+    ? state.role._tag === "Leader"
+    : tag === "Started" ||
+        tag === "Stopped" ||
+        tag === "Crashed" ||
+        tag === "Restored" ||
+        tag === "RoleChanged"
 }
 
 /** What the rules have decided in one step. Messages get their lines when they are sent. */

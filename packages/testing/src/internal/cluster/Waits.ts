@@ -23,37 +23,44 @@ type Waits = Pick<
 >
 
 /** Longer than any grace period of the library. */
-const finishMillis = 600_000
+const finishMillis = 120_000
 
 export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits => {
   const { check, hasFailed, seed } = testbed
+
+  const notReached = (what: string, withinMillis: number) =>
+    new NotReached({ what, withinMillis, seed, events: testbed.trace.story(20) })
 
   const until: Waits["until"] = Effect.fnUntraced(function* (what, holds, waiting) {
     const withinMillis = toMillis("within", waiting?.within ?? 10_000 * timeoutScale)
     const isReached = holds() || (yield* time.until(() => hasFailed() || holds(), withinMillis))
     if (testbed.failures.first !== undefined || !isReached) yield* check
-    if (!isReached) return yield* new NotReached({ what, withinMillis, seed })
+    if (!isReached) return yield* notReached(what, withinMillis)
   })
 
+  // Detached, because the end of the test would wait for a child, without letting the time pass that its finalizers need.
   const fork = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
-    Effect.forkChild(time.track(effect), { startImmediately: true })
-
-  const drive: Waits["drive"] = Effect.fnUntraced(function* (effect, waiting) {
-    const fiber = yield* fork(effect)
-    yield* until("the call ends", () => fiber.pollUnsafe() !== undefined, waiting).pipe(
-      Effect.onError(() => Fiber.interrupt(fiber))
-    )
-    return yield* Fiber.join(fiber)
-  })
+    Effect.forkDetach(time.track(effect), { startImmediately: true })
 
   const finish: Waits["finish"] = Effect.fnUntraced(function* (what, effect) {
-    // Detached, because a finalizer that hangs cannot be interrupted, and would hold up the end of the test.
-    const fiber = yield* Effect.forkDetach(time.track(effect), { startImmediately: true })
+    const fiber = yield* fork(effect)
     const hasEnded = () => fiber.pollUnsafe() !== undefined
     const withinMillis = finishMillis * timeoutScale
     if (hasEnded() || (yield* time.until(hasEnded, withinMillis))) return yield* Fiber.join(fiber)
-    return yield* Effect.die(new NotReached({ what, withinMillis, seed }))
+    return yield* Effect.die(notReached(what, withinMillis))
   })
+
+  const drive: Waits["drive"] = (effect, waiting) =>
+    Effect.acquireUseRelease(
+      fork(effect),
+      (fiber) =>
+        Effect.andThen(
+          until("the call ends", () => fiber.pollUnsafe() !== undefined, waiting),
+          () => Fiber.join(fiber)
+        ),
+      (fiber) =>
+        fiber.pollUnsafe() ? Effect.void : finish("the interrupted call ends", Fiber.interrupt(fiber))
+    )
 
   const leaders = () =>
     up()

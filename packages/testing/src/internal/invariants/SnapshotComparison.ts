@@ -26,8 +26,10 @@ export const make = (
       if (kept.size > maxKeptSnapshots) kept.delete(Math.min(...kept.keys()))
       return
     }
-    hasCompared = true
-    onCompared?.()
+    if (first.nodeId !== nodeId) {
+      hasCompared = true
+      onCompared?.()
+    }
     const difference = decode
       ? Difference.find(decode(bytes), decode(first.bytes))
       : findByte(bytes, first.bytes)
@@ -35,7 +37,10 @@ export const make = (
     const { path, values } = difference
     const other = first.nodeId === nodeId ? "its earlier one" : `that of ${first.nodeId}`
     const detail = `its snapshot at index ${index} differs from ${other}: ${path} is ${values[0]} here, and ${values[1]} there`
-    violate(new Violation("Divergence", nodeId, detail))
+    const causes =
+      "Either applying a command is not deterministic, or one of the nodes has restored a snapshot that lacks a part of the state " +
+      '(search the trace for "Restored")'
+    violate(new Violation("Divergence", nodeId, `${detail}.\n${causes}`))
   }
 
   return {
@@ -48,15 +53,18 @@ export const make = (
           return Effect.map(raft.snapshot(index, snapshot), () => add(raft.nodeId, index, bytes))
         })
     }),
-    checkAtEnd: (): void => {
-      if (hasCompared) return
-      throw new Error(
-        "compareSnapshots has compared nothing, because no two snapshots were for the same index. Let the service take a " +
-          "snapshot every few indexes, at the same ones on all nodes, and run enough commands"
-      )
+    checkAtEnd: (groupId: string | undefined): void => {
+      if (!hasCompared)
+        throw new Error(
+          groupId === undefined ? nothingCompared : `In the group ${groupId}, ${nothingCompared}`
+        )
     }
   }
 }
+
+export const nothingCompared =
+  "compareSnapshots has compared nothing, because no two nodes had a snapshot for the same index. Let the service take a " +
+  "snapshot every few indexes, at the same ones on all nodes, and run enough commands"
 
 /** How many bytes are shown on each side of the first that differs. */
 const shownBytes = 40

@@ -92,6 +92,8 @@ export interface MemoryNetwork {
   /** The state of a link, for the calls of a service (see `Rpc`). One of its ends may be an `outsider`, which is no node of this network. */
   readonly isCut: (direction: Direction, outsider?: string) => boolean
   readonly settingsOf: (direction: Direction) => LinkSettings
+  /** Whether `configureLink` was called for it. */
+  readonly hasOwnSettings: (direction: Direction) => boolean
   /** Calls `act` now, or when the node resumes. */
   readonly unlessPaused: (node: NodeId, act: () => void) => void
   /** The messages sent since the start or the last `resetTraffic`, including lost ones. */
@@ -382,6 +384,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       },
       isCut: (direction, outsider) => topology.isCut(direction, outsider),
       settingsOf,
+      hasOwnSettings: (direction) => ownSettings.has(keyOf(direction)),
       unlessPaused,
       traffic: ({ from, tag } = {}) => {
         const sum = { messages: 0, bytes: 0 }

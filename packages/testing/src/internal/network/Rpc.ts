@@ -57,6 +57,7 @@ export interface Host {
   /** Whether its cluster's partitions separate it from the node or client at this address, in one direction. */
   readonly isCut: (other: string, direction: "To" | "From") => boolean
   readonly settingsOf: (other: string, direction: "To" | "From") => LinkSettings
+  readonly hasOwnSettings: (other: string, direction: "To" | "From") => boolean
   /** Waits while the node is paused. */
   readonly awake: Effect.Effect<void>
   /** Runs a handler in the node's application. `undefined` if that is not running. The exit is `undefined` if the handler is cut short. */
@@ -90,7 +91,10 @@ export const make = ({ from, hosts, isKilled, note, runFork, seed }: Options): N
     const caller = hosts.get(from)
     const isCut = () => server.isCut(from, atServer) || caller?.isCut(to, atCaller) === true
     if (!rngs.has(to)) rngs.set(to, makeRng(`${seed}/calls/${from}>${to}`))
-    const delayMillis = drawDelay(rngs.get(to)!, server.settingsOf(from, atServer), isReply)
+    const settings = caller?.hasOwnSettings(to, atCaller)
+      ? caller.settingsOf(to, atCaller)
+      : server.settingsOf(from, atServer)
+    const delayMillis = drawDelay(rngs.get(to)!, settings, isReply)
     if (delayMillis === lost || isCut()) return false
     // Otherwise a clerk that tries one server after the other would keep the clock from moving.
     yield* Effect.sleep(Math.max(1, delayMillis))
@@ -116,7 +120,9 @@ export const make = ({ from, hosts, isKilled, note, runFork, seed }: Options): N
     note(from, () => `>> ${to} ${describe()}`)
     const server = hosts.get(to)
     if (server === undefined)
-      return yield* refuse(`no node has the address ${to}; there are ${Array.from(hosts.keys()).join(", ")}`)
+      return yield* refuse(
+        `no node has the address ${to}; there are ${Array.from(hosts.keys()).join(", ")}. A further cluster must be made \`beside\` these`
+      )
     if (!(yield* travel(to, server, false))) return yield* lose("the request is lost")
     const served = server.serve(handler)
     if (served === undefined) return yield* refuse(`${to} is down`)
@@ -131,7 +137,10 @@ export const make = ({ from, hosts, isKilled, note, runFork, seed }: Options): N
     Effect.suspend(() => {
       const [sent, args] = [copy(given), copy(given)]
       const handler = (services: Context.Context<never>) =>
-        Effect.map(invoke(Context.getOrUndefined(services, service), method, args, service.key), copy)
+        Effect.mapBoth(invoke(Context.getOrUndefined(services, service), method, args, service.key), {
+          onFailure: copy,
+          onSuccess: copy
+        })
       const reply = Deferred.makeUnsafe<unknown, unknown>()
       const describe = () => `${method}(${sent.map(show).join(", ")})`
       runFork(
@@ -185,6 +194,8 @@ const copy = <A>(value: A): A => {
   if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value) as A
   if (value instanceof Map) return new Map(copy(Array.from(value))) as A
   if (value instanceof Set) return new Set(copy(Array.from(value))) as A
-  const isPlain = Predicate.isObject(value) && Object.getPrototypeOf(value) === Object.prototype
-  return isPlain ? (Object.fromEntries(copy(Object.entries(value))) as A) : value
+  if (!Predicate.isObject(value)) return value
+  const prototype = Object.getPrototypeOf(value) as object | null
+  if (prototype !== null && prototype !== Object.prototype) return value
+  return Object.setPrototypeOf(Object.fromEntries(copy(Object.entries(value))), prototype) as A
 }

@@ -38,7 +38,7 @@ export const draw = (
   const faultsPerCluster = plan.durationMillis / 1_500
   const share = (faultsPerCluster * groupIds.length) / plan.faults.length
   const faults = plan.faults
-    .filter(({ fault }) => fault._tag !== "Backup" && rng.happens(share))
+    .filter(({ fault }) => isDrawnForService(fault) && rng.happens(share))
     .map(({ fault, ...when }): ScheduledFault => {
       const groupId = rng.oneOf(groupIds)
       return { ...when, ...(groupId && { groupId }), fault: withClients(fault, clients, rng) }
@@ -58,6 +58,10 @@ export const draw = (
     config: { ...plan.config, maxInflightEntries: Math.max(plan.config.maxInflightEntries, 10) }
   }
 }
+
+/** A service has no backups. And a cluster that has lost several disks may never answer again, so its run would test little. */
+const isDrawnForService = (fault: Fault): boolean =>
+  fault._tag !== "Backup" && (fault._tag !== "Wipe" || fault.nodes.length === 1)
 
 /** A stale read needs a client that still reaches a leader which its peers do not. So partitions cut off only some clients. */
 const withClients = (fault: Fault, clients: ReadonlyArray<string>, rng: Rng): Fault => {

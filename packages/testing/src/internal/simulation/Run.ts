@@ -10,11 +10,12 @@ import * as Random from "effect/Random"
 import * as References from "effect/References"
 import * as Scheduler from "effect/Scheduler"
 import type * as Scope from "effect/Scope"
-import type { Failed, Failure } from "../cluster/Failures.ts"
+import { type Failed, type Failure, shownEvents } from "../cluster/Failures.ts"
 import { NotReached } from "../cluster/Nodes.ts"
 import * as Testbed from "../cluster/Testbed.ts"
 import type * as TestNodes from "../cluster/TestNodes.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
+import { show } from "../invariants/Difference.ts"
 import type { Operation } from "../linearizability/History.ts"
 import * as VirtualRuntime from "../time/VirtualRuntime.ts"
 import * as Coverage from "./Coverage.ts"
@@ -93,12 +94,10 @@ export const execute = <Call extends Operation<unknown, unknown>>(
 
 const toFailure = (cause: Cause.Cause<unknown>): Failure => {
   const error = Cause.squash(cause)
-  if (!(error instanceof Error)) return { property: "Defect", detail: String(error) }
-  return {
-    property: error instanceof NotReached ? "Liveness" : error.name,
-    detail: error.message,
-    cause: error
-  }
+  if (error instanceof NotReached)
+    return { property: "Liveness", detail: error.summary, events: error.events }
+  if (error instanceof Error) return { property: error.name, detail: error.message, cause: error }
+  return { property: "Defect", detail: show(error) }
 }
 
 export const failIf = (
@@ -106,7 +105,11 @@ export const failIf = (
   detail: string | undefined,
   property: string
 ): Effect.Effect<void> =>
-  detail === undefined ? Effect.void : Effect.die(run.testbed.failures.fail({ property, detail }))
+  detail === undefined
+    ? Effect.void
+    : Effect.die(
+        run.testbed.failures.fail({ property, detail, events: run.testbed.trace.story(shownEvents) })
+      )
 
 /** Without faults every call must end. */
 export const everyCallEnds = (run: Run<unknown>, clients: Fiber.Fiber<void>, withinMillis: number) =>

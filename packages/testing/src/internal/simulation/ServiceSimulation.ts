@@ -192,7 +192,7 @@ const checkHistory = <State, Input, Output>(
   if (verdict._tag === "Linearizable") return Effect.void
   // The end of the run says nothing about a wrong answer in its middle.
   const overdue = verdict._tag === "NotLinearizable" ? verdict.counterexample.overdue : undefined
-  const events = testbed.trace.notes(shownEvents, (overdue?.returnNanos ?? Infinity) / 1_000_000)
+  const events = testbed.trace.story(shownEvents, (overdue?.returnNanos ?? Infinity) / 1_000_000)
   const detail = Linearizability.render(model, verdict)
   return Effect.die(
     testbed.failures.fail({ property: verdict._tag === "TooHard" ? "TooHard" : "History", detail, events })

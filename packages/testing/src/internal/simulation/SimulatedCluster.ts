@@ -166,18 +166,28 @@ export const recover = Effect.fnUntraced(function* ({ cluster, lostData }: Nemes
 })
 
 /** A fault may have failed the start of an application. Like a process supervisor, this starts those nodes again. */
-export const recoverApp = Effect.fnUntraced(function* (run: Run<unknown>, { cluster }: Nemesis.Target) {
-  for (const nodeId of cluster.nodeIds)
-    if (cluster.app(nodeId)?._tag === "Failure") yield* cluster.restart(nodeId)
-  const leader = yield* cluster.awaitLeader({ within: recoveryMillis })
-  yield* cluster.until("the leader's app is built", () => cluster.app(leader) !== undefined, {
-    within: recoveryMillis
-  })
-  const built = cluster.app(leader)!
-  if (Exit.isFailure(built))
-    yield* failIf(
-      run,
-      `the app of ${cluster.addressOf(leader)} fails: ${Cause.pretty(built.cause)}`,
-      properties.app
+export const recoverApp = Effect.fnUntraced(function* (
+  run: Run<unknown>,
+  { cluster, lostData }: Nemesis.Target
+) {
+  const within = { within: recoveryMillis }
+  const { membership } = cluster.state(yield* cluster.awaitLeader(within))
+  for (const { id } of Membership.allMembers(membership)) {
+    if (lostData.has(id)) continue
+    const address = cluster.addressOf(id)
+    const awaitBuild = cluster.until(
+      `the app of ${address} is built`,
+      () => cluster.app(id) !== undefined,
+      within
     )
+    yield* awaitBuild
+    if (cluster.app(id)?._tag === "Failure") yield* Effect.andThen(cluster.restart(id), awaitBuild)
+    const built = cluster.app(id)!
+    if (Exit.isFailure(built))
+      yield* failIf(
+        run,
+        `the app of ${address} cannot be built: ${Cause.pretty(built.cause)}`,
+        properties.app
+      )
+  }
 })

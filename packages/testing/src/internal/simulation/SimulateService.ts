@@ -1,0 +1,129 @@
+/** Tests a service on `Raft` in many simulated runs, one for each seed. */
+import { GroupId } from "@effect-raft/core/Identity"
+import type * as Raft from "@effect-raft/core/Raft"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { decodeOption, NodeOptions } from "@effect-raft/core/unstable"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type { ServiceChecks } from "../cluster/ServiceCluster.ts"
+import { nothingCompared } from "../invariants/SnapshotComparison.ts"
+import type { Operation } from "../linearizability/History.ts"
+import type { Network } from "../network/Rpc.ts"
+import * as DrawServicePlan from "./DrawServicePlan.ts"
+import * as ServiceSimulation from "./ServiceSimulation.ts"
+import type { ServiceWorkload } from "./ServiceSimulation.ts"
+import { type SimulateOptions, toBounds } from "./Simulate.ts"
+import { type Report, type Summary, sweep } from "./Sweep.ts"
+
+/**
+ * Settings of a series of runs of a service. `A` is what the layers of all its groups provide.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface SimulateServiceOptions<A, Input, Output>
+  extends ServiceChecks<A>, Pick<SimulateOptions<never>, "disks" | "duration" | "runs" | "seed" | "trace"> {
+  /** The number of members of each group. Default: 3 or 5, depending on the seed. */
+  readonly size?: number | undefined
+  /** The number of clients. Default: 3 to 6, depending on the seed. */
+  readonly clients?: number | undefined
+  /** The rate of requests that all clients together would reach if answers took no time. Default: 20 or 50, depending on the seed. */
+  readonly operationsPerSecond?: number | undefined
+  /** The `config` of every node. Default: `snapshotTrailingEntries` depends on the seed, like some of Raft's internal limits. */
+  readonly config?: Raft.Config | undefined
+  /** "swarm" selects a random set of faults for each seed, and "none" runs without faults. Default: "swarm". */
+  readonly faults?: "swarm" | "none" | undefined
+  /** Called after each run that passed. Return `false` to end the simulation early. */
+  readonly onRun?:
+    | ((progress: Summary, report: Report<Operation<Input, Output>>) => boolean | undefined)
+    | undefined
+}
+
+/**
+ * Like `simulate`, for a service of your own on `Raft`. Its clerks call it through the simulated `Network`, while the nodes have
+ * the same faults as there, apart from backups. A run fails if a safety property of Raft is violated, if the service fails on a node,
+ * if the history is not linearizable, or if a client gets no answer after the faults have ended.
+ *
+ * For a service with several Raft groups, pass a layer for each `groupId`. Each group gets a cluster of the same size, and each fault
+ * hits one of them. The layers and the clerks must wait for nothing but fibers and the `Clock`. Other requirements of the layers come from the
+ * caller. All runs share those, so a seed repeats only if they have no state.
+ *
+ * @example
+ * ```ts
+ * import type { Raft } from "@effect-raft/core/Raft"
+ * import { Linearizability, RaftTest } from "@effect-raft/testing"
+ * import { Context, Effect, type Layer } from "effect"
+ *
+ * class Store extends Context.Service<
+ *   Store,
+ *   { readonly handle: (input: Linearizability.KvInput) => Effect.Effect<string | null, Error> }
+ * >()("app/Store") {}
+ * declare const layer: Layer.Layer<Store, never, Raft>
+ *
+ * const test = RaftTest.simulateService(layer, {
+ *   model: Linearizability.KvModel,
+ *   next: ({ client, count, rng }) =>
+ *     rng.happens(0.5) ? { op: "get", key: "k" } : { op: "put", key: "k", value: `${client}.${count}` },
+ *   // This clerk tries each server in turn, which may apply a put twice.
+ *   makeClerk: ({ addresses }) =>
+ *     RaftTest.Network.useSync(({ connect }) => (input) =>
+ *       Effect.firstSuccessOf(addresses.map((address) => connect(Store, address).handle(input)))
+ *     )
+ * })
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const simulateService = <
+  Service extends Layer.Any | Readonly<Record<string, Layer.Any>>,
+  State,
+  Input,
+  Output
+>(
+  service: Service,
+  workload: Pick<ServiceWorkload<State, Input, Output>, "model"> &
+    NoInfer<ServiceWorkload<State, Input, Output>>,
+  options: NoInfer<SimulateServiceOptions<Common<LayerOf<Service>>, Input, Output>> = {}
+): Effect.Effect<Summary, never, Exclude<Layer.Services<LayerOf<Service>>, Raft.Raft | Network>> =>
+  Effect.gen(function* () {
+    const context = yield* Effect.context()
+    const { compareSnapshots, describeCommand, disks, failure } = options
+    const config = yield* NodeOptions.toConfig(options.config, NodeOptions.configNames)
+    const layers = new Map(Layer.isLayer(service) ? [[undefined, service]] : yield* toGroups(service))
+    const tested = { layers, config, compareSnapshots, describeCommand, failure } as ServiceSimulation.Service
+    const bounds = toBounds(options)
+    const summary = yield* sweep({
+      ...options,
+      bounds,
+      draw: (seed) => DrawServicePlan.draw(String(seed), bounds, Array.from(layers.keys())),
+      settingsOf: DrawServicePlan.settingsOf,
+      run: (plan, trace) => ServiceSimulation.run(tested, workload, plan, { context, disks, trace })
+    })
+    // A single run may lose its quorum for good, or be too short for a snapshot. A test in which all do has tested nothing.
+    if (summary.operations === summary.counters.unknownOutcomes)
+      return yield* Effect.die(new Error(`No request was answered in any of ${summary.runs} runs`))
+    if (compareSnapshots && summary.counters.snapshotsCompared === 0)
+      return yield* Effect.die(new Error(nothingCompared))
+    return summary
+  }).pipe(Effect.orDie)
+
+type LayerOf<Service> = Service extends Layer.Any ? Service : Extract<Service[keyof Service], Layer.Any>
+
+/** The services that all of these layers provide. */
+type Common<Layers> = (Layers extends Layer.Any ? (provided: Layer.Success<Layers>) => void : never) extends (
+  provided: infer All
+) => void
+  ? All
+  : never
+
+const toGroups = Effect.fnUntraced(function* (layers: object) {
+  const groups: Array<[string | undefined, unknown]> = Object.entries(layers)
+  if (groups.length === 0 || !groups.every(([, layer]) => Layer.isLayer(layer)))
+    return yield* new InvalidOptions({
+      option: "service",
+      detail: "expected a Layer, or a Layer for each groupId"
+    })
+  for (const [groupId] of groups) yield* decodeOption("groupId", GroupId, groupId)
+  return groups
+})

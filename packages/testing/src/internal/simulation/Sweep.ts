@@ -1,0 +1,183 @@
+/** A series of simulated runs, one for each seed: their totals, and the error for the first that fails. */
+import { decodeOption } from "@effect-raft/core/unstable"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type { Failed } from "../cluster/Failures.ts"
+import type { Operation } from "../linearizability/History.ts"
+import * as Coverage from "./Coverage.ts"
+import type { Bounds } from "./DrawPlan.ts"
+import * as Expectations from "./Expectations.ts"
+import type * as Plan from "./Plan.ts"
+import type * as Run from "./Run.ts"
+import { shrink } from "./Shrink.ts"
+
+/**
+ * Totals of all runs. `counters` says how often each dangerous situation was reached, such as `truncations`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Summary {
+  readonly runs: number
+  /** The seed of the last run. */
+  readonly seed: number
+  readonly events: number
+  readonly virtualMillis: number
+  readonly operations: number
+  readonly counters: Coverage.Counters
+}
+
+/**
+ * The result of one run. `Entry` is a call in its history.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Report<Entry> extends Omit<Summary, "runs"> {
+  /** `undefined` if all checks passed. `property` names the check, such as "Divergence" or "Liveness". */
+  readonly failure: { readonly property: string; readonly message: string } | undefined
+  /** The calls of the clients. With machines, those of one workload come after the other, each with the name of its machine. */
+  readonly history: ReadonlyArray<Entry>
+  /** The trace as text; empty without the option `trace`. */
+  readonly trace: ReadonlyArray<string>
+}
+
+/**
+ * A run failed. The message has the seed, the shortest schedule of faults that still fails, and the last events.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export class SimulationFailed extends Error {
+  override readonly name = "SimulationFailed"
+  /** The run with that shortest schedule, and its trace. */
+  readonly report!: Report<Operation<unknown, unknown>>
+
+  constructor(message: string, report: SimulationFailed["report"], cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause })
+    // Not enumerable, or a test runner would print the whole trace.
+    Object.defineProperty(this, "report", { value: report, enumerable: false })
+  }
+}
+
+const Positive = Schema.Int.check(Schema.isGreaterThan(0))
+
+/** With most other values the runs would pass, and have tested nothing. */
+const schemas = {
+  runs: Positive,
+  seed: Schema.Int,
+  size: Positive,
+  clients: Positive,
+  duration: Positive,
+  operationsPerSecond: Positive,
+  faults: Schema.Literals(["swarm", "overload", "none"])
+}
+
+/** Runs one seed after the other, and dies with the first failure after it has reduced its plan. */
+export const sweep = Effect.fnUntraced(function* <Entry extends Operation<unknown, unknown>>(options: {
+  readonly runs?: number | undefined
+  readonly seed?: number | undefined
+  readonly trace?: boolean | undefined
+  /** What the user has fixed of each plan. */
+  readonly bounds: Bounds
+  readonly onRun?: ((progress: Summary, report: Report<Entry>) => boolean | undefined) | undefined
+  readonly draw: (seed: number) => Plan.Plan
+  /** What the message of a failure shows of a plan, beside its faults. */
+  readonly settingsOf: (plan: Plan.Plan) => object
+  readonly run: (plan: Plan.Plan, trace: boolean | undefined) => Run.Report<Entry>
+}) {
+  const { draw, onRun, run, runs = 100, seed: first = 1 } = options
+  const { durationMillis: duration, ...bounds } = options.bounds
+  const given: Record<string, unknown> = { ...bounds, duration, runs, seed: first }
+  for (const [name, schema] of Object.entries(schemas))
+    yield* Effect.orDie(decodeOption(name, Schema.optional(schema), given[name]))
+  let summary = emptySummary(first)
+  for (let seed = first; seed < first + runs; seed++) {
+    const result = run(draw(seed), options.trace)
+    const { failure, plan } = result
+    if (failure !== undefined) {
+      const stillFails = (smaller: Plan.Plan) => run(smaller, false).failure?.property === failure.property
+      // Expectations fit only their own plan: without its rush, any cluster would miss the goodput.
+      const shrunk = failure.property === Expectations.property ? plan : shrink(plan, stillFails)
+      const again = run(shrunk, true)
+      // Code that is not deterministic may pass this time.
+      const last = again.failure ?? failure
+      const report = toReport(seed, { ...again, failure: last })
+      return yield* Effect.die(
+        new SimulationFailed(
+          describe(seed, last, options.settingsOf(shrunk), shrunk.faults),
+          report,
+          last.cause
+        )
+      )
+    }
+    const report = toReport(seed, result)
+    summary = addToSummary(summary, report)
+    if (onRun?.(summary, report) === false) break
+    // A run is one synchronous call; other fibers can run between two runs.
+    yield* Effect.yieldNow
+  }
+  return summary
+})
+
+export const toReport = <Entry>(
+  seed: number,
+  { failure, plan: _, ...report }: Run.Report<Entry>
+): Report<Entry> => ({
+  ...report,
+  failure: failure && { property: failure.property, message: failure.detail },
+  seed,
+  operations: report.history.length
+})
+
+/**
+ * A summary of no runs.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const emptySummary = (seed: number): Summary => ({
+  runs: 0,
+  seed,
+  events: 0,
+  virtualMillis: 0,
+  operations: 0,
+  counters: Coverage.zero()
+})
+
+/**
+ * Adds the figures of one run to a summary. Missing counters count as 0.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const addToSummary = (
+  summary: Summary,
+  run: Omit<Summary, "runs" | "counters"> & { readonly counters: Partial<Coverage.Counters> }
+): Summary => ({
+  runs: summary.runs + 1,
+  seed: run.seed,
+  events: summary.events + run.events,
+  virtualMillis: summary.virtualMillis + run.virtualMillis,
+  operations: summary.operations + run.operations,
+  counters: Coverage.add(summary.counters, { ...Coverage.zero(), ...run.counters })
+})
+
+const describe = (
+  seed: number,
+  { detail, events, property }: Failed,
+  settings: object,
+  faults: Plan.Plan["faults"]
+): string =>
+  [
+    `${property}: ${detail}`,
+    "",
+    `seed ${seed}; to repeat it, add the options { seed: ${seed}, runs: 1 }`,
+    `after shrinking: ${JSON.stringify(settings)}`,
+    ...faults.map(
+      ({ atMillis, fault, forMillis, groupId }) =>
+        `  at ${atMillis} ms for ${forMillis} ms${groupId === undefined ? "" : ` in ${groupId}`}: ${JSON.stringify(fault)}`
+    ),
+    "",
+    ...events
+  ].join("\n")
