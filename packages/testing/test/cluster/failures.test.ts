@@ -36,7 +36,7 @@ describe("a node that stops by itself", () => {
       yield* Effect.ignore(cluster.at(Deep, "n1").Descend())
     }).pipe(outcomeOf)
 
-  it.effect("after a rollback that comes too late fails deploy with its reason, and the test goes on", () =>
+  it.effect("after a rollback that comes too late fails deploy with its reason, and the test continues", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V1, { startWith: V0, network: { requestDelay: [30, 30] } })
       for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, V1)

@@ -233,11 +233,11 @@ describe("clusters beside each other", () => {
     Effect.gen(function* () {
       const { a } = yield* startBoth()
       const nameless = yield* RaftTest.makeService(Layer.empty)
-      const refusalOf = (options: RaftTest.ServiceOptions) =>
+      const failToMake = (options: RaftTest.ServiceOptions) =>
         Effect.map(Effect.flip(RaftTest.makeService(Layer.empty, options)), ({ message }) => message)
       for (const options of [{ beside: a }, { beside: a, groupId: "b" }, { beside: nameless, groupId: "c" }])
-        assert.match(yield* refusalOf(options), /^groupId: give each/)
-      assert.match(yield* refusalOf({ beside: a, groupId: "c", seed: "2" }), /^seed: .*"both"; leave it out/)
+        assert.match(yield* failToMake(options), /^groupId: give each/)
+      assert.match(yield* failToMake({ beside: a, groupId: "c", seed: "2" }), /^seed: .*"both"; leave it out/)
     })
   )
 })

@@ -11,6 +11,7 @@ import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
 import type { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import type { SnapshotMeta } from "@effect-raft/core/internal/raft/model/Snapshot"
 import type { Term } from "@effect-raft/core/internal/raft/model/Term"
+import type { Violation } from "../../src/internal/invariants/Invariant.ts"
 import * as Invariants from "@effect-raft/testing/internal/invariants/Invariants"
 import * as Build from "@effect-raft/scripted/Build"
 
@@ -76,7 +77,8 @@ const state = (given: Given): NodeState.NodeState => {
 
 /** A history of the steps of several nodes. */
 class History {
-  readonly all = Invariants.make()
+  readonly violations: Array<Violation> = []
+  readonly all = Invariants.make((violation) => void this.violations.push(violation))
 
   starts(name: string, given: Given): this {
     this.all.makeTracer(Build.id(name)).onStart?.(state(given), 0)
@@ -132,14 +134,14 @@ const violates = (property: string, what: string, build: (history: History) => v
   it(`${property}: ${what}`, () => {
     const history = new History()
     assert.throws(() => build(history), `${property} is violated at n`)
-    assert.strictEqual(history.all.violations()[0]?.property, property)
+    assert.strictEqual(history.violations[0]?.property, property)
   })
 
 const holds = (property: string, what: string, build: (history: History) => void) =>
   it(`${property} holds: ${what}`, () => {
     const history = new History()
     build(history)
-    assert.deepStrictEqual(history.all.violations(), [])
+    assert.deepStrictEqual(history.violations, [])
   })
 
 const follower = (term: number): Given => ({ term })

@@ -128,7 +128,7 @@ export class AppFailures implements Supervisor.Supervisor {
     for (const { report } of final) report()
   }
 
-  /** Some fiber of the application goes on with this exit. */
+  /** Some fiber of the application continues with this exit. */
   private onExit(exit: Exit.Exit<unknown, unknown>): void {
     const raised = defectsOf(exit)
     this.unobserved = this.unobserved.filter(({ defects }) => !defects.some((one) => raised.includes(one)))

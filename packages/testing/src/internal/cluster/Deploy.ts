@@ -52,7 +52,7 @@ export const restart = Effect.fnUntraced(function* (cluster: Nodes, nodeId: Node
     (end) => Effect.sync(end)
   )
   yield* Control.start(cluster, nodeId)
-  // A node that cannot reach a leader keeps waiting, while the test goes on.
+  // A node that cannot reach a leader keeps waiting, while the test continues.
   yield* Effect.result(cluster.until("the node has caught up", isDecided))
   const reason = stopReason(nodeId)
   if (isRefusal(reason)) return yield* Effect.andThen(cluster.stop(nodeId), Effect.fail(reason))

@@ -95,7 +95,7 @@ export interface AnyNodes<Handle> {
     effect: Effect.Effect<A, E, R>,
     options?: { readonly within?: Duration.Input }
   ) => Effect.Effect<A, E | NotReached, R>
-  /** Like `drive`, for an effect that must not be left half done: it goes on after a failure in the testbed, and dies if it does not end. */
+  /** Like `drive`, for an effect that must not be left half done: it continues after a failure in the testbed, and dies if it does not end. */
   readonly finish: <E>(what: string, effect: Effect.Effect<void, E>) => Effect.Effect<void, E>
   /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
   readonly until: (

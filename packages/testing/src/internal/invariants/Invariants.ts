@@ -1,7 +1,7 @@
 /**
  * Checks all safety properties, with one tracer for each node of a cluster.
  *
- * A violation is recorded and thrown in the node that caused it, which then stops.
+ * A violation is reported, and thrown in the node that caused it, which then stops.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftTrace } from "@effect-raft/core/unstable"
@@ -13,16 +13,14 @@ import * as Permanence from "./Permanence.ts"
 
 export interface Invariants {
   readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
-  /** Records and throws a violation that was found elsewhere. */
+  /** Reports and throws a violation that was found elsewhere. */
   readonly violate: (violation: Violation) => never
   /** A node has lost its disk. */
   readonly wiped: (nodeId: NodeId) => void
-  /** All violations, oldest first. */
-  readonly violations: () => ReadonlyArray<Violation>
 }
 
 /** Checks a new cluster. `onViolation` is called immediately. */
-export const make = (onViolation: (violation: Violation) => void = () => {}): Invariants => {
+export const make = (onViolation: (violation: Violation) => void): Invariants => {
   const all: ReadonlyArray<Invariant> = [
     Figure3.electionSafety(),
     Figure3.leaderAppendOnly(),
@@ -37,10 +35,8 @@ export const make = (onViolation: (violation: Violation) => void = () => {}): In
     Permanence.monotonicity(),
     Permanence.permanence()
   ]
-  const violations: Array<Violation> = []
 
   const violate = (violation: Violation): never => {
-    violations.push(violation)
     onViolation(violation)
     throw violation
   }
@@ -66,7 +62,6 @@ export const make = (onViolation: (violation: Violation) => void = () => {}): In
   const onApplied = check(all.map((invariant) => invariant.onApplied))
   return {
     violate,
-    violations: () => violations,
     wiped: (nodeId) => {
       for (const invariant of all) invariant.onWiped?.(nodeId)
     },

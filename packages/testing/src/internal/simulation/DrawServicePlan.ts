@@ -1,7 +1,7 @@
 /**
  * Derives the plan of a service's run from its seed.
  *
- * It has the kinds of faults that `DrawPlan` has, but fewer of them. Those plans look for bugs in Raft, and half of them let hardly any
+ * It has the kinds of faults that `DrawPlan` has, but fewer of them. Those plans look for bugs in Raft, and many of them let hardly any
  * call through. A bug in a service shows in its answers, so these plans leave it time to answer.
  */
 import * as Struct from "effect/Struct"
