@@ -101,7 +101,7 @@ export interface Options<M extends Machines, A = never, E = never, R = never> ex
 }
 
 /**
- * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, while a node stops or builds its `app`, and in
+ * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, while a node starts, stops or builds its `app`, and in
  * `awaitLeader`, `until`, `drive` and `advance`. Each of them ends at the virtual moment at which it is done, however many fibers
  * wait at once. A node id or a machine that the cluster does not have is a defect.
  *
@@ -257,7 +257,7 @@ export interface ServiceOptions<A = never> extends Control.ClusterOptions, Servi
 }
 
 /**
- * A running cluster of a service on `Raft`. Virtual time passes only while a node stops or builds its service, and in
+ * A running cluster of a service on `Raft`. Virtual time passes only while a node starts, stops or builds its service, and in
  * `awaitLeader`, `until`, `drive` and `advance`. A node id that the cluster does not have is a defect.
  *
  * @category models

@@ -62,7 +62,10 @@ export interface ClusterControl<E = never> {
 
   /** Starts a stopped node with the contents of its disk. If a majority runs, it waits until `app` is built, and fails with its error. */
   readonly start: (nodeId: string) => Effect.Effect<void, StartError | E>
-  /** Stops a node gracefully: `app` closes first, and then a leader transfers its leadership. */
+  /**
+   * Stops a node gracefully: `app` closes first, and then a leader transfers its leadership. It dies with `NotReached` if that takes
+   * more than 2 minutes of virtual time, times `timeoutScale`.
+   */
   readonly stop: (nodeId: string) => Effect.Effect<void>
   /** `stop`, and then `start`. */
   readonly restart: (nodeId: string) => Effect.Effect<void, StartError | E>

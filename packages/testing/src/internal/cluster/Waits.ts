@@ -22,7 +22,7 @@ type Waits = Pick<
   "advance" | "awaitLeader" | "drive" | "finish" | "leaders" | "until" | "violated"
 >
 
-/** Longer than any grace period of the library. */
+/** Far longer than the default grace periods of the library. */
 const finishMillis = 120_000
 
 export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits => {
