@@ -180,14 +180,11 @@ describe("a node", () => {
         yield* until(hasItself(victim, "two-5"))
         expect(leading.stderr()).toContain(`${victim.id} has lost entries that it had acknowledged`)
 
-        // The node has lost its votes, so the other nodes ignore its messages.
+        // The node has lost its votes, so it gets the log, but counts for no majority.
         yield* restartWith(() => undefined)
-        const emptied = running.get(victim.id)!
-        yield* until(Effect.sync(() => emptied.stderr().includes("but its store is new")))
-        const status = yield* InProcess.run(["status", "--endpoint", victim.url])
-        expect(status.errorLines.join("\n")).toMatch(/the nodes refuse to connect: .* but its store is new/)
         yield* putMany(asked, "after")
-        expect(yield* hasItself(victim, "after-5")).toBe(false)
+        yield* until(hasItself(victim, "after-5"))
+        yield* until(Effect.map(statusOf(victim), ({ health }) => health.state === "WrongStore"))
         expect((yield* statusOf(asked)).leader).toBe(leader)
       })
   )

@@ -133,10 +133,10 @@ export const reconfigured: Aim = (plan) => {
 export const emptied: Aim = (drawn) => {
   const plan = reconfigured(drawn)
   const rng = diceOf(plan, "emptied")
-  const wipes = faultsOf(plan, rng, { everyMillis: 300, longestMillis: 50 }, () => ({
-    _tag: "Wipe",
-    nodes: [NodeId.make(`n${rng.within([1, plan.size])}`)]
-  }))
+  const wipes = faultsOf(plan, rng, { everyMillis: 300, longestMillis: 50 }, () => {
+    const node = NodeId.make(`n${rng.within([1, plan.size])}`)
+    return rng.happens(0.5) ? { _tag: "Wipe", nodes: [node] } : { _tag: "OldDisk", node }
+  })
   return { ...plan, faults: [...wipes, ...plan.faults] }
 }
 

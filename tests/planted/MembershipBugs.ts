@@ -7,9 +7,8 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     name: "a learner is counted in the quorum",
     claim: "a non-voting member is not counted towards majorities (paper, 6; thesis, 4.2.1)",
     file: "raft/consensus/Quorum.ts",
-    find: "held = reachedByMajority(Membership.votingSets(state.membership), (voter) =>",
-    replace:
-      "held = reachedByMajority(Membership.votingSets(state.membership).map((set) => [...set, ...state.membership.learners.map(({ id }) => id)]), (voter) =>",
+    find: "voters: set.map(({ id }) => id).filter((id) => countsAsVoter(state, id)),",
+    replace: "voters: [...set, ...state.membership.learners].map(({ id }) => id),",
     aim: Aims.reconfigured
   },
   {
@@ -64,7 +63,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     name: "the vote of a node that was removed counts",
     claim: "a server that is not in the new configuration is not counted (thesis, 4.2.2)",
     file: "raft/consensus/Quorum.ts",
-    find: "const granted = set.filter((voter) => votes.get(voter) === true).length",
+    find: "const granted = set.filter(({ id }) => votes.get(id) === true).length",
     replace: "const granted = Array.from(votes.values()).filter((isGranted) => isGranted).length",
     aim: Aims.reconfigured
   },
@@ -83,36 +82,54 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     claim:
       "the members come from the log, their addresses from the options (docs/decisions/cluster-identity.md)",
     file: "raft/node/Recovery.ts",
-    find: "membership: store.recovered.identity?.cluster?.membership ?? membership,",
+    find: "membership: stored.cluster?.membership ?? membership,",
     replace: "membership,",
     aim: Aims.mistold
   },
   {
-    name: "a voter that has lost its data is heard",
-    claim: "it has forgotten its votes and its log (docs/decisions/cluster-identity.md)",
-    file: "raft/peers/Handshakes.ts",
-    find: 'Membership.isVoter(membership, peer)))\n    return "Voter"',
-    replace: 'Membership.isVoter(membership, peer)))\n    return "Learner"',
+    name: "stores: the acknowledgements of any store count",
+    claim: "a voter is a node id together with a store (docs/decisions/cluster-identity.md)",
+    file: "raft/consensus/Quorum.ts",
+    find: ".filter((id) => countsAsVoter(state, id)),",
+    replace: ",",
     aim: Aims.emptied
   },
   {
-    name: "a voter that has lost its data is heard before its demotion is committed",
-    seed: 22,
-    claim: "a configuration that is not committed may be cut away (thesis, 4.1)",
-    file: "raft/peers/Handshakes.ts",
-    find: "if (lastCommittedAndLater(state).some(({ membership }) => Membership.isVoter(membership, peer)))",
-    replace: "if (Membership.isVoter(state.membership, peer))",
-    aim: Aims.emptied
-  },
-  {
-    name: "a node that lost its data votes before it has the log again",
-    seed: 146,
+    name: "stores: the vote of any store counts",
     claim:
-      "it is a voter by the beginning of the log, and has forgotten what it acknowledged (docs/decisions/cluster-identity.md)",
+      "a different store has forgotten the voter's votes and entries (docs/decisions/cluster-identity.md)",
     file: "raft/consensus/Election.ts",
-    find: "log.lastIndex >= joinedIndex",
-    replace: "log.lastIndex >= joinedIndex - joinedIndex",
+    find: "withVote(role.votes, id, granted && isVoter)",
+    replace: "withVote(role.votes, id, granted)",
     aim: Aims.emptied
+  },
+  {
+    name: "stores: a leader keeps the progress of a store that was replaced",
+    claim: "progress belongs to a store (docs/decisions/cluster-identity.md)",
+    file: "raft/consensus/Reconfiguration.ts",
+    find: "? withProgress(next, [peer], context)",
+    replace: "? next",
+    aim: Aims.emptied
+  },
+  {
+    name: "stores: a vote is repeated for another store of the candidate",
+    claim: "a server votes for at most one candidate in a term (paper, 5.2)",
+    file: "raft/consensus/Election.ts",
+    find: " && state.votedForStoreId === candidateStoreId",
+    replace: "",
+    unseen: "both stores of one node would have to stand for election in the same term",
+    test: "core/test/raft/consensus/stores",
+    title: "only for the same store"
+  },
+  {
+    name: "stores: emptied members create a cluster although they have met one",
+    claim: "once a node has met a created cluster, it only joins (docs/decisions/cluster-identity.md)",
+    file: "raft/consensus/ClusterCreation.ts",
+    find: "if (creation.hasMetCluster) return undefined",
+    replace: "",
+    unseen: "one bootstrap member always keeps its data",
+    test: "core/test/raft/peers/identity",
+    title: "once they have met a member"
   },
   {
     name: "a lease makes no allowance for clocks",

@@ -7,4 +7,4 @@
  * @since 0.1.0
  */
 export { ClusterId, StoredIdentity } from "./internal/raft/model/ClusterIdentity.ts"
-export { ClusterName, GroupId, NodeId } from "./internal/raft/model/NodeId.ts"
+export { ClusterName, GroupId, NodeId, StoreId } from "./internal/raft/model/NodeId.ts"

@@ -13,5 +13,6 @@ export {
   MembershipChange,
   MembershipRejection,
   ofVoters,
-  PeerAddress
+  PeerAddress,
+  Voter
 } from "./internal/raft/model/Membership.ts"

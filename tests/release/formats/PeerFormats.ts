@@ -1,4 +1,5 @@
 /** The frames between nodes: the handshake, and a message of each kind. */
+import { StoreId } from "@effect-raft/core/Identity"
 import { NotLeader } from "@effect-raft/core/RaftError"
 import * as ClusterIdentity from "@effect-raft/core/internal/raft/model/ClusterIdentity"
 import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
@@ -124,11 +125,25 @@ const traceParent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 const wallMillis = 1_797_850_000_002
 
+const storeId = StoreId.make("0123456789abcdef0123456789abcdef")
+
 const examples: Examples = {
   PreVote: { term, wallMillis, lastLogIndex: at(40), lastLogTerm: term, configuration },
   PreVoteReply: { term, requestedTerm: Term.make(4), granted: true },
-  RequestVote: { term, wallMillis, lastLogIndex: at(40), lastLogTerm: term, leadershipTransfer: true },
-  RequestVoteReply: { term, granted: false },
+  RequestVote: {
+    term,
+    candidateStoreId: storeId,
+    wallMillis,
+    lastLogIndex: at(40),
+    lastLogTerm: term,
+    leadershipTransfer: true
+  },
+  RequestVoteReply: {
+    term,
+    candidateStoreId: storeId,
+    voterStoreId: StoreId.make("f".repeat(32)),
+    granted: false
+  },
   AppendEntries: {
     term,
     prevLogIndex: at(40),
@@ -194,18 +209,19 @@ const message = (example: RaftMessage): Format =>
   })
 
 const introduction: ClusterIdentity.Introduction = {
-  storeId: ClusterIdentity.StoreId.make("0123456789abcdef0123456789abcdef"),
+  storeId,
   runId: 42,
   location: "process 7 on n1",
   machines: [{ name: "app/Bank", signatureHashes: [42, 4711] }],
-  cluster: { id: ClusterIdentity.ClusterId.make("00112233445566778899aabbccddeeff"), isCreated: true },
+  cluster: {
+    id: ClusterIdentity.ClusterId.make("00112233445566778899aabbccddeeff"),
+    isCreated: true,
+    membership: { _tag: "Simple", voters: [{ id: n1, address: "10.0.0.1:7001", storeId }], learners: [] }
+  },
   bootstrapMembers: [n1, n2, n3],
   restoredFrom: null,
-  peerIs: "Voter",
+  isPeerMember: true,
   isLeader: true,
-  admits: ClusterIdentity.StoreId.make("fedcba9876543210fedcba9876543210"),
-  term,
-  committedConfigurationIndex: at(7),
   address: "10.0.0.1:7001"
 }
 

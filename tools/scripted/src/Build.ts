@@ -9,8 +9,8 @@ import { toPayload } from "@effect-raft/core/internal/raft/model/Membership"
 import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import type { SnapshotMeta } from "@effect-raft/core/internal/raft/model/Snapshot"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
-import type { Membership } from "@effect-raft/core/Membership"
-import type { NodeId } from "@effect-raft/core/Identity"
+import type { Member, Membership, Voter } from "@effect-raft/core/Membership"
+import { type NodeId, StoreId } from "@effect-raft/core/Identity"
 
 /** A place in a log. */
 export interface Place {
@@ -29,16 +29,25 @@ export const logBase = ({ index, term }: Place): LogEntry.EntryId => ({
 
 export const id = (name: string): NodeId => name
 
+/** The store of a node. One that has lost its data has a later `generation`. */
+export const storeOf = (name: string, generation = 0): StoreId =>
+  StoreId.make(
+    Array.from(`${name}:${generation}`, (letter) => letter.charCodeAt(0).toString(16))
+      .join("")
+      .padEnd(32, "0")
+  )
+
+export const member = (name: string): Member => ({ id: name, address: `memory:${name}` })
+
+export const voter = (name: string): Voter => ({ ...member(name), storeId: storeOf(name) })
+
 /** `n1` to `n<count>`, the first `voters` of which vote. */
 export const membership = (options: { readonly voters: number; readonly learners?: number }): Membership => {
-  const members = Array.from({ length: options.voters + (options.learners ?? 0) }, (_, position) => ({
-    id: id(`n${position + 1}`),
-    address: `memory:n${position + 1}`
-  }))
+  const names = Array.from({ length: options.voters + (options.learners ?? 0) }, (_, at) => `n${at + 1}`)
   return {
     _tag: "Simple",
-    voters: members.slice(0, options.voters),
-    learners: members.slice(options.voters)
+    voters: names.slice(0, options.voters).map(voter),
+    learners: names.slice(options.voters).map(member)
   }
 }
 

@@ -61,6 +61,7 @@ export class PureCluster {
       (id) =>
         new SimulatedNode({
           id,
+          peers: [...members, ...spares],
           config: options.config,
           membership: members.includes(id) ? options.membership : Membership.none,
           stored: options.stored?.[id] ?? emptyState(),

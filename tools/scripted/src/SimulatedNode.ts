@@ -27,6 +27,7 @@ import type { Membership } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
+import { storeOf } from "./Build.ts"
 import { SimulatedSnapshots } from "./SimulatedSnapshots.ts"
 
 /** Sends a message to another node. */
@@ -43,6 +44,8 @@ export interface Turn {
 
 export interface Options {
   readonly id: NodeId
+  /** All nodes that may ever connect to this one. */
+  readonly peers: ReadonlyArray<NodeId>
   readonly config: ResolvedConfig
   readonly succession?: NodeState.NodeState["succession"]
   readonly membership: Membership
@@ -238,6 +241,7 @@ export class SimulatedNode {
     const readings = this.options.readings()
     const recovered = NodeState.initial({
       self: this.options.id,
+      storeId: storeOf(this.id),
       config: this.options.config,
       succession: this.options.succession,
       membership: this.options.membership,
@@ -249,7 +253,9 @@ export class SimulatedNode {
       firstRequestId: this.restarts * 1_000_000,
       readings
     })
-    const reconciled = Snapshotting.reconcile(recovered, (action) => this.carryOut(action))
+    // Scripts have no handshakes, so a node knows the stores of all others from its start.
+    const stores = new Map([this.id, ...this.options.peers].map((id) => [id, storeOf(id)]))
+    const reconciled = Snapshotting.reconcile({ ...recovered, stores }, (action) => this.carryOut(action))
     return FirstElection.atStart(reconciled, readings)
   }
 }

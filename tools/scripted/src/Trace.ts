@@ -80,7 +80,7 @@ export class Trace implements Observer {
 
 /** `n1 n2 and n3 n4 | n5`: the voters, new ones first where it is joint, then the learners. */
 const describeMembership = (membership: Membership.Membership): string => {
-  const voters = votingSets(membership).map((set) => set.join(" "))
+  const voters = votingSets(membership).map((set) => set.map(({ id }) => id).join(" "))
   const learners = membership.learners.map(({ id }) => id).join(" ")
   return `${voters.join(" and ")}${learners === "" ? "" : ` | ${learners}`}`
 }

@@ -1,4 +1,5 @@
 /** `effect-raft inspect DIR`: its output and exit code for an intact, a torn, a damaged and a foreign directory. */
+import { StoreId } from "@effect-raft/core/Identity"
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
@@ -24,7 +25,7 @@ const owner = {
 const membership = Membership.ofVoters({ n1: "10.0.0.1:7001", n2: "10.0.0.2:7001" })
 
 const ids = {
-  storeId: ClusterIdentity.StoreId.make("5".repeat(32)),
+  storeId: StoreId.make("5".repeat(32)),
   cluster: { id: ClusterIdentity.ClusterId.make("c".repeat(32)), isCreated: true, membership }
 }
 

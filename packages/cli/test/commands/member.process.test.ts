@@ -161,7 +161,11 @@ describe("effect-raft member", () => {
       yield* node.stop
       NodeFs.rmSync(victim.directory, { recursive: true })
       const emptied = yield* InProcess.serve(victim)
-      yield* until(Effect.map(emptied.errorLines, (lines) => lines.join().includes("but its store is new")))
+      yield* until(
+        Effect.map(emptied.errorLines, (lines) =>
+          lines.join().includes("is not the one with which it became a voter")
+        )
+      )
       yield* emptied.stop
       NodeFs.rmSync(victim.directory, { recursive: true })
 

@@ -6,9 +6,7 @@ import type * as Effect from "effect/Effect"
 import * as EffectModule from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as ClusterIdentity from "../../src/internal/raft/model/ClusterIdentity.ts"
-import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
-import * as Term from "../../src/internal/raft/model/Term.ts"
 import type { RaftMessage } from "../../src/internal/raft/model/RaftMessage.ts"
 import type { TransportError } from "../../src/RaftTransport.ts"
 import type { JournalCluster } from "../../../../tests/support/ClusterTest.ts"
@@ -35,11 +33,8 @@ export const start = (
       machines: [{ name: "test/Journal", signatureHashes: [] }],
       bootstrapMembers: [],
       restoredFrom: null,
-      peerIs: "Voter",
+      isPeerMember: true,
       isLeader: false,
-      admits: null,
-      term: Term.zero,
-      committedConfigurationIndex: LogIndex.zero,
       address: null
     })
     const endpoint = yield* cluster.network.transport.open({

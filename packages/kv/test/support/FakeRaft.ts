@@ -7,7 +7,7 @@ import * as Sender from "@effect-raft/core/internal/machines/model/Sender"
 import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import { ClusterId } from "@effect-raft/core/internal/raft/model/ClusterIdentity"
+import { ClusterId, StoreId } from "@effect-raft/core/Identity"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
@@ -70,6 +70,8 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       clusterName: ClusterName.make("test"),
       clusterId: ClusterId.make(fake.clusterId),
       missingBootstrapMembers: [],
+      creationObstacle: null,
+      storeId: StoreId.make("1".repeat(32)),
       refusals: [],
       peers: [],
       groupId: defaultGroup,

@@ -30,6 +30,7 @@ interface Given {
 const state = (given: Given): NodeState.NodeState => {
   const initial = NodeState.initial({
     self: Build.id("n1"),
+    storeId: Build.storeOf(Build.id("n1")),
     config: Build.config(),
     membership: Build.membership({ voters: 3 }),
     hardState: {

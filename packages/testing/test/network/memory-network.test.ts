@@ -1,4 +1,5 @@
 /** The network in memory, with and without faults. */
+import { storeOf } from "@effect-raft/scripted/Build"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
@@ -21,6 +22,7 @@ const allNodes = [n1, n2, n3]
 
 const request = (term: number): RaftMessage => ({
   _tag: "RequestVote",
+  candidateStoreId: storeOf("n9"),
   term: Term.make(term),
   wallMillis: 0,
   lastLogIndex: LogIndex.make(0),
@@ -29,6 +31,8 @@ const request = (term: number): RaftMessage => ({
 })
 const reply = (term: number): RaftMessage => ({
   _tag: "RequestVoteReply",
+  candidateStoreId: storeOf("n9"),
+  voterStoreId: storeOf("n8"),
   term: Term.make(term),
   granted: true
 })

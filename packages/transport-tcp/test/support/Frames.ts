@@ -1,4 +1,5 @@
 /** Encodes messages to bytes, and decodes such bytes in chunks. */
+import { storeOf } from "@effect-raft/scripted/Build"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { fingerprint } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
@@ -44,4 +45,10 @@ export const show = (seen: ReadonlyArray<RaftMessage | MalformedFrame>) =>
   seen.map((one) => (one instanceof MalformedFrame ? one : fingerprint(one)))
 
 /** A short message. */
-export const vote: RaftMessage = { _tag: "RequestVoteReply", term: Term.make(3), granted: true }
+export const vote: RaftMessage = {
+  _tag: "RequestVoteReply",
+  candidateStoreId: storeOf("n9"),
+  voterStoreId: storeOf("n8"),
+  term: Term.make(3),
+  granted: true
+}

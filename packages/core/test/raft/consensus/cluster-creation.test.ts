@@ -1,16 +1,11 @@
 /** How a cluster gets its identity, and which nodes may connect, as pure rules without nodes. */
-import * as Build from "../../support/consensus/Build.ts"
-import { follower, leader, term } from "../../support/consensus/Harness.ts"
 import * as ClusterCreation from "../../../src/internal/raft/consensus/ClusterCreation.ts"
-import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
-import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
-import * as Term from "../../../src/internal/raft/model/Term.ts"
+import { NodeId, StoreId } from "../../../src/internal/raft/model/NodeId.ts"
 import {
   clusterIdOf,
   type Introduction,
-  type StoredIdentity,
-  StoreId
+  type StoredIdentity
 } from "../../../src/internal/raft/model/ClusterIdentity.ts"
 import { assert, describe, it } from "@effect/vitest"
 
@@ -24,6 +19,10 @@ const bootstrapMembers = [n1, n2, n3]
 const membership = Membership.ofVoters({ n1: "a:1", n2: "a:2", n3: "a:3" })
 const storeOf = (digit: string) => StoreId.make(digit.repeat(32))
 const stores = { n1: storeOf("1"), n2: storeOf("2"), n3: storeOf("4") }
+const withStores = {
+  ...membership,
+  voters: membership.voters.map((voter) => ({ ...voter, storeId: stores[voter.id as keyof typeof stores] }))
+}
 const id = clusterIdOf(Object.values(stores))
 const otherId = clusterIdOf([storeOf("9")])
 
@@ -35,11 +34,8 @@ const introductionWith = (changed: Partial<Introduction>): Introduction => ({
   cluster: null,
   bootstrapMembers,
   restoredFrom: null,
-  peerIs: "Unknown",
+  isPeerMember: false,
   isLeader: false,
-  admits: null,
-  term: Term.zero,
-  committedConfigurationIndex: LogIndex.zero,
   address: null,
   ...changed
 })
@@ -56,7 +52,7 @@ const refusal = (one: Partial<Introduction>, other: Partial<Introduction>) => {
   return there
 }
 
-const created = { cluster: { id, isCreated: true } }
+const created = { cluster: { id, isCreated: true, membership: withStores } }
 
 describe("two nodes", () => {
   it("of the same cluster accept each other", () => {
@@ -64,7 +60,9 @@ describe("two nodes", () => {
   })
 
   it("of different clusters refuse each other, and the error names both clusters", () => {
-    const detail = refusal(created, { cluster: { id: otherId, isCreated: true } })?.detail
+    const detail = refusal(created, {
+      cluster: { id: otherId, isCreated: true, membership: withStores }
+    })?.detail
     assert.include(detail, id)
     assert.include(detail, otherId)
   })
@@ -88,7 +86,7 @@ describe("two nodes", () => {
 
   it("that are to create a cluster together accept each other", () => {
     assert.isUndefined(refusal({}, {}))
-    assert.isUndefined(refusal({}, { cluster: { id, isCreated: false } }))
+    assert.isUndefined(refusal({}, { cluster: { id, isCreated: false, membership: withStores } }))
   })
 
   it("with different members in their options refuse each other", () => {
@@ -103,17 +101,9 @@ describe("two nodes", () => {
 })
 
 describe("a member of a created cluster", () => {
-  it("refuses a voter that has lost its data, with or without members in its options", () => {
-    for (const blank of [{}, { bootstrapMembers: [] }])
-      assert.include(
-        refusal({ ...created, peerIs: "Voter" }, blank)?.detail,
-        "remove the member n4, start it with join on the empty directory, and add it again"
-      )
-  })
-
   it("refuses a voter that was restored from a backup, and says that this member needs the backup too", () => {
     assert.include(
-      refusal({ ...created, peerIs: "Voter" }, { restoredFrom: "s1" })?.detail,
+      refusal({ ...created, isPeerMember: true }, { restoredFrom: "s1" })?.detail,
       "restore it on n1 too"
     )
   })
@@ -122,13 +112,15 @@ describe("a member of a created cluster", () => {
     assert.include(refusal(created, {})?.detail, "add the member n4")
   })
 
-  it("refuses a new learner temporarily, until the leader accepts the learner", () => {
-    assert.isTrue(refusal({ ...created, peerIs: "Learner" }, { bootstrapMembers: [] })?.isTemporary)
-    assert.isUndefined(refusal({ ...created, peerIs: "Learner", isLeader: true }, { bootstrapMembers: [] }))
+  it("accepts an empty member, with or without members in its options, but only while it leads", () => {
+    for (const empty of [{}, { bootstrapMembers: [] }]) {
+      assert.isTrue(refusal({ ...created, isPeerMember: true }, empty)?.isTemporary)
+      assert.isUndefined(refusal({ ...created, isPeerMember: true, isLeader: true }, empty))
+    }
   })
 
   it("refuses a learner that was restored from a backup", () => {
-    const learner = { ...created, peerIs: "Learner", isLeader: true } as const
+    const learner = { ...created, isPeerMember: true, isLeader: true } as const
     assert.include(refusal(learner, { restoredFrom: "s1" })?.detail, "empty directory")
   })
 })
@@ -144,6 +136,7 @@ describe("a cluster", () => {
   it("gets no id before all first members have answered", () => {
     const creation = {
       self: n1,
+      hasMetCluster: false,
       identity,
       membership,
       introductions: new Map([[n2, introductionWith({ storeId: stores.n2 })]])
@@ -159,64 +152,70 @@ describe("a cluster", () => {
         others.map((other) => [other, introductionWith({ storeId: stores[other as keyof typeof stores] })])
       )
       const own = { storeId: stores[self as keyof typeof stores], cluster: null }
-      return ClusterCreation.next({ self, identity: own, membership, introductions: known })
+      return ClusterCreation.next({
+        hasMetCluster: false,
+        self,
+        identity: own,
+        membership,
+        introductions: known
+      })
     })
     assert.deepStrictEqual(
       ids,
-      bootstrapMembers.map(() => ({ id, isCreated: false, membership }))
+      bootstrapMembers.map(() => ({ id, isCreated: false, membership: withStores }))
     )
   })
 
   it("is created when all first members have stored the id, or one knows that they have", () => {
     const named = { ...identity, cluster: { id, isCreated: false, membership } }
     const next = (known: ReadonlyMap<NodeId, Introduction>) =>
-      ClusterCreation.next({ self: n1, identity: named, membership, introductions: known })?.isCreated
+      ClusterCreation.next({
+        hasMetCluster: false,
+        self: n1,
+        identity: named,
+        membership,
+        introductions: known
+      })?.isCreated
     assert.isUndefined(next(introductionsOfOthers()))
-    assert.isTrue(next(introductionsOfOthers({ cluster: { id, isCreated: false } })))
+    assert.isTrue(next(introductionsOfOthers({ cluster: { id, isCreated: false, membership: withStores } })))
     assert.isTrue(next(new Map([[n2, introductionWith(created)]])))
   })
 
   it("of one member is created at once", () => {
     const alone = Membership.ofVoters({ n1: "a:1" })
-    const next = ClusterCreation.next({ self: n1, identity, membership: alone, introductions: new Map() })
-    assert.deepStrictEqual(next, { id: clusterIdOf([stores.n1]), isCreated: true, membership: alone })
-  })
-
-  it("is joined by a node that its leader has added, when the leader admits the node's store", () => {
-    const joined = { term: Term.Term.make(3), index: LogIndex.LogIndex.make(7) }
-    const leader = introductionWith({
-      ...created,
-      peerIs: "Learner",
-      isLeader: true,
-      term: joined.term,
-      committedConfigurationIndex: joined.index
+    const next = ClusterCreation.next({
+      hasMetCluster: false,
+      self: n1,
+      identity,
+      membership: alone,
+      introductions: new Map()
     })
-    const nextWith = (admits: Introduction["admits"]) =>
-      ClusterCreation.next({
-        self: n4,
-        identity,
-        membership: Membership.none,
-        introductions: new Map([[n1, { ...leader, admits }]])
-      })
-    assert.isUndefined(nextWith(null))
-    assert.isUndefined(nextWith(storeOf("b")))
-    assert.deepStrictEqual(nextWith(identity.storeId), {
-      id,
+    assert.deepStrictEqual(next, {
+      id: clusterIdOf([stores.n1]),
       isCreated: true,
-      membership: Membership.none,
-      joined
+      membership: { ...alone, voters: withStores.voters.slice(0, 1) }
     })
   })
-})
 
-it("a leader admits a new store only when a quorum has confirmed a round that began after they met", () => {
-  const node = leader({ term: 4 })
-  const meeting = { term: term(4), round: 0 }
-  node.receives("n2", Build.accepted({ term: 4, match: 1, round: 0 }))
-  assert.isFalse(ClusterCreation.hasLedSince(node.state, meeting))
-  node.reads(1).receives("n2", Build.accepted({ term: 4, match: 1, round: 1 }))
-  assert.isTrue(ClusterCreation.hasLedSince(node.state, meeting))
-  assert.isFalse(ClusterCreation.hasLedSince(node.state, { term: term(4), round: 1 }))
-  assert.isTrue(ClusterCreation.hasLedSince(node.state, { term: term(3), round: 9 }))
-  assert.isFalse(ClusterCreation.hasLedSince(follower({ term: 9 }).state, meeting))
+  it.each([membership, Membership.none])("is joined by an empty node that meets its leader", (listed) => {
+    const introductions = introductionsOfOthers().set(n2, introductionWith({ ...created, isLeader: true }))
+    const empty = { storeId: storeOf("b"), cluster: null }
+    assert.deepStrictEqual(
+      ClusterCreation.next({
+        self: n1,
+        identity: empty,
+        membership: listed,
+        introductions,
+        hasMetCluster: true
+      }),
+      created.cluster
+    )
+  })
+
+  it("is not created by empty members of which one has met a cluster", () => {
+    const introductions = introductionsOfOthers()
+    assert.isUndefined(
+      ClusterCreation.next({ self: n1, identity, membership, introductions, hasMetCluster: true })
+    )
+  })
 })

@@ -58,6 +58,7 @@ describe("a restarted node", () => {
     const recoveredWith = (committed: number) =>
       NodeState.initial({
         self: Build.id("n1"),
+        storeId: Build.storeOf(Build.id("n1")),
         config: Build.config(),
         membership: Build.membership({ voters: 3 }),
         hardState: { currentTerm: term(3), votedFor: null },
@@ -75,6 +76,7 @@ describe("a restarted node", () => {
   it("drops the entries of a removed machine if it crashed between the snapshot and the compaction", () => {
     const recovered = NodeState.initial({
       self: Build.id("n1"),
+      storeId: Build.storeOf(Build.id("n1")),
       config: Build.config(),
       membership: Build.membership({ voters: 3 }),
       hardState: { currentTerm: term(1), votedFor: null },

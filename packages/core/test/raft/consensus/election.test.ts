@@ -2,18 +2,9 @@
  * Elections (paper, sections 5.1, 5.2 and 5.4.1; leader stickiness, thesis, section 4.2.3).
  */
 import { describe, expect, it } from "vitest"
-import { ClusterId } from "../../../src/internal/raft/model/ClusterIdentity.ts"
 import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"
 import * as Build from "../../support/consensus/Build.ts"
-import {
-  candidate,
-  follower,
-  followerOf,
-  index,
-  leader,
-  preCandidate,
-  term
-} from "../../support/consensus/Harness.ts"
+import { candidate, follower, followerOf, leader, preCandidate } from "../../support/consensus/Harness.ts"
 
 const withoutPreVote = { config: { preVote: false } }
 
@@ -314,44 +305,6 @@ describe("voting (sections 5.2 and 5.4.1)", () => {
     const node = preCandidate({ term: 4 }).receives("n2", ask(4, []))
     expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted: true })]])
   })
-})
-
-describe("a voter that lost its data and was added again at index 2", () => {
-  const added = (log: ReadonlyArray<number>) => {
-    const node = follower({ term: 2, log, config: { checkQuorum: false } })
-    const { membership } = node.state
-    const joined = { term: node.state.currentTerm, index: index(2) }
-    const cluster = { id: ClusterId.make("c".repeat(32)), isCreated: true, membership, joined }
-    return node.happens({ _tag: "ClusterCreated", cluster })
-  }
-  const last = { index: 9, term: 2 }
-
-  it.each([
-    ["neither votes nor becomes a candidate before it has that entry", [1], false],
-    ["votes and becomes a candidate when it has that entry", [1, 2], true]
-  ] as const)("%s", (_, log, granted) => {
-    const node = added(log)
-    node.receives("n2", Build.preVote({ term: 3, last }))
-    expect(node.sent).toEqual([["n2", Build.preVoteReply({ term: 2, requestedTerm: 3, granted })]])
-    node.receives("n2", Build.requestVote({ term: 3, last }))
-    expect(node.sent).toEqual([["n2", Build.voteReply({ term: 3, granted })]])
-    expect(node.timesOut().role).toBe(granted ? "PreCandidate" : "Follower")
-  })
-})
-
-it("a node that joins rejects a leader from before the term it joined in, which may still count it as a voter", () => {
-  const node = follower({ term: 0, log: [] })
-  const joined = { term: term(2), index: index(1) }
-  const cluster = {
-    id: ClusterId.make("c".repeat(32)),
-    isCreated: true,
-    membership: node.state.membership,
-    joined
-  }
-  node.happens({ _tag: "ClusterCreated", cluster })
-  node.receives("n2", Build.appendEntries({ term: 1, prev: { index: 0, term: 0 }, entries: [1] }))
-  expect(node.sent).toEqual([["n2", Build.staleTerm(2)]])
-  expect(node.state.log.lastIndex).toBe(0)
 })
 
 describe("leader stickiness (thesis, section 4.2.3)", () => {

@@ -133,17 +133,6 @@ describe("a node that was removed, emptied and added again", () => {
   })
 })
 
-describe("a voter that lost its data and becomes a learner", () => {
-  it("receives the log from the beginning, although the leader has not noticed that it was away", () => {
-    const node = acknowledgedBy(settled().proposes("a"), "n2", "n3")
-    acknowledgedBy(node.changes(demote("n3")), "n2")
-    const { round } = node.replicatesTo("n3").at(-1) as AppendEntries
-    const prev = node.progress("n3").nextIndex - 1
-    node.receives("n3", Build.rejected({ term: 2, prev, conflict: { index: 1, term: 0 }, round }))
-    expect(node.replicatesTo("n3")).toMatchObject([{ prevLogIndex: 0, blocks: [{}, {}, {}] }])
-  })
-})
-
 describe("a joining node", () => {
   const joining = () => follower({ term: 0, membership: { _tag: "Simple", voters: [], learners: [] } })
 
@@ -169,7 +158,7 @@ describe("a member that moves to another address", () => {
     acknowledgedBy(node, "n2", "n3").changes(move("n4", "memory:nowhere"))
     const { voters, learners } = node.state.membership
     expect([voters[1], learners]).toEqual([
-      { id: "n2", address: "memory:elsewhere" },
+      { ...Build.voter("n2"), address: "memory:elsewhere" },
       [{ id: "n4", address: "memory:nowhere" }]
     ])
     expect(node.progress("n2").matchIndex).toBe(2)

@@ -6,12 +6,20 @@ import * as Quorum from "../../../src/internal/raft/consensus/Quorum.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as Build from "../../support/consensus/Build.ts"
+import { follower } from "../../support/consensus/Harness.ts"
 
 const names = (count: number, offset = 0): Array<NodeId> =>
   Array.from({ length: count }, (_, position) => Build.id(`n${position + 1 + offset}`))
 
+type Sets = ReadonlyArray<ReadonlyArray<NodeId>>
+
+const toMembership = ([voters = [], outgoing = []]: Sets) => Build.joint({ voters, outgoing })
+
+const { state } = follower({ term: 1 })
+const stateWith = (sets: Sets) => ({ ...state, stores: new Map(), membership: toMembership(sets) })
+
 /** Tries every value that some voter has, the largest first: does more than half of every set reach it? */
-const naiveReachedBy = (sets: Quorum.VotingSets, valueOf: (voter: NodeId) => number): number => {
+const naiveReachedBy = (sets: Sets, valueOf: (voter: NodeId) => number): number => {
   const values = sets.flat().map(valueOf)
   const sorted = values.toSorted((a, b) => (a < b ? 1 : a > b ? -1 : 0))
   const agreed = sorted.find((value) =>
@@ -23,7 +31,7 @@ const naiveReachedBy = (sets: Quorum.VotingSets, valueOf: (voter: NodeId) => num
 }
 
 /** One set, or two that overlap as joint memberships do; sometimes an empty one. */
-const drawSets = (rng: Rng): Quorum.VotingSets => {
+const drawSets = (rng: Rng): Sets => {
   const first = names(rng.below(9))
   return rng.happens(1 / 2) ? [first] : [first, names(rng.below(9), rng.below(9))]
 }
@@ -35,7 +43,7 @@ describe("the value that a quorum has reached", () => {
       const sets = drawSets(rng)
       const values = new Map(sets.flat().map((voter) => [voter, rng.below(6)]))
       const valueOf = (voter: NodeId) => values.get(voter) ?? 0
-      const found = Quorum.reachedByMajority(sets, valueOf)
+      const found = Quorum.reachedByMajority(stateWith(sets), valueOf)
       expect(found, JSON.stringify([sets, [...values]])).toBe(naiveReachedBy(sets, valueOf))
     }
   })
@@ -43,8 +51,10 @@ describe("the value that a quorum has reached", () => {
   it("is correct if some values are infinite", () => {
     const values = [Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY, Number.NEGATIVE_INFINITY, 5, 7]
     const voters = names(5)
-    expect(Quorum.reachedByMajority([voters], (voter) => values[voters.indexOf(voter)]!)).toBe(5)
-    expect(Quorum.reachedByMajority([voters], () => Number.NEGATIVE_INFINITY)).toBe(Number.NEGATIVE_INFINITY)
+    expect(Quorum.reachedByMajority(stateWith([voters]), (voter) => values[voters.indexOf(voter)]!)).toBe(5)
+    expect(Quorum.reachedByMajority(stateWith([voters]), () => Number.NEGATIVE_INFINITY)).toBe(
+      Number.NEGATIVE_INFINITY
+    )
   })
 
   it.each([
@@ -74,14 +84,14 @@ describe("the result of an election", () => {
         const granted = set.filter((voter) => votes.get(voter))
         return set.length === 0 || granted.length * 2 > set.length
       })
-      expect(Quorum.isWon(sets, votes), JSON.stringify([sets, [...votes]])).toBe(expected)
+      expect(Quorum.isWon(toMembership(sets), votes), JSON.stringify([sets, [...votes]])).toBe(expected)
     }
   })
 
   it("does not depend on votes of nodes outside the sets", () => {
     const votes = new Map(names(9).map((voter) => [voter, true]))
     for (const voter of names(3)) votes.delete(voter)
-    expect(Quorum.isWon([names(3)], votes)).toBe(false)
+    expect(Quorum.isWon(toMembership([names(3)]), votes)).toBe(false)
   })
 })
 
@@ -112,12 +122,12 @@ describe("the votes that a membership counts", () => {
       const membership = drawMembership(rng)
       const votes = new Map(Membership.allMembers(membership).map(({ id }) => [id, rng.happens(1 / 2)]))
       const expected = naiveAgrees(membership, (id) => votes.get(id) === true)
-      const sets = Membership.votingSets(membership)
       const why = JSON.stringify([membership, [...votes]])
-      expect(Quorum.isWon(sets, votes), why).toBe(expected)
-      expect(Quorum.reachedByMajority(sets, (voter) => (votes.get(voter) === true ? 1 : 0)) === 1, why).toBe(
-        expected
-      )
+      expect(Quorum.isWon(membership, votes), why).toBe(expected)
+      expect(
+        Quorum.isQuorum({ ...stateWith([]), membership }, (voter) => votes.get(voter) === true),
+        why
+      ).toBe(expected)
     }
   })
 
@@ -127,7 +137,7 @@ describe("the votes that a membership counts", () => {
       const membership = drawMembership(rng)
       const all = Membership.allMembers(membership).map(({ id }) => id)
       const votes = new Map(all.map((id) => [id, !Membership.isVoter(membership, id)]))
-      expect(Quorum.isWon(Membership.votingSets(membership), votes)).toBe(false)
+      expect(Quorum.isWon(membership, votes)).toBe(false)
     }
   })
 })

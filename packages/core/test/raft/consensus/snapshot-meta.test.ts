@@ -25,14 +25,4 @@ describe("the metadata of a snapshot", () => {
     expect(metaAt(5).membership).toEqual(four)
     expect(metaAt(6).membership).toEqual(four)
   })
-
-  it("cannot be made by a joined node for an index before its first configuration", () => {
-    const noMembers = Build.membership({ voters: 0 })
-    const joined = Configurations.append(
-      Configurations.beginning({ index: index(0), membership: noMembers }),
-      [Build.configuration({ index: 5, term: 1 }, four)]
-    )
-    const possible = [4, 5, 6].filter((place) => Snapshotter.hasMembershipAt(joined, index(place)))
-    expect(possible).toEqual([5, 6])
-  })
 })

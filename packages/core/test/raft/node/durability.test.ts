@@ -2,6 +2,7 @@
  * Durable before visible (paper, section 5: "servers respond to RPCs only after updating stable storage"), and what
  * continues while a disk hangs.
  */
+import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -56,6 +57,7 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
         const fake = yield* FakeNode.start(cluster, other)
         fake.send(voter, {
           _tag: "RequestVote",
+          candidateStoreId: storeOf("n9"),
           term: currentTerm,
           wallMillis: 0,
           lastLogIndex: LogIndex.plus(LogIndex.zero, 9),
@@ -66,7 +68,13 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
         // A vote that was not sent and was lost may be given again; one that is on disk may not.
         const replies = fake.received.filter((message) => message._tag === "RequestVoteReply")
         assert.deepStrictEqual(replies, [
-          { _tag: "RequestVoteReply", term: currentTerm, granted: fate === "Lost" }
+          {
+            _tag: "RequestVoteReply",
+            candidateStoreId: storeOf("n9"),
+            voterStoreId: cluster.state(voter).storeId,
+            term: currentTerm,
+            granted: fate === "Lost"
+          }
         ])
       })
   )

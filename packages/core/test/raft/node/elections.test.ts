@@ -1,4 +1,5 @@
 /** Elections with network faults: nodes that return with a high term, and links that work in one direction. */
+import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
@@ -61,6 +62,7 @@ clusterTest("a very high term does not depose a healthy leader", { size: 3 }, (c
       fake.send(to, { _tag: "PreVote", term: 1_000_000 as Term, wallMillis: 0, ...last })
       fake.send(to, {
         _tag: "RequestVote",
+        candidateStoreId: storeOf("n9"),
         term: 1_000_000 as Term,
         wallMillis: 0,
         ...last,

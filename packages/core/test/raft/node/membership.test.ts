@@ -1,6 +1,7 @@
 /**
  * Whole clusters that change their members (paper, section 6; thesis, chapter 4).
  */
+import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -275,6 +276,7 @@ clusterTest(
       for (const nodeId of cluster.nodeIds) {
         const vote: RaftMessage = {
           _tag: "RequestVote",
+          candidateStoreId: storeOf("n9"),
           term,
           wallMillis: 0,
           ...last,

@@ -6,8 +6,6 @@ import * as ClusterCreation from "../../../src/internal/raft/consensus/ClusterCr
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import * as MemoryTransport from "../../../src/internal/raft/memory/MemoryTransport.ts"
 import * as ClusterIdentity from "../../../src/internal/raft/model/ClusterIdentity.ts"
-import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
-import * as Term from "../../../src/internal/raft/model/Term.ts"
 import * as Handshakes from "../../../src/internal/raft/peers/Handshakes.ts"
 import { home } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as Build from "../../support/consensus/Build.ts"
@@ -15,21 +13,18 @@ import { follower } from "../../support/consensus/Harness.ts"
 
 const [n1, n2, stranger] = [Build.id("n1"), Build.id("n2"), Build.id("stranger")]
 const membership = Build.membership({ voters: 2 })
-const cluster = { id: ClusterIdentity.ClusterId.make("c".repeat(32)), isCreated: true }
+const cluster = { id: ClusterIdentity.ClusterId.make("c".repeat(32)), isCreated: true, membership }
 
 const introduction: ClusterIdentity.Introduction = {
-  storeId: ClusterIdentity.StoreId.make("2".repeat(32)),
+  storeId: Build.storeOf(n2),
   runId: 2,
   location: "",
   machines: [{ name: "test", signatureHashes: [] }],
   cluster: null,
   bootstrapMembers: [n1, n2],
   restoredFrom: null,
-  peerIs: "Voter",
+  isPeerMember: true,
   isLeader: false,
-  admits: null,
-  term: Term.zero,
-  committedConfigurationIndex: LogIndex.zero,
   address: null
 }
 
@@ -38,7 +33,7 @@ const make = Effect.gen(function* () {
   const { state } = follower({ term: 1, membership })
   return Handshakes.make({
     self: n1,
-    identity: { ...(yield* ClusterIdentity.newStore), cluster: { ...cluster, membership } },
+    identity: { ...(yield* ClusterIdentity.newStore), cluster },
     runId: 1,
     location: "",
     machines: [{ name: "test", signatureHashes: [] }],
@@ -48,6 +43,8 @@ const make = Effect.gen(function* () {
     store: yield* MemoryStorage.make().open(home),
     peerAddress: () => undefined,
     onAddress: () => undefined,
+    onStore: () => undefined,
+    guard: undefined,
     onCreated: () => undefined
   })
 })
@@ -64,7 +61,7 @@ it.effect("a peer stays connected although its hello on a second connection is o
     assert.isUndefined(introduce({ cluster }, false))
     assert.isUndefined(introduce({}, true))
     assert.isTrue(handshakes.acceptsMessagesFrom(n2))
-    assert.include(introduce({ runId: 3 }, false)?.detail, "its store is new")
+    assert.include(introduce({ runId: 3 }, false)?.detail, "can only join through the leader")
   }).pipe(Effect.scoped)
 )
 

@@ -129,7 +129,7 @@ optionsTest(
       for (const nodeId of [n2, n3, n1]) yield* cluster.start(nodeId)
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(cluster.leaders(), [])
-      assert.include(yield* refusalAt(cluster, n2, n1), "its data was lost")
+      assert.include((yield* statusOf(cluster, n2)).creationObstacle, "recover a member that has it")
       assert.isAtLeast(cluster.state(n1).log.lastIndex, lastIndex)
     })
 )
@@ -158,7 +158,7 @@ for (const { name, nodeOptions } of [
   { name: "join", nodeOptions: joining }
 ])
   optionsTest(
-    `a voter that has lost its data and is started with ${name} is refused until it is removed and added again`,
+    `a voter that has lost its data and is started with ${name} follows, but counts only when it is promoted again`,
     { size: 3 },
     (cluster, setOptions) =>
       Effect.gen(function* () {
@@ -167,19 +167,19 @@ for (const { name, nodeOptions } of [
         setOptions(n3, nodeOptions)
         yield* cluster.start(n3)
         yield* cluster.at(n1).Append({ text: "two" })
+        yield* cluster.until(
+          "n3 has caught up",
+          () => cluster.local(n3).running.health.current().state === "WrongStore"
+        )
+        assert.deepStrictEqual(yield* cluster.read((view) => view.slice(), n3), ["one", "two"])
         yield* cluster.kill(n2)
         yield* cluster.advance("5 seconds")
         assert.deepStrictEqual(cluster.leaders(), [], "n3 does not count for a majority")
         yield* cluster.start(n2)
         const leader = yield* cluster.awaitLeader({ among: [n1, n2] })
-        yield* cluster.drive(cluster.node(leader).changeMembership({ _tag: "Remove", nodeId: n3 }))
+        yield* cluster.advance("100 millis")
         yield* cluster.drive(
-          cluster.node(leader).changeMembership({
-            _tag: "AddLearner",
-            nodeId: n3,
-            address: "memory:n3",
-            autoPromote: true
-          })
+          cluster.node(leader).changeMembership({ _tag: "Demote", nodeId: n3, autoPromote: true })
         )
         yield* cluster.until("n3 votes again", () =>
           cluster.state(leader).membership.voters.some((member) => member.id === n3)
@@ -188,6 +188,54 @@ for (const { name, nodeOptions } of [
         yield* cluster.at(n1).Append({ text: "three" })
       })
   )
+
+optionsTest(
+  "a directory that was replaced is no voter when it comes back, and no write is lost",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      yield* cluster.at().Append({ text: "early" })
+      const old = cluster.ownerOf(n3)
+      yield* cluster.kill(n3)
+      cluster.mount({ ...old, clusterName: "empty" })
+      yield* cluster.start(n3)
+      const leader = yield* cluster.awaitLeader()
+      yield* cluster.drive(
+        cluster.node(leader).changeMembership({ _tag: "Demote", nodeId: n3, autoPromote: true })
+      )
+      yield* cluster.until("n3 votes again", () => cluster.state(n2).membership.voters.length === 3)
+      yield* cluster.kill(n2)
+      yield* cluster.at(n1).Append({ text: "late" })
+      for (const nodeId of [n1, n3]) yield* cluster.kill(nodeId)
+      cluster.mount(old)
+      for (const nodeId of [n2, n3]) yield* cluster.start(nodeId)
+      yield* cluster.advance("10 seconds")
+      assert.deepStrictEqual(cluster.leaders(), [])
+      yield* cluster.start(n1)
+      yield* cluster.awaitLeader()
+      assert.deepStrictEqual(yield* cluster.read((view) => view.slice(), n2), ["early", "late"])
+    })
+)
+
+optionsTest(
+  "bootstrap members that have all lost their data create no cluster once they have met a member that has it",
+  { size: 2, spares: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      yield* cluster.drive(
+        cluster.node(leader).changeMembership({ _tag: "AddLearner", nodeId: n3, address: "memory:n3" })
+      )
+      yield* cluster.advance("1 second")
+      for (const nodeId of [n1, n2]) yield* cluster.wipe(nodeId)
+      for (const nodeId of [n1, n2]) yield* cluster.start(nodeId)
+      yield* cluster.advance("10 seconds")
+      assert.deepStrictEqual(
+        [n1, n2].map((nodeId) => cluster.state(nodeId).hasCluster),
+        [false, false]
+      )
+    })
+)
 
 /** Replaces the data of a node by a backup, as `effect-raft restore` does. */
 const restore = (

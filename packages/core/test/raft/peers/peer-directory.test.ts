@@ -2,6 +2,7 @@
  * The peers of a node: the members of the last configuration in its log, and previous members that may become members
  * again.
  */
+import { storeOf } from "@effect-raft/scripted/Build"
 import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
 import * as Configurations from "../../../src/internal/raft/consensus/Configurations.ts"
 import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"
@@ -24,6 +25,7 @@ const changes = [voters("n1", "n2", "n3"), voters("n1", "n2", "n4"), voters("n1"
 /** n1 after a restart, without a known commit index. */
 const restarted = NodeState.initial({
   self: NodeId.make("n1"),
+  storeId: storeOf(NodeId.make("n1")),
   config: ResolvedConfig.make({}),
   membership: atStart,
   hardState: { currentTerm: Term.Term.make(1), votedFor: null },

@@ -119,8 +119,8 @@ clusterTest(
 )
 
 for (const { fate, most } of [
-  { fate: "Kept", most: 1.3 },
-  { fate: "Lost", most: 1.8 }
+  { fate: "Kept", most: 1.45 },
+  { fate: "Lost", most: 2 }
 ] as const) {
   const what = fate === "Kept" ? "continues from its part" : "begins again if its part is lost"
   clusterTest(

@@ -4,7 +4,7 @@ import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import type * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import type * as RaftMessage from "../../../src/internal/raft/model/RaftMessage.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
-import { blocks, id, type Place, snapshot } from "@effect-raft/scripted/Build"
+import { blocks, type Place, snapshot, storeOf, voter } from "@effect-raft/scripted/Build"
 
 export * from "@effect-raft/scripted/Build"
 
@@ -12,11 +12,12 @@ export * from "@effect-raft/scripted/Build"
 export const joint = (options: {
   readonly voters: ReadonlyArray<string>
   readonly outgoing: ReadonlyArray<string>
-}): Membership.Membership => {
-  const members = (names: ReadonlyArray<string>) =>
-    names.map((name) => ({ id: id(name), address: `memory:${name}` }))
-  return { _tag: "Joint", voters: members(options.voters), outgoing: members(options.outgoing), learners: [] }
-}
+}): Membership.Membership => ({
+  _tag: "Joint",
+  voters: options.voters.map(voter),
+  outgoing: options.outgoing.map(voter),
+  learners: []
+})
 
 /** The terms of some blocks' entries. */
 export const termsOf = (of: ReadonlyArray<LogEntry.EntryBlock>): Array<number> =>
@@ -48,18 +49,22 @@ export const requestVote = (options: {
 }): RaftMessage.RequestVote => ({
   _tag: "RequestVote",
   term: options.term as Term,
+  candidateStoreId: storeOf("n1"),
   wallMillis: 0,
   lastLogIndex: options.last.index as LogIndex,
   lastLogTerm: options.last.term as Term,
   leadershipTransfer: options.leadershipTransfer ?? false
 })
 
+/** It names the store of n1 twice. `Subject.receives` puts in that of the sender. */
 export const voteReply = (options: {
   readonly term: number
   readonly granted: boolean
 }): RaftMessage.RequestVoteReply => ({
   _tag: "RequestVoteReply",
   term: options.term as Term,
+  candidateStoreId: storeOf("n1"),
+  voterStoreId: storeOf("n1"),
   granted: options.granted
 })
 

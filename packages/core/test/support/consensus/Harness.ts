@@ -60,6 +60,7 @@ export class Subject {
       given.membership ?? Build.membership({ voters: given.voters ?? 3, learners: given.learners ?? 0 })
     this.node = new SimulatedNode({
       id: Build.id("n1"),
+      peers: Array.from({ length: 9 }, (_, at) => `n${at + 1}`),
       config: Build.config(given.config),
       succession: {
         groupId: GroupId.make(given.groupId ?? "default"),
@@ -150,7 +151,14 @@ export class Subject {
   }
 
   receives(from: string, message: RaftMessage): this {
-    return this.happens({ _tag: "Received", from: Build.id(from), message })
+    const isUnsigned = message._tag === "RequestVoteReply" && message.voterStoreId === this.state.storeId
+    const signed = isUnsigned ? { ...message, voterStoreId: Build.storeOf(from) } : message
+    return this.happens({ _tag: "Received", from: Build.id(from), message: signed })
+  }
+
+  /** A peer connects with its first store, or with a later one. */
+  meets(peer: string, generation: number): this {
+    return this.happens({ _tag: "PeerIntroduced", peer, storeId: Build.storeOf(peer, generation) })
   }
 
   /** Time passes without a timer event. */

@@ -19,7 +19,7 @@ export const toMembers = (
 ): ReadonlyArray<Member> => {
   const sets = Membership.votingSets(membership)
   return Membership.allMembers(membership).map(({ address, id }) => {
-    const votes = sets.map((set) => set.includes(id))
+    const votes = sets.map((set) => set.some((voter) => voter.id === id))
     const missingBytes = votes.includes(true) ? undefined : node.missingBytesOf(id)
     return {
       id,

@@ -9,7 +9,6 @@
  * at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import type { StoredIdentity } from "@effect-raft/core/Identity"
 import { clusterIdOf, findWriter, LogEntry, LogIndex, Membership, newStore } from "@effect-raft/core/unstable"
 import type { Term } from "@effect-raft/core/LogEntry"
 import * as Clock from "effect/Clock"
@@ -96,19 +95,14 @@ export const recover = (
     const plan = yield* planOf(store.recovered, owner, options)
     // First, so that the previous members refuse this node from now on. If the log were written first and this failed, the node could lead
     // alone, beside a majority of the others.
-    // The store keeps its id, because a state on disk has it.
-    const fresh = yield* newStore
-    yield* store.saveIdentity({ ...fresh, ...store.recovered.identity, cluster: anotherCluster(fresh, plan) })
+    // The store keeps its id, because a state on disk has it, and the new membership names it.
+    const identity = store.recovered.identity!
+    const membership = identity.cluster?.membership ?? plan.membership
+    const id = clusterIdOf([(yield* newStore).storeId])
+    yield* store.saveIdentity({ ...identity, cluster: { id, isCreated: true, membership } })
     yield* write(store, plan)
     return plan
   }).pipe(Effect.scoped)
-
-/** A new cluster with the members that this one has had, until the log says that only this node is left. */
-const anotherCluster = ({ storeId }: StoredIdentity, { previous = Membership.ofVoters({}) }: Recovery) => ({
-  id: clusterIdOf([storeId]),
-  isCreated: true,
-  membership: previous
-})
 
 const refused = (location: string, detail: string) => Effect.fail(new RecoverRefused({ location, detail }))
 
@@ -130,6 +124,7 @@ const planOf = Effect.fnUntraced(function* (
   owner: StoreOwner,
   { address, directory }: Settings
 ) {
+  if (recovered.identity === undefined) return yield* refused(directory, "it has no data of a node")
   const previous = membershipIn(recovered)
   const self = Membership.allMembers(previous ?? Membership.ofVoters({})).find(
     ({ id }) => id === owner.nodeId
@@ -164,7 +159,7 @@ const planOf = Effect.fnUntraced(function* (
     previous,
     membership: {
       _tag: "Simple",
-      voters: [{ id: owner.nodeId, address: reachedAt }],
+      voters: [{ id: owner.nodeId, address: reachedAt, storeId: recovered.identity.storeId }],
       learners: []
     },
     index,

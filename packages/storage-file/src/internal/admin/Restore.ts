@@ -7,7 +7,6 @@
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { newStore } from "@effect-raft/core/unstable"
 import type { LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
-import { allMembers } from "@effect-raft/core/Membership"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -98,9 +97,15 @@ export const restore = <E, R>(
     const directory = yield* files.openDirectory(options.directory)
     yield* expectEmpty(directory)
     yield* begin(directory)
-    yield* Effect.scoped(
-      Effect.andThen(directory.lock, write(directory, { ...options, meta: { ...options.meta, lastIndex } }))
-    )
+    // The stores that the members exchange when they create their cluster apply, and not those of the backup's cluster.
+    const { learners, voters } = options.meta.membership
+    const membership = {
+      _tag: "Simple",
+      voters: voters.map(({ address, id }) => ({ id, address })),
+      learners
+    } as const
+    const meta = { ...options.meta, lastIndex, membership }
+    yield* Effect.scoped(Effect.andThen(directory.lock, write(directory, { ...options, meta })))
     yield* directory.remove(StoreDirectory.restoringFileName)
     yield* directory.sync
     return lastIndex
@@ -117,7 +122,7 @@ const chooseIndex = Effect.fnUntraced(function* ({
   const suggested = Math.floor(nowMillis / 1000)
   if (continueAfter === undefined) {
     if (isImport === true) return Continuation.skipFrom(meta.lastIndex)
-    if (allMembers(meta.membership).length === 1) return Continuation.indexAfter(meta.lastIndex, nowMillis)
+    if (meta.membership.voters.length === 1) return Continuation.indexAfter(meta.lastIndex, nowMillis)
   } else if (
     Number.isInteger(continueAfter) &&
     (isLogAhead || continueAfter >= Math.floor(meta.lastTimestampMillis / 1000)) &&

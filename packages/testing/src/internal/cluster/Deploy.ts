@@ -30,7 +30,8 @@ export const restart = Effect.fnUntraced(function* (cluster: Nodes, nodeId: Node
   const commitIndex = Math.max(...cluster.nodeIds.map((each) => state(each).commitIndex))
   const canCatchUp = () => {
     const { membership } = state(nodeId)
-    const hasMajority = (voters: ReadonlyArray<NodeId>) => voters.filter(isRunning).length * 2 > voters.length
+    const hasMajority = (voters: ReadonlyArray<{ readonly id: NodeId }>) =>
+      voters.filter(({ id }) => isRunning(id)).length * 2 > voters.length
     return Membership.isMember(membership, nodeId) && Membership.votingSets(membership).every(hasMajority)
   }
   const isDecided = () => {

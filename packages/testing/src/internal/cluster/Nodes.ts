@@ -76,6 +76,8 @@ export interface AnyNodes<Handle> {
   readonly kill: (nodeId: NodeId, fate?: Fate) => Effect.Effect<void>
   /** Like `kill`, and removes the data of the node, so that its disk is empty at the next `start`. */
   readonly wipe: (nodeId: NodeId) => Effect.Effect<void>
+  /** Gives a node that is down the disk of this owner, which differs from its own in `clusterName`. Its previous disk is kept. */
+  readonly mount: (owner: StoreOwner) => void
   readonly restart: (nodeId: NodeId) => Effect.Effect<void, StartError>
   /** Whether a node was started and not stopped since, even if its start has not finished. */
   readonly isUp: (nodeId: NodeId) => boolean

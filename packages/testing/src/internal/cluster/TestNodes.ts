@@ -21,12 +21,11 @@ import {
   RaftRules,
   RaftTrace,
   type Rules,
-  StoreId,
   Transition
 } from "@effect-raft/core/unstable"
 import { RaftStorage, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import { ClusterId, ClusterName, NodeId } from "@effect-raft/core/Identity"
+import { ClusterId, ClusterName, NodeId, StoreId } from "@effect-raft/core/Identity"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import type { Violation } from "../invariants/Invariant.ts"
@@ -140,7 +139,7 @@ const makeOn = <Handle>(
     const bootstrapMembers = nodeIds.slice(0, options.size)
     const members = Object.fromEntries(bootstrapMembers.map((nodeId) => [nodeId, `memory:${nodeId}`]))
     const clusterName = ClusterName.make("test")
-    /** One object per node, which a disk can use as a key. */
+    /** The owner of the disk that each node has now. It is one object, which a disk can use as a key. */
     const owners = new Map(nodeIds.map((nodeId) => [nodeId, { clusterName, groupId, nodeId }]))
     const ownerOf = (nodeId: NodeId): StoreOwner => owners.get(nodeId) ?? { clusterName, groupId, nodeId }
 
@@ -212,7 +211,7 @@ const makeOn = <Handle>(
         nodeFailures.onClosed(nodeId, isMember(nodeId) ? app?.building.pollUnsafe() : undefined),
       environment: Layer.mergeAll(
         Layer.succeed(RaftTransport, network.transport),
-        Layer.succeed(RaftStorage, disk.storage),
+        Layer.succeed(RaftStorage, { open: ({ nodeId }) => disk.storage.open(ownerOf(nodeId)) }),
         Layer.succeed(RaftTrace.RaftTrace, makeTracer),
         Layer.succeed(RaftRules, options.rules ?? Transition.apply)
       ),
@@ -285,20 +284,17 @@ const makeOn = <Handle>(
     // --- start and end ----------------------------------------------------------------------------
 
     if (options.isCreated ?? options.startDown === true) {
-      yield* Effect.forEach(bootstrapMembers, (nodeId, at) =>
-        Effect.scoped(
-          Effect.flatMap(disk.storage.open(ownerOf(nodeId)), ({ saveIdentity }) =>
-            saveIdentity({
-              storeId: StoreId.make(`${at + 1}`.padStart(32, "0")),
-              cluster: {
-                id: ClusterId.make("c".repeat(32)),
-                isCreated: true,
-                membership: Membership.ofVoters(members)
-              }
-            })
-          )
+      const voters = bootstrapMembers.map((id, at) => ({
+        id,
+        address: members[id]!,
+        storeId: StoreId.make(`${at + 1}`.padStart(32, "0"))
+      }))
+      const membership = { _tag: "Simple", voters, learners: [] } as const
+      const cluster = { id: ClusterId.make("c".repeat(32)), isCreated: true, membership }
+      for (const { id, storeId } of voters)
+        yield* Effect.scoped(
+          Effect.flatMap(disk.storage.open(ownerOf(id)), (store) => store.saveIdentity({ storeId, cluster }))
         )
-      )
     }
     /** Followers learn of the last commit with the next heartbeat. One that is cut off is compared as far as it got. */
     const compareStates = Effect.gen(function* () {
@@ -339,14 +335,8 @@ const makeOn = <Handle>(
       app: builtOf,
       stop,
       kill,
-      wipe: (nodeId) =>
-        Effect.andThen(
-          kill(nodeId),
-          Effect.suspend(() => {
-            invariants.wiped(nodeId)
-            return disk.wipe(ownerOf(nodeId))
-          })
-        ),
+      wipe: (nodeId) => Effect.andThen(kill(nodeId), disk.wipe(ownerOf(nodeId))),
+      mount: (owner) => void owners.set(owner.nodeId, owner),
       restart: (nodeId) => Effect.andThen(stop(nodeId), start(nodeId)),
       isUp: (nodeId) => isRunning(nodeId) || lives.isStarting(nodeId),
       isRunning,

@@ -72,7 +72,7 @@ export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits
     Membership.votingSets(state(leader).membership).every((voters) => {
       const followers = up().filter(
         (nodeId) =>
-          voters.includes(nodeId) &&
+          voters.some(({ id, storeId }) => id === nodeId && storeId === state(nodeId).storeId) &&
           NodeState.leaderOf(state(nodeId)) === leader &&
           state(nodeId).currentTerm === state(leader).currentTerm
       )

@@ -12,7 +12,8 @@ import type { Directory, Format, StateDisk } from "./StateDisk.ts"
 
 /** The disks, whose stores now have a directory in `states`. */
 export const disks = (disk: FaultyDisk, states: StateDisk): FaultyDisk => {
-  const directoryOf = ({ nodeId }: StoreOwner) => states.directory(`state:${nodeId}`)
+  const directoryOf = ({ clusterName, nodeId }: StoreOwner) =>
+    states.directory(`state:${clusterName}/${nodeId}`)
   const both = (owner: StoreOwner, change: (directory: Directory) => void, ofLog: Effect.Effect<void>) =>
     Effect.suspend(() => {
       change(directoryOf(owner))

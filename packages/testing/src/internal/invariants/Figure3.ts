@@ -8,15 +8,19 @@ import { type Invariant, sameEntry, Violation } from "./Invariant.ts"
 
 export const electionSafety = (): Invariant => {
   const property = "Election Safety"
-  const leaders = new Map<Term, NodeId>()
+  const leaders = new Map<Term, Pick<NodeState.NodeState, "self" | "storeId">>()
   return {
     property,
     onTurn: (nodeId, { after }) => {
       if (after.role._tag !== "Leader") return
       const known = leaders.get(after.currentTerm)
-      if (known === undefined) leaders.set(after.currentTerm, nodeId)
-      else if (known !== nodeId) {
-        throw new Violation(property, nodeId, `term ${after.currentTerm} already has the leader ${known}`)
+      if (known === undefined) leaders.set(after.currentTerm, { self: nodeId, storeId: after.storeId })
+      else if (known.storeId !== after.storeId) {
+        throw new Violation(
+          property,
+          nodeId,
+          `term ${after.currentTerm} already has the leader ${known.self}`
+        )
       }
     }
   }

@@ -31,8 +31,6 @@ export interface Invariant {
   readonly onStep?: (nodeId: NodeId, step: RaftTrace.Step) => void
   readonly onRestored?: (nodeId: NodeId, index: LogIndex) => void
   readonly onApplied?: (nodeId: NodeId, entry: LogEntry) => void
-  /** The node has lost its disk and counts as a new one from now on. */
-  readonly onWiped?: (nodeId: NodeId) => void
 }
 
 /** Whether two entries have the same index, term, kind, machine, timestamp and payload. */

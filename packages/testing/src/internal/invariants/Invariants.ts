@@ -15,8 +15,6 @@ export interface Invariants {
   readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
   /** Reports and throws a violation that was found elsewhere. */
   readonly violate: (violation: Violation) => never
-  /** A node has lost its disk. */
-  readonly wiped: (nodeId: NodeId) => void
 }
 
 /** Checks a new cluster. `onViolation` is called immediately. */
@@ -62,9 +60,6 @@ export const make = (onViolation: (violation: Violation) => void): Invariants =>
   const onApplied = check(all.map((invariant) => invariant.onApplied))
   return {
     violate,
-    wiped: (nodeId) => {
-      for (const invariant of all) invariant.onWiped?.(nodeId)
-    },
     makeTracer: (nodeId) => ({
       onStart: onStart(nodeId),
       onTurn: onTurn(nodeId),

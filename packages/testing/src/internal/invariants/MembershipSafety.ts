@@ -8,7 +8,7 @@
 import { Configurations, Membership, type NodeState } from "@effect-raft/core/unstable"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type * as LogIndex from "@effect-raft/core/LogEntry"
-import type { Member } from "@effect-raft/core/Membership"
+import type { Voter } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import { type Invariant, Violation } from "./Invariant.ts"
 
@@ -23,8 +23,7 @@ export const membershipSafety = (): Invariant => {
 
   const recordCommitted = ({ commitIndex, configurations: { first, later } }: NodeState.NodeState): void => {
     for (const { index, membership } of [first, ...later]) {
-      // A node that has not joined yet does not know the earlier configurations.
-      if (membership.voters.length > 0 && index <= commitIndex && !committed.has(index))
+      if (namesStores(membership) && index <= commitIndex && !committed.has(index))
         committed.set(index, membership)
     }
   }
@@ -35,8 +34,9 @@ export const membershipSafety = (): Invariant => {
     { configurations: { first }, hasCluster }: NodeState.NodeState
   ): void => {
     const known = committed.get(first.index)
-    if (!hasCluster || known === undefined || first.membership.voters.length === 0) return
-    if (!Membership.isSame(known, first.membership))
+    if (!hasCluster || known === undefined || !namesStores(first.membership)) return
+    // Not the stores: a test may wipe the only member, which then creates a cluster anew.
+    if (Membership.sortedVoterIds(known).join() !== Membership.sortedVoterIds(first.membership).join())
       throw new Violation(
         property,
         nodeId,
@@ -82,6 +82,9 @@ export const membershipSafety = (): Invariant => {
   }
 }
 
+/** False for the members of a node without a cluster, and for those of a restored snapshot, which the creation completes. */
+const namesStores = ({ voters }: Membership.Membership): boolean => voters[0]?.storeId !== undefined
+
 /** Whether a leader changes the membership before an entry of its own term is committed (thesis, section 4.1). */
 const isTooEarly = (before: NodeState.NodeState, after: NodeState.NodeState): boolean =>
   before.role._tag === "Leader" &&
@@ -102,8 +105,7 @@ const isEligible = ({ self, membership, configurations, commitIndex }: NodeState
 
 /** Why one membership must not follow the other; `undefined` if it may. */
 const invalidStep = (before: Membership.Membership, after: Membership.Membership): string | undefined => {
-  // A node that has not joined yet does not know the earlier configurations.
-  if (before.voters.length === 0) return undefined
+  if (!namesStores(before)) return undefined
   if (after._tag === "Joint") {
     if (before._tag === "Joint") return "is joint and follows another joint configuration"
     return isSameSet(before.voters, after.outgoing)
@@ -118,11 +120,12 @@ const invalidStep = (before: Membership.Membership, after: Membership.Membership
   return differing(before.voters, after.voters) <= 1 ? undefined : "replaces more than one voter in one step"
 }
 
-const isSameSet = (one: ReadonlyArray<Member>, other: ReadonlyArray<Member>): boolean =>
+const isSameSet = (one: ReadonlyArray<Voter>, other: ReadonlyArray<Voter>): boolean =>
   differing(one, other) === 0
 
-const differing = (one: ReadonlyArray<Member>, other: ReadonlyArray<Member>): number => {
-  const lacks = (set: ReadonlyArray<Member>, { id }: Member) => !set.some((member) => member.id === id)
+const differing = (one: ReadonlyArray<Voter>, other: ReadonlyArray<Voter>): number => {
+  const lacks = (set: ReadonlyArray<Voter>, { id, storeId }: Voter) =>
+    !set.some((voter) => voter.id === id && voter.storeId === storeId)
   return (
     one.filter((member) => lacks(other, member)).length + other.filter((member) => lacks(one, member)).length
   )
@@ -146,8 +149,12 @@ export const snapshotMembership = (): Invariant => {
     return latest === undefined ? undefined : known.get(latest)
   }
 
+  const recordFirst = ({ configurations: { first }, hasCluster }: NodeState.NodeState): void => {
+    if (known.size === 0 && hasCluster) known.set(first.index, first.membership)
+  }
+
   const check = (nodeId: NodeId, { snapshot }: NodeState.NodeState): void => {
-    if (snapshot === undefined) return
+    if (snapshot === undefined || !namesStores(snapshot.membership)) return
     const expected = at(snapshot.lastIndex)
     if (expected !== undefined && !Membership.isSame(expected, snapshot.membership)) {
       const detail = `the membership in its snapshot ${snapshot.id} is not the one in force at ${snapshot.lastIndex}`
@@ -158,12 +165,11 @@ export const snapshotMembership = (): Invariant => {
   return {
     property,
     onStart: (nodeId, state) => {
-      const { index, membership } = state.configurations.first
-      // A node that has not joined yet has no configuration.
-      if (known.size === 0 && membership.voters.length > 0) known.set(index, membership)
+      recordFirst(state)
       check(nodeId, state)
     },
     onTurn: (nodeId, { after, before }) => {
+      if (after.hasCluster !== before.hasCluster) recordFirst(after)
       if (after.snapshot !== before.snapshot) check(nodeId, after)
     },
     onApplied: (_nodeId, { index, kind, payload }: LogEntry) => {

@@ -8,7 +8,7 @@
  * entry of a log.
  */
 import { LogIndex, type NodeState, RaftLog } from "@effect-raft/core/unstable"
-import type { NodeId } from "@effect-raft/core/Identity"
+import type { NodeId, StoreId } from "@effect-raft/core/Identity"
 import type { Term } from "@effect-raft/core/LogEntry"
 import { type Invariant, Violation } from "./Invariant.ts"
 
@@ -69,11 +69,11 @@ export const permanence = (): Invariant => {
 
 export const monotonicity = (): Invariant => {
   const property = "Monotonicity"
-  // The last term and vote of each node that other nodes may have received.
-  const sent = new Map<NodeId, Pick<NodeState.NodeState, "currentTerm" | "votedFor">>()
+  // The last term and vote of each store that other nodes may have received.
+  const sent = new Map<StoreId, Pick<NodeState.NodeState, "currentTerm" | "votedFor">>()
 
   const checkVote = (nodeId: NodeId, state: NodeState.NodeState) => {
-    const last = sent.get(nodeId)
+    const last = sent.get(state.storeId)
     if (last === undefined) return
     if (state.currentTerm < last.currentTerm) {
       throw new Violation(property, nodeId, `its term fell from ${last.currentTerm} to ${state.currentTerm}`)
@@ -91,7 +91,6 @@ export const monotonicity = (): Invariant => {
   return {
     property,
     onStart: checkVote,
-    onWiped: (nodeId) => void sent.delete(nodeId),
     onTurn: (nodeId, { before, after }) => {
       if (after.commitIndex < before.commitIndex) {
         throw new Violation(
@@ -110,10 +109,10 @@ export const monotonicity = (): Invariant => {
       // Before it is durable it was not sent, and a crash may lose it.
       const isDurable = after.durability.hardStateTicket <= after.durability.durableTicket
       if (!isDurable) return
-      const known = sent.get(nodeId)
+      const known = sent.get(after.storeId)
       if (known?.currentTerm === after.currentTerm && known.votedFor === after.votedFor) return
       checkVote(nodeId, after)
-      sent.set(nodeId, { currentTerm: after.currentTerm, votedFor: after.votedFor })
+      sent.set(after.storeId, { currentTerm: after.currentTerm, votedFor: after.votedFor })
     }
   }
 }

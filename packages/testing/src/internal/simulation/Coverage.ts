@@ -48,9 +48,10 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   messagesDropped: number
   /** Commands that arrived after their client had given up, and were not applied. */
   lateCopies: number
-  /** Members whose disk was replaced by an empty one, and those that became members again. */
+  /** Members whose disk was replaced by an empty one, those that joined again with it, and those that got an earlier disk back. */
   wipedDisks: number
   wipedNodesAdded: number
+  oldDisks: number
   /** Scheduled commands that ran, and jobs that were removed after their success. */
   timersFired: number
   jobsDone: number
@@ -105,6 +106,7 @@ export const zero = (): Counters => ({
   lateCopies: 0,
   wipedDisks: 0,
   wipedNodesAdded: 0,
+  oldDisks: 0,
   timersFired: 0,
   jobsDone: 0,
   firingsSuppressed: 0,

@@ -9,7 +9,7 @@ import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { Nodes } from "../cluster/Nodes.ts"
-import type { LostData } from "./LostData.ts"
+import type { Stores } from "./Stores.ts"
 
 /** Calls `onTooEarly` with a description of an entry that is committed too early. */
 export const commitmentTracer =
@@ -38,30 +38,25 @@ export const commitmentTracer =
 
 // --- contents of the disks -----------------------------------------------------------------------------
 
-/**
- * What the disks of a simulated cluster would contain after a power failure now. For an emptied disk it is the previous
- * content, until the node belongs to the cluster again.
- */
+/** A voter with the store that a membership names, or without one, a node with the disk that it has now. */
+type Server = Pick<Membership.Voter, "id" | "storeId">
+
+/** What the disks of a simulated cluster would contain after a power failure now. */
 export interface Disks {
-  readonly nodeIds: ReadonlyArray<NodeId>
-  readonly hardState: (nodeId: NodeId) => HardState
+  readonly hardState: (server: Server) => HardState
   /** Whether the disk has this entry, or a snapshot that covers it. */
   readonly holds: (
-    nodeId: NodeId,
+    server: Server,
     entry: { readonly index: LogIndex; readonly term: Term | undefined }
   ) => boolean
 }
 
-export const of = (cluster: () => Pick<Nodes, "nodeIds" | "disk" | "ownerOf">, lostData: LostData): Disks => {
-  const peek = (nodeId: NodeId) =>
-    lostData.contentOf(nodeId) ?? cluster().disk.peek(cluster().ownerOf(nodeId))
+export const of = (cluster: () => Pick<Nodes, "disk">, stores: Stores): Disks => {
+  const peek = (server: Server) => cluster().disk.peek(stores.diskOf(server))
   return {
-    get nodeIds() {
-      return cluster().nodeIds
-    },
-    hardState: (nodeId) => peek(nodeId).hardState,
-    holds: (nodeId, { index, term }) => {
-      const { base, blocks } = peek(nodeId)
+    hardState: (server) => peek(server).hardState,
+    holds: (server, { index, term }) => {
+      const { base, blocks } = peek(server)
       if (index <= base.index) return true
       // Usually the entry is in the last block.
       let at = blocks.length - 1
@@ -120,7 +115,9 @@ const missingFrom = (disks: Disks, { self, state, to, message }: SentMessage): s
       // The log starts after index 0 only if a snapshot of the entries before is on the disk.
       if (message.matchIndex <= state.log.base.index) return undefined
       const entry = { index: message.matchIndex, term: RaftLog.termAt(state.log, message.matchIndex) }
-      return disks.holds(self, entry) ? undefined : `it has the entry of term ${entry.term} at ${entry.index}`
+      return disks.holds({ id: self }, entry)
+        ? undefined
+        : `it has the entry of term ${entry.term} at ${entry.index}`
     }
     default:
       return undefined
@@ -132,7 +129,7 @@ const missingVote = (
   self: NodeId,
   vote: { readonly term: Term; readonly candidate: NodeId }
 ): string | undefined => {
-  const { currentTerm, votedFor } = disks.hardState(self)
+  const { currentTerm, votedFor } = disks.hardState({ id: self })
   const isStored = currentTerm > vote.term || (currentTerm === vote.term && votedFor === vote.candidate)
   return isStored ? undefined : `it votes for ${vote.candidate} in term ${vote.term}`
 }
@@ -165,7 +162,7 @@ export const votesTracer =
 
 const mayHaveVoted = (
   disks: Disks,
-  voter: NodeId,
+  voter: Server,
   election: { readonly currentTerm: Term; readonly candidate: NodeId }
 ): boolean => {
   const { currentTerm, votedFor } = disks.hardState(voter)

@@ -402,7 +402,7 @@ const withOutsiders = (plan: Plan): Plan => {
 
 /**
  * In a fifth of the runs each, adds restarts of a node whose options name different members than its log, and restarts with
- * an empty disk.
+ * an empty disk. Half of the replaced disks come back.
  */
 const withRestarts = (plan: Plan): Plan => {
   const nodes = Array.from({ length: plan.size }, (_, i) => NodeId.make(`n${i + 1}`))
@@ -417,11 +417,23 @@ const withRestarts = (plan: Plan): Plan => {
       const share = rng.happens(0.1) ? 0.7 : 0
       const first = rng.within([0, plan.size - 1])
       return { _tag: "Wipe", nodes: nodes.filter((_, at) => at === first || rng.happens(share)) }
-    })
+    }).flatMap((wipe) => [wipe, ...drawOldDisks(plan, wipe)])
   ]
   if (restarts.length === 0) return plan
   const faults = [...plan.faults, ...restarts].sort((one, other) => one.atMillis - other.atMillis)
   return { ...plan, faults }
+}
+
+const drawOldDisks = (
+  plan: Plan,
+  { atMillis, fault, forMillis }: ScheduledFault
+): ReadonlyArray<ScheduledFault> => {
+  const rng = makeRng(`${plan.seed}/old disks/${atMillis}`)
+  return (fault._tag === "Wipe" && rng.happens(0.5) ? fault.nodes : []).map((node) => ({
+    atMillis: Math.min(atMillis + forMillis + rng.within([1, 2_000]), plan.durationMillis),
+    forMillis: rng.within([1, 300]),
+    fault: { _tag: "OldDisk", node }
+  }))
 }
 
 const drawRestarts = (

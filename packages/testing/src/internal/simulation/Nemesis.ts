@@ -5,14 +5,15 @@ import * as Schedule from "effect/Schedule"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
+import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { AnyNodes } from "../cluster/Nodes.ts"
 import { reliable, Rng } from "../network/LinkFaults.ts"
 import type { Counters } from "./Coverage.ts"
-import type { LostData } from "./LostData.ts"
 import type { NodeProcess } from "./NodeProcess.ts"
 import * as Outsider from "./Outsider.ts"
 import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
 import type { Rush } from "./Rush.ts"
+import type { Stores } from "./Stores.ts"
 
 export type Operated = Pick<RaftNode.RaftNode["Service"], "changeMembership" | "transferLeadership">
 
@@ -29,7 +30,9 @@ export interface Target {
   readonly setStorm: (isOn: boolean) => void
   /** Sets the members in a node's options for its next start; `undefined` restores the original ones. */
   readonly setMembers: (nodeId: NodeId, members: ReadonlyArray<string> | undefined) => void
-  readonly lostData: LostData
+  readonly stores: Stores
+  /** Whether somebody makes a node a voter again when it has a different disk. */
+  readonly hasOperator: boolean
   /** Takes a backup at a node, as soon as that is possible. Only state machines have backups and rushes. */
   readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
   readonly rush?: (rush: Rush, millis: number) => Effect.Effect<void>
@@ -184,13 +187,19 @@ const inject = (
       target.setMembers(node, [node, ...fault.members, "stranger"])
       return restart(cluster, node, time)
     case "Wipe":
-      // A process that is held up would stop only later, and could use its disk after that counts as lost.
-      return mayWipe(target, fault.nodes) && !fault.nodes.some((nodeId) => processOf(nodeId).isHeldUp)
-        ? Effect.forEach(fault.nodes, (nodeId) => wipe(target, nodeId, time), {
-            concurrency: "unbounded",
-            discard: true
-          })
-        : undefined
+      if (!mayWipe(target, fault.nodes)) return undefined
+      counters.wipedDisks += fault.nodes.length
+      return Effect.forEach(
+        fault.nodes,
+        (nodeId) => replaceDisk(target, target.stores.makeEmptyDisk(nodeId), time),
+        { concurrency: "unbounded", discard: true }
+      )
+    case "OldDisk": {
+      const old = target.stores.disksOf(node).findLast((owner) => owner !== ownerOf(node))
+      if (old === undefined || !isRunningFreely(target, node)) return undefined
+      counters.oldDisks += 1
+      return replaceDisk(target, old, time)
+    }
     case "Pause":
       counters.pauses += 1
       return pause(processOf(node), forMillis)
@@ -254,32 +263,40 @@ const pause = (process: NodeProcess, millis: number) =>
     process.resume()
   })
 
-/**
- * Whether the cluster must survive the loss of these disks (docs/decisions/cluster-identity.md): all its first members
- * know that it was created, one of them keeps its data, and no node regards one of these voters as a learner.
- */
-const mayWipe = ({ cluster, bootstrapMembers, lostData }: Target, nodes: ReadonlyArray<NodeId>): boolean =>
-  bootstrapMembers.every(
-    (bootstrapMember) => cluster.state(bootstrapMember).hasCluster && !lostData.has(bootstrapMember)
-  ) &&
-  bootstrapMembers.some((bootstrapMember) => !nodes.includes(bootstrapMember)) &&
-  !cluster.nodeIds.some((nodeId) =>
-    cluster.state(nodeId).membership.learners.some(({ id }) => nodes.includes(id))
-  )
+/** A process that is held up, or is starting, would stop only later, and could use its disk after that counts as gone. */
+const isRunningFreely = ({ cluster, processOf }: Target, nodeId: NodeId): boolean =>
+  cluster.isRunning(nodeId) && !processOf(nodeId).isHeldUp
 
-const wipe = (target: Target, nodeId: NodeId, whileDown: Effect.Effect<void>) =>
+/**
+ * Whether the cluster must stay the only one after the loss of these disks (docs/decisions/cluster-identity.md): all its bootstrap
+ * members have known that it was created, and one of them keeps its data.
+ */
+const mayWipe = (target: Target, nodes: ReadonlyArray<NodeId>): boolean => {
+  const { bootstrapMembers, cluster, stores } = target
+  return (
+    nodes.every((nodeId) => isRunningFreely(target, nodeId)) &&
+    bootstrapMembers.every((nodeId) => stores.disksOf(nodeId).length > 0) &&
+    bootstrapMembers.some(
+      (nodeId) => !nodes.includes(nodeId) && stores.hasData(nodeId) && cluster.isRunning(nodeId)
+    )
+  )
+}
+
+const replaceDisk = (target: Target, disk: StoreOwner, whileDown: Effect.Effect<void>) =>
   Effect.gen(function* () {
-    const { cluster, lostData, setMembers } = target
-    lostData.onWipe(nodeId, cluster.disk.peek(cluster.ownerOf(nodeId)))
-    yield* cluster.wipe(nodeId)
+    const { cluster, diskMillisOf, hasOperator, setMembers } = target
+    const { nodeId } = disk
+    yield* cluster.kill(nodeId)
+    // Another fault may have started the node as soon as it was down.
+    if (cluster.isUp(nodeId)) return
+    cluster.mount(disk)
     setMembers(nodeId, undefined)
+    yield* cluster.disk.repair(disk)
+    yield* cluster.disk.setWriteLatency(disk, diskMillisOf(nodeId))
     yield* whileDown
     yield* startIfDown(cluster, nodeId)
-    const address = `memory:${nodeId}`
-    yield* atLeader(target, (node) => node.changeMembership({ _tag: "Remove", nodeId }))
-    yield* atLeader(target, (node) =>
-      node.changeMembership({ _tag: "AddLearner", nodeId, address, autoPromote: true })
-    )
+    if (hasOperator)
+      yield* atLeader(target, (node) => node.changeMembership({ _tag: "Demote", nodeId, autoPromote: true }))
   })
 
 /** The cluster may refuse an operator's request or leave its outcome unknown. */

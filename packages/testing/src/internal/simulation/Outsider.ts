@@ -60,10 +60,24 @@ export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => 
     case 2: {
       const leadershipTransfer = draw(2) === 0
       const last = { lastLogIndex: drawIndex(), lastLogTerm: drawTerm() }
-      return { _tag: "RequestVote", term, wallMillis: 0, ...last, leadershipTransfer, ...attached }
+      return {
+        _tag: "RequestVote",
+        term,
+        candidateStoreId: state.storeId,
+        wallMillis: 0,
+        ...last,
+        leadershipTransfer,
+        ...attached
+      }
     }
     case 3:
-      return { _tag: "RequestVoteReply", term, granted: draw(2) === 0 }
+      return {
+        _tag: "RequestVoteReply",
+        term,
+        candidateStoreId: state.storeId,
+        voterStoreId: state.storeId,
+        granted: draw(2) === 0
+      }
     case 4:
     case 5:
     case 6: {

@@ -37,8 +37,10 @@ export const Fault = Schema.TaggedUnion({
    * A restart with options that name different members than the log: the node itself, these, and one that does not exist.
    */
   OtherMembers: { node: Victim, members: Nodes },
-  /** These disks are replaced by empty ones. Then an operator removes the members and adds them again, if possible. */
+  /** These disks are replaced by empty ones. Then an operator demotes the members with `autoPromote`, if possible. */
   Wipe: { nodes: Nodes },
+  /** A node whose disk was replaced gets its previous one back, and the operator does the same. */
+  OldDisk: { node: NodeId },
   /** The process is suspended: its fibers, timers and messages wait, while its clock keeps running. */
   Pause: { node: Victim },
   /** The messages and timers of a node wait, while it still takes calls. */
@@ -164,6 +166,8 @@ export const Plan = Schema.Struct({
   stateOnDisk: Schema.optional(Schema.Struct({ flakiness: Schema.Finite })),
   /** If true, a node keeps the machines at version 0 until it restarts, so that they are upgraded during the run. */
   rollsOut: Schema.optionalKey(Schema.Boolean),
+  /** If false, nobody changes the membership when a disk was replaced, unless the nodes do. Default: true. */
+  hasOperator: Schema.optionalKey(Schema.Boolean),
   /** Whether peers are notified of a broken connection. */
   notifyLost: Schema.Boolean,
   faults: Schema.Array(ScheduledFault),

@@ -130,7 +130,7 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
       )
     ])
     yield* Effect.forEach(targets, Nemesis.healAll, { discard: true })
-    if (!targets.every(SimulatedCluster.canRecover)) return yield* Effect.sleep(Run.recoveryMillis)
+    if (!targets.every(({ stores }) => stores.haveQuorum())) return yield* Effect.sleep(Run.recoveryMillis)
     for (const target of targets) yield* SimulatedCluster.recoverApp(run, target)
     for (const target of targets) yield* SimulatedCluster.recover(target)
     const lastRequests = yield* Effect.forkChild(

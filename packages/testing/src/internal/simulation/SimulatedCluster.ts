@@ -19,11 +19,11 @@ import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DiskChecks from "./DiskChecks.ts"
-import { LostData } from "./LostData.ts"
 import type * as Nemesis from "./Nemesis.ts"
 import { NodeProcess, type World } from "./NodeProcess.ts"
 import type { Plan } from "./Plan.ts"
 import { failIf, recoveryMillis, type Run } from "./Run.ts"
+import { Stores } from "./Stores.ts"
 
 export interface Options<Cluster, R> {
   readonly groupId?: string | undefined
@@ -60,10 +60,10 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
   const failWith = (property: string) => (what: string) =>
     void testbed.failures.fail({ property, detail: where + what })
   testbed.failures.expect(followsFromFault)
-  const lostData = new LostData(counters, failWith("Lost Data"))
-  const disks = DiskChecks.of(() => cluster, lostData)
+  const stores = new Stores(() => cluster, counters)
+  const disks = DiskChecks.of(() => cluster, stores)
   const watch = [
-    (nodeId: NodeId) => lostData.makeTracer(nodeId),
+    (nodeId: NodeId) => stores.makeTracer(nodeId, failWith("One Cluster")),
     Coverage.makeTracer(counters),
     ...tracers,
     DiskChecks.durabilityTracer(disks, failWith("Promises")),
@@ -105,7 +105,8 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
     cluster,
     operate: (nodeId) => operate(cluster, nodeId),
     bootstrapMembers: cluster.nodeIds.slice(0, plan.size),
-    lostData,
+    stores,
+    hasOperator: plan.hasOperator ?? true,
     processOf,
     counters,
     diskMillisOf: (nodeId) => ofNode(plan.diskMillis, nodeId),
@@ -144,12 +145,8 @@ const linkSettings = ({ network }: Plan): LinkFaults.LinkSettings => ({
 /** The value for a node in a list that begins with n1's. */
 const ofNode = (list: ReadonlyArray<number>, nodeId: NodeId): number => list[Number(nodeId.slice(1)) - 1] ?? 0
 
-/** Without a majority of its disks a cluster remains safe, but cannot recover. */
-export const canRecover = ({ cluster, lostData }: Nemesis.Target): boolean =>
-  cluster.nodeIds.every((nodeId) => lostData.leavesQuorum(nodeId, cluster.state(nodeId)))
-
-/** Liveness: without faults the cluster elects a leader, and all members that have their data apply the whole log. */
-export const recover = Effect.fnUntraced(function* ({ cluster, lostData }: Nemesis.Target) {
+/** Liveness: without faults the cluster elects a leader, and all members apply the whole log. */
+export const recover = Effect.fnUntraced(function* ({ cluster }: Nemesis.Target) {
   yield* cluster.awaitLeader({ within: recoveryMillis })
   const haveAllApplied = () => {
     const [leader] = cluster.leaders()
@@ -157,23 +154,17 @@ export const recover = Effect.fnUntraced(function* ({ cluster, lostData }: Nemes
     const { log, membership } = cluster.state(leader)
     return (
       membership._tag === "Simple" &&
-      Membership.allMembers(membership).every(
-        ({ id }) => lostData.has(id) || cluster.appliedIndex(id) === log.lastIndex
-      )
+      Membership.allMembers(membership).every(({ id }) => cluster.appliedIndex(id) === log.lastIndex)
     )
   }
   yield* cluster.until("every member has applied the whole log", haveAllApplied, { within: recoveryMillis })
 })
 
 /** A fault may have failed the start of an application. Like a process supervisor, this starts those nodes again. */
-export const recoverApp = Effect.fnUntraced(function* (
-  run: Run<unknown>,
-  { cluster, lostData }: Nemesis.Target
-) {
+export const recoverApp = Effect.fnUntraced(function* (run: Run<unknown>, { cluster }: Nemesis.Target) {
   const within = { within: recoveryMillis }
   const { membership } = cluster.state(yield* cluster.awaitLeader(within))
   for (const { id } of Membership.allMembers(membership)) {
-    if (lostData.has(id)) continue
     const address = cluster.addressOf(id)
     const awaitBuild = cluster.until(
       `the app of ${address} is built`,

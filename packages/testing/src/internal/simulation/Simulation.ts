@@ -24,7 +24,6 @@ import { makeRng } from "../network/LinkFaults.ts"
 import * as Backups from "./Backups.ts"
 import * as Clients from "./Clients.ts"
 import * as Expectations from "./Expectations.ts"
-import type { LostData } from "./LostData.ts"
 import * as Nemesis from "./Nemesis.ts"
 import { NodeClock } from "./NodeProcess.ts"
 import * as Oracle from "./Oracle.ts"
@@ -183,10 +182,11 @@ const simulate = Effect.fnUntraced(function* (
       concurrency: "unbounded"
     })
     yield* Nemesis.healAll(target)
-    if (!SimulatedCluster.canRecover(target)) return yield* Effect.sleep(recoveryMillis)
+    // Without a majority of its stores a cluster remains safe, but cannot recover.
+    if (!target.stores.haveQuorum()) return yield* Effect.sleep(recoveryMillis)
     yield* Run.everyCallEnds(run, clients, recoveryMillis)
     yield* SimulatedCluster.recover(target)
-    yield* awaitStartChecks(cluster, target.lostData)
+    yield* awaitStartChecks(cluster)
     yield* Run.failIf(run, yield* checkOthers, "Alongside")
     for (const check of subscriberChecks) yield* Run.failIf(run, yield* check, "Subscribers")
     const findOverdue = schedules.watchDue()
@@ -229,9 +229,9 @@ const simulate = Effect.fnUntraced(function* (
   }
 })
 
-const awaitStartChecks = (cluster: Nodes, lostData: LostData) => {
+const awaitStartChecks = (cluster: Nodes) => {
   const isReady = ({ id }: { readonly id: NodeId }) =>
-    lostData.has(id) || cluster.local(id).running.health.current().state !== "Checking"
+    cluster.local(id).running.health.current().state !== "Checking"
   const areAllReady = () =>
     cluster.leaders().some((leader) => Membership.allMembers(cluster.state(leader).membership).every(isReady))
   return cluster.until("every member has checked its state", areAllReady, { within: recoveryMillis })

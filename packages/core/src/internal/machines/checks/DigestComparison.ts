@@ -41,7 +41,7 @@ export const compare = (
   const peersWith = (digests: MachineDigests) =>
     Array.from(reports.keys()).filter((peer) => !findDifference(digests, reports.get(peer)!.digests))
   const isMajority = (members: ReadonlyArray<NodeId>) =>
-    Quorum.isWon(Membership.votingSets(membership), new Map(members.map((member) => [member, true])))
+    Quorum.isWon(membership, new Map(members.map((member) => [member, true])))
   const agreeing = peersWith(own)
   const differing = Array.from(reports.keys()).filter((peer) => !agreeing.includes(peer))
   const outvotedBy = differing
@@ -72,7 +72,7 @@ export const judgeStart = (
   isOver: boolean,
   database?: string
 ): (Comparison & { readonly isSame: boolean }) | undefined => {
-  const voters = Membership.votingSets(membership).flat()
+  const voters = Membership.sortedVoterIds(membership)
   const reports = new Map(Array.from(all).filter(([peer]) => voters.includes(peer)))
   const comparison = compare(self, own, reports, membership)
   const { agreeing, differing, isConfirmed, outvotedBy } = comparison

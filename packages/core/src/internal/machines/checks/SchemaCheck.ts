@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import { InvalidOptions } from "../../../RaftConfig.ts"
 import { IncompatibleSchema, type MigrationChanged } from "../../../RaftError.ts"
 import type { StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
+import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
 import * as MachineId from "../../raft/model/MachineId.ts"
 import * as Signature from "../../raft/model/Signature.ts"
@@ -129,7 +130,8 @@ const storedVersions = (recovered: RecoveredState) => {
   const { blocks, identity, snapshot } = recovered
   const versions = new Map<MachineId.MachineId, number>()
   if (!hasData(recovered)) return versions
-  for (const name of identity?.bootstrapMachines ?? []) versions.set(MachineId.fromName(name), 0)
+  for (const name of (identity && !hasJoined(identity) && identity.bootstrapMachines) || [])
+    versions.set(MachineId.fromName(name), 0)
   for (const { name, version } of snapshot?.machines ?? []) versions.set(MachineId.fromName(name), version)
   for (const block of blocks)
     for (const { index, kind, machine, payload } of LogEntry.entries(block)) {

@@ -23,6 +23,7 @@ import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { HistoryChanged, type RaftErrorReason, StateDiverged } from "../../../RaftError.ts"
 import { until } from "../../util/Condition.ts"
+import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
@@ -185,7 +186,10 @@ export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
       // The latch opens before `replayed` lets the start end, so that a single node is ready at once.
       if (isOnlyVoter()) yield* node.markChecked
       yield* Deferred.succeed(replayed, undefined)
-      if (!node.checked.isOpen()) yield* checkPeers(peers)
+      // A node with a list of members may also turn out to join a cluster, whose history it must check.
+      if (recovered.history === "None") yield* node.untilStatus(() => node.state().hasCluster)
+      const hasNoHistory = recovered.history === "None" && !hasJoined(node.identity())
+      if (!node.checked.isOpen() && !hasNoHistory) yield* checkPeers(peers)
       yield* node.markChecked
     })
   }

@@ -16,7 +16,7 @@ import * as Stream from "effect/Stream"
 import type { Copy, Files } from "../model/OnDisk.ts"
 import { InvalidOptions } from "../../../RaftConfig.ts"
 import { messageOf } from "../../../RaftError.ts"
-import type { StoreId } from "../../raft/model/ClusterIdentity.ts"
+import type { StoreId } from "../../raft/model/NodeId.ts"
 import { type SnapshotMeta, withoutTables } from "../../raft/model/Snapshot.ts"
 import {
   DamagedStore,

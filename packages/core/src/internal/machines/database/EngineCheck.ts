@@ -27,7 +27,7 @@ export const checkVoters = (
   migration: string
 ): EngineMismatch | undefined => {
   const own = machine.evaluation!.engine()
-  for (const voter of Membership.votingSets(membership).flat()) {
+  for (const voter of Membership.sortedVoterIds(membership)) {
     const needed = voter === self ? undefined : fromAttributes(attributesOfPeer(voter))
     if (needed !== undefined && needed.name !== own.name)
       return new EngineMismatch({ machine: machine.name, own, needed, detail: migration, voter })

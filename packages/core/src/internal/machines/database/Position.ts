@@ -4,7 +4,7 @@
  */
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
-import { StoreId } from "../../raft/model/ClusterIdentity.ts"
+import { StoreId } from "../../raft/model/NodeId.ts"
 import { SnapshotMeta } from "../../raft/model/Snapshot.ts"
 
 export interface Position {

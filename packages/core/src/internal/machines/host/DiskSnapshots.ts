@@ -103,10 +103,9 @@ export const make = (
   const awaitDurableLog = awaitDurable(applier.appliedIndex)
 
   const position = (isRepeated = false) => {
-    const { configurations, log } = node.state()
     const index = applier.appliedIndex()
     // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer known.
-    const isKnown = index >= log.base.index && Snapshotter.hasMembershipAt(configurations, index)
+    const isKnown = index >= node.state().log.base.index
     return isKnown && (index > disk.index || (isRepeated && index === disk.index))
       ? replicas.position(describe)
       : undefined

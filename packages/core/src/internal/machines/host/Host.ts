@@ -122,9 +122,8 @@ export const make = (recovered: Recovered, raft: RaftHandle<Reply>): Host => {
   const { digests, disk, engine, history, lastScope, release, replicas, slowSteps, v8 } = recovered
   const { peers, state } = raft
   const { attributesOf } = peers
-  const { bootstrapMachines = [], storeId } = raft.recovered.identity
-  if (disk !== undefined) disk.storeId = storeId
-  const admission = Admission.make({ bootstrapMachines, state, attributesOf })
+  if (disk !== undefined) disk.storeId = state().storeId
+  const admission = Admission.make({ identity: raft.identity, state, attributesOf })
 
   return {
     ...raft,

@@ -43,7 +43,7 @@ export const prepare = Effect.fnUntraced(function* (store: LogStore, options: Op
     // Files and digests exist only for entries that are committed.
     committed: Math.max(disk?.index ?? 0, digests?.index ?? 0),
     identity: describeMachines(store, options),
-    needsCheck: history !== "None"
+    needsCheck: true
   }
   return { prepared, digests, history, disk }
 })

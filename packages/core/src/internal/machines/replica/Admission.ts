@@ -5,6 +5,7 @@
  * machine whose earlier versions were deleted is always created by an entry, so that the log names its version.
  */
 import * as NodeState from "../../raft/consensus/NodeState.ts"
+import { hasJoined, type StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
 import * as SupportedVersion from "./SupportedVersion.ts"
@@ -23,15 +24,16 @@ export interface Admission {
 }
 
 export const make = (options: {
-  readonly bootstrapMachines: ReadonlyArray<string>
+  readonly identity: () => StoredIdentity
   readonly state: () => NodeState.NodeState
   readonly attributesOf: (peer: NodeId) => Readonly<Record<string, string>>
 }): Admission => {
-  const { attributesOf, bootstrapMachines, state } = options
+  const { attributesOf, identity, state } = options
+  const isBootstrapped = ({ firstVersion, name }: Machine) =>
+    firstVersion === 0 && identity().bootstrapMachines?.includes(name) === true && !hasJoined(identity())
   const versionOf = (peer: NodeId, machine: Machine) =>
     SupportedVersion.fromAttributes(attributesOf(peer), machine)
-  const isWaiting = ({ lifecycle, machine }: Replica) =>
-    lifecycle() === "Absent" && (machine.firstVersion > 0 || !bootstrapMachines.includes(machine.name))
+  const isWaiting = ({ lifecycle, machine }: Replica) => lifecycle() === "Absent" && !isBootstrapped(machine)
   return {
     isWaiting,
     commonVersion: (machine) =>

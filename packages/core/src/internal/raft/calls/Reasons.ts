@@ -26,7 +26,7 @@ export const refusal = (reason: ProposalRefusal, state: NodeState.NodeState): Ra
 
 /** The leader's log message about a peer that has lost acknowledged entries. */
 export const describeLostLog = ({ acknowledged, peer }: PeerLostEntries): string =>
-  `${peer} has lost entries that it had acknowledged, up to index ${acknowledged}: its data was removed or replaced by ` +
+  `${peer} has lost entries that it had acknowledged, up to index ${acknowledged}: its directory was replaced by ` +
   "an old copy. The leader sends them again. Do not stop another node before this one has caught up"
 
 /** A voter's log message about a candidate whose clock is far ahead. */

@@ -12,7 +12,6 @@
  *
  * The rules only withhold votes and transfers, so safety does not depend on them.
  */
-import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { PreVote, RequestVote } from "../model/RaftMessage.ts"
 import { isLeader, type LeaderState, type NodeState, type Readings, type StepContext } from "./NodeState.ts"
@@ -87,11 +86,11 @@ export const onHeartbeatDue = (state: NodeState, context: Readings): NodeState =
 const toSkewSeconds = (millis: number): number =>
   Math.max(-maxSkewSeconds, Math.min(millis / 1000, maxSkewSeconds)) | 0
 
-/** The time that the clocks of a majority have reached: their median. */
+/** The time that the clocks of a majority have reached: their median. A leader whose voters do not count goes by its own. */
 const majorityClockMillis = (state: LeaderState, context: Readings): number =>
-  Quorum.reachedByMajority(Membership.votingSets(state.membership), (voter) =>
-    clockMillisOf(state, voter, context)
-  )
+  Quorum.isQuorum(state, () => true)
+    ? Quorum.reachedByMajority(state, (voter) => clockMillisOf(state, voter, context))
+    : context.wallMillis
 
 /** A peer that has not answered in this term is assumed to agree with the leader. */
 const clockMillisOf = (

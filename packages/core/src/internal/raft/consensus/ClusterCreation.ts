@@ -6,20 +6,15 @@
  * and the node may vote and start elections. So no vote is granted while another bootstrap member could still compute a
  * different id. Once a cluster is created, a node without an id is either new or has lost its data.
  *
- * A node that joins later takes the id from the leader that has added it as a learner, when a quorum has confirmed that
- * this node still leads.
+ * Such a node takes the id from a leader that has its node id as a member. That is safe even if the id is a voter's, because a
+ * voter counts only with the store that the membership names.
  */
-import { clusterIdOf, short } from "../model/ClusterIdentity.ts"
+import { clusterIdOf, hasJoined, short } from "../model/ClusterIdentity.ts"
 import type { Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
-import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type * as Term from "../model/Term.ts"
-import type { Emit } from "./Action.ts"
 import * as Configurations from "./Configurations.ts"
-import { isLeader, type NodeState } from "./NodeState.ts"
-import * as ReadIndex from "./ReadIndex.ts"
-import * as StableStorage from "./StableStorage.ts"
+import type { NodeState } from "./NodeState.ts"
 
 /** A node and the introduction that it sends to its peer. */
 export interface PeerIdentity {
@@ -135,7 +130,7 @@ const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): Refusal | undef
 
 /** Why a node without a cluster must not connect to a member of a cluster, or `undefined` if it may. */
 const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undefined => {
-  const { cluster, isLeader, peerAddress, peerIs } = member.introduction
+  const { cluster, isLeader, isPeerMember, peerAddress } = member.introduction
   if (cluster?.isCreated === false) return checkBootstrap(newcomer, member)
   const id = cluster === null ? "" : short(cluster.id)
   const { nodeId, introduction } = newcomer
@@ -148,27 +143,26 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
   // The same name at another address: most likely a node of a new cluster, whose list has an address of this one.
   const isElsewhere =
     peerAddress !== undefined && introduction.address !== null && introduction.address !== peerAddress
-  if (peerIs === "Voter" && isElsewhere && introduction.bootstrapMembers.length > 0)
+  if (isPeerMember && isElsewhere && introduction.bootstrapMembers.length > 0)
     return refuse(
       `node ${member.nodeId} belongs to another cluster, ${id}, whose ${nodeId} is at ${peerAddress}, not at ${introduction.address}. ` +
         `Correct the address of ${member.nodeId} in the members of the new cluster. ` +
         `To replace that ${nodeId} instead, remove it, start this one with join, and add it`
     )
-  if (peerIs === "Voter")
-    return refuse(
-      `node ${nodeId} is a voter of cluster ${id}, but its store is new: its data was lost, or this is the wrong directory. ` +
-        `If the data was lost, remove the member ${nodeId}, start it with join on the empty directory, and add it again`
-    )
-  if (peerIs === "Learner")
+  // Without a leader the node stays empty, so that it can still join after a recovery or a restore.
+  if (isPeerMember)
     return isLeader
       ? undefined
-      : refuseForNow(`node ${nodeId} can only join through the leader of cluster ${id}`)
+      : refuseForNow(
+          `node ${nodeId} has no data, and can only join through the leader of cluster ${id}. ` +
+            "If a majority of the members has lost its data, there will be none: recover a member that has it (effect-raft recover)"
+        )
   return introduction.bootstrapMembers.length === 0
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
     : refuse(
         `node ${member.nodeId} belongs to cluster ${id}, and node ${nodeId} is not a member of it. ` +
           `For a new cluster, correct the address of ${member.nodeId} in its members. ` +
-          `For that cluster, start ${nodeId} with join instead of a list of members, and add the member ${nodeId}`
+          `For that cluster, add the member ${nodeId}, unless the autopilot does`
       )
 }
 
@@ -180,6 +174,8 @@ export interface Creation {
   readonly membership: Membership.Membership
   /** The latest introduction of every peer that is connected and was not refused. */
   readonly introductions: ReadonlyMap<NodeId, Introduction>
+  /** Whether this run has met a member of a created cluster that it may join. */
+  readonly hasMetCluster: boolean
 }
 
 /** The voters that must exchange introductions before the cluster is created, sorted by id. */
@@ -213,63 +209,29 @@ export const next = (creation: Creation): StoredCluster | undefined => {
       ? { ...cluster, isCreated: true }
       : undefined
   }
-  const leader = peers.find((peer) => peer.cluster?.isCreated === true && peer.admits === storeId)
-  if (leader?.cluster)
-    return {
-      id: leader.cluster.id,
-      isCreated: true,
-      membership: Membership.none,
-      joined: { term: leader.term, index: leader.committedConfigurationIndex }
-    }
-  const bootstrapMembers = bootstrapIds(membership)
-  if (bootstrapMembers.length === 0 || missingBootstrapMembers(creation).length > 0) return undefined
-  const stores = bootstrapMembers.map((bootstrapMember) =>
-    bootstrapMember === self ? storeId : introductions.get(bootstrapMember)!.storeId
-  )
-  return { id: clusterIdOf(stores), isCreated: bootstrapMembers.length === 1, membership }
+  // `toMember` has refused all members of created clusters but a leader that this node may join.
+  const joined = peers.find((peer) => peer.cluster?.isCreated === true)?.cluster
+  if (joined) return joined
+  // Otherwise members that have lost their data could create a second cluster, beside the members that have it.
+  if (creation.hasMetCluster) return undefined
+  if (membership.voters.length === 0 || missingBootstrapMembers(creation).length > 0) return undefined
+  const voters = membership.voters.map((voter) => ({
+    ...voter,
+    storeId: voter.id === self ? storeId : introductions.get(voter.id)!.storeId
+  }))
+  const id = clusterIdOf(voters.map((voter) => voter.storeId))
+  return { id, isCreated: voters.length === 1, membership: { ...membership, voters } }
 }
-
-/** When a leader first met a store without a cluster. */
-export interface Meeting {
-  readonly term: Term.Term
-  /** The newest round at that time. */
-  readonly round: number
-}
-
-/**
- * Whether a quorum has confirmed, in a round that began after the meeting, that this node leads. Only then may the
- * store join through it. To an earlier leader the node may still be a learner although it has become a voter meanwhile,
- * and it may have lost its data after that.
- */
-export const hasLedSince = (state: NodeState, { round, term }: Meeting): boolean =>
-  isLeader(state) && (state.currentTerm > term || ReadIndex.roundConfirmedByQuorum(state, state.role) > round)
 
 /** The node has become part of a cluster. */
-export const onClusterCreated = (state: NodeState, cluster: StoredCluster, emit: Emit): NodeState => {
-  const configurations = Configurations.beginWith(state.configurations, cluster.membership)
-  return withCluster(
-    {
-      ...state,
-      configurations,
-      membership: Configurations.latest(configurations).membership,
-      isClusterNew: cluster.joined === undefined && state.currentTerm === 0
-    },
-    cluster,
-    emit
-  )
-}
+export const onClusterCreated = (state: NodeState, cluster: StoredCluster): NodeState => ({
+  ...withCluster(state, cluster),
+  isClusterNew: !hasJoined({ storeId: state.storeId, cluster }) && state.currentTerm === 0
+})
 
-/**
- * The state of a node that belongs to this cluster. A node that joined begins in the term of the leader that it joined
- * through. Otherwise it would acknowledge entries of an earlier leader, which may still count it as a voter.
- */
-export const withCluster = (
-  state: NodeState,
-  { isCreated, joined }: StoredCluster,
-  emit: Emit
-): NodeState => {
-  const found = { ...state, hasCluster: isCreated, joinedIndex: joined?.index ?? LogIndex.zero }
-  return joined !== undefined && joined.term > state.currentTerm
-    ? StableStorage.setTermAndVote(found, joined.term, null, emit)
-    : found
+/** The state of a node that belongs to this cluster. */
+export const withCluster = (state: NodeState, cluster: StoredCluster): NodeState => {
+  const configurations = Configurations.beginWith(state.configurations, cluster.membership)
+  const { membership } = Configurations.latest(configurations)
+  return { ...state, hasCluster: cluster.isCreated, configurations, membership }
 }

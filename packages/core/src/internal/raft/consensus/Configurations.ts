@@ -27,9 +27,14 @@ export const fromBlocks = (
   blocks: ReadonlyArray<LogEntry.EntryBlock>
 ): Configurations => append(beginning(first), blocks)
 
-/** Replaces the initial membership, unless a configuration from the log or a snapshot has already replaced it. */
+/**
+ * Puts the members with which the cluster was created in the place of those that name no stores yet: the members of the options, or
+ * of the snapshot from which the node was restored.
+ */
 export const beginWith = (known: Configurations, membership: Membership.Membership): Configurations =>
-  known.first.index === 0 ? { ...known, first: { index: known.first.index, membership } } : known
+  known.first.membership.voters.some(({ storeId }) => storeId !== undefined)
+    ? known
+    : { ...known, first: { index: known.first.index, membership } }
 
 /** The configuration in effect: the latest one. */
 export const latest = ({ first, later }: Configurations): Configuration => later.at(-1) ?? first

@@ -4,7 +4,7 @@
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
-import type { NodeId } from "../model/NodeId.ts"
+import type { NodeId, StoreId } from "../model/NodeId.ts"
 import type {
   PreVote,
   PreVoteReply,
@@ -18,6 +18,7 @@ import * as Configurations from "./Configurations.ts"
 import type { StepDownReason } from "./Action.ts"
 import * as ElectionTimeout from "./ElectionTimeout.ts"
 import {
+  countsAsVoter,
   electionDelayMillis,
   type Follower,
   type NodeState,
@@ -74,7 +75,6 @@ const campaignIfLearnerWithNewerLog = (
 ): NodeState =>
   state.role._tag === "Follower" &&
   state.membership.learners.some(({ id }) => id === state.self) &&
-  hasReachedJoinedIndex(state) &&
   !RaftLog.isCandidateUpToDate(state.log, candidate) &&
   !protectsLeader(state, context)
     ? campaign(state, context)
@@ -88,22 +88,14 @@ const campaignIfLearnerWithNewerLog = (
  * the latest one, not the one at the commit index.
  */
 export const mayCampaign = (state: NodeState): boolean => {
-  const { commitIndex, configurations, hasCluster, membership, self } = state
+  const { commitIndex, configurations, hasCluster, self } = state
   return (
     hasCluster &&
-    hasReachedJoinedIndex(state) &&
-    (Membership.isVoter(membership, self) ||
+    (countsAsVoter(state, self) ||
       (Configurations.latest(configurations).index > commitIndex &&
-        Membership.isVoter(Configurations.previous(configurations).membership, self)))
+        countsAsVoter(state, self, Configurations.previous(configurations).membership)))
   )
 }
-
-/**
- * A node that joined an existing cluster must not vote until its log reaches the configuration that was the last committed
- * one when it joined. It may have been a voter before it lost its data, and lack entries that it had acknowledged. Such
- * a voter is removed before it joins again, so every committed entry that it has acknowledged is before `joinedIndex`.
- */
-const hasReachedJoinedIndex = ({ joinedIndex, log }: NodeState): boolean => log.lastIndex >= joinedIndex
 
 /**
  * The connection to a peer broke. If that peer was the leader, this node stops protecting it and starts an election
@@ -139,7 +131,7 @@ const becomePreCandidate = (state: NodeState, context: StepContext): NodeState =
     ...state,
     role: {
       _tag: "PreCandidate",
-      votes: new Map([[state.self, true]]),
+      votes: new Map([[state.self, countsAsVoter(state, state.self)]]),
       electionDeadlineMillis: electionDeadline(state, context),
       attempt,
       wallMillis: ClockSkew.reportedMillis(context)
@@ -174,7 +166,7 @@ export const onOwnVoteDurable = (state: NodeState, context: StepContext): NodeSt
   const { role } = state
   if (role._tag !== "Candidate" || role.votes.has(state.self)) return state
   if (role.voteTicket > state.durability.durableTicket) return state
-  return countVote(state, state.self, true, context)
+  return countVote(state, { id: state.self, storeId: state.storeId }, true, context)
 }
 
 /**
@@ -195,7 +187,8 @@ export const voteRequestFor = (state: NodeState, peer: NodeId): RaftMessage | un
   }
   if (role._tag === "Candidate" && role.votes.has(state.self) && !role.votes.has(peer)) {
     const { leadershipTransfer, wallMillis } = role
-    return { _tag: "RequestVote", term: state.currentTerm, ...ours, leadershipTransfer, wallMillis }
+    const { currentTerm: term, storeId: candidateStoreId } = state
+    return { _tag: "RequestVote", term, candidateStoreId, ...ours, leadershipTransfer, wallMillis }
   }
   return undefined
 }
@@ -228,7 +221,6 @@ export const onPreVote = (
 ): NodeState => {
   const isEligible =
     message.term > state.currentTerm &&
-    hasReachedJoinedIndex(state) &&
     RaftLog.isCandidateUpToDate(state.log, message) &&
     !protectsLeader(state, context) &&
     !hasPriorityOver(state, from, message)
@@ -294,19 +286,26 @@ export const onRequestVote = (
   // `Transition` calls `protectsLeader`, which includes the lease, only for a request of a higher term. This node may already be in
   // the term of the request.
   const mustNotVote = !message.leadershipTransfer && Lease.hasPromisedNotToVote(state, context)
+  const { candidateStoreId } = message
+  const isRepeated = state.votedFor === from && state.votedForStoreId === candidateStoreId
   const isEligible =
-    !mustNotVote &&
-    hasReachedJoinedIndex(state) &&
-    (state.votedFor === null || state.votedFor === from) &&
-    RaftLog.isCandidateUpToDate(state.log, message)
+    !mustNotVote && (state.votedFor === null || isRepeated) && RaftLog.isCandidateUpToDate(state.log, message)
   const { granted, state: checked } = isEligible
     ? ClockSkew.checkCandidate(state, from, message, context)
     : { state, granted: false }
-  const voted = granted ? grantVote(checked, from, context) : checked
+  const voted = granted
+    ? grantVote({ ...checked, votedForStoreId: candidateStoreId }, from, context)
+    : checked
   StableStorage.sendWhenTermAndVoteAreDurable(
     voted,
     from,
-    { _tag: "RequestVoteReply", term: voted.currentTerm, granted },
+    {
+      _tag: "RequestVoteReply",
+      term: voted.currentTerm,
+      candidateStoreId,
+      voterStoreId: state.storeId,
+      granted
+    },
     context.emit
   )
   return granted ? voted : campaignIfLearnerWithNewerLog(voted, message, context)
@@ -331,7 +330,7 @@ export const onPreVoteReply = (
   const { role } = state
   // Replies to a pre-vote of an earlier term are stale.
   if (role._tag !== "PreCandidate" || message.requestedTerm !== Term.next(state.currentTerm)) return state
-  const votes = withVote(role.votes, from, message.granted)
+  const votes = withVote(role.votes, from, message.granted && countsAsVoter(state, from))
   return countPreVotes({ ...state, role: { ...role, votes } }, context)
 }
 
@@ -346,8 +345,7 @@ const withVote = (
 ): ReadonlyMap<NodeId, boolean> => new Map(votes).set(voter, granted || votes.get(voter) === true)
 
 const countPreVotes = (state: NodeState, context: StepContext): NodeState =>
-  state.role._tag === "PreCandidate" &&
-  Quorum.isWon(Membership.votingSets(state.membership), state.role.votes)
+  state.role._tag === "PreCandidate" && Quorum.isWon(state.membership, state.role.votes)
     ? becomeCandidate(state, { leadershipTransfer: false }, context)
     : state
 
@@ -356,16 +354,24 @@ export const onRequestVoteReply = (
   from: NodeId,
   message: RequestVoteReply,
   context: StepContext
-): NodeState => countVote(state, from, message.granted, context)
+): NodeState =>
+  message.candidateStoreId === state.storeId
+    ? countVote(state, { id: from, storeId: message.voterStoreId }, message.granted, context)
+    : state
 
-const countVote = (state: NodeState, voter: NodeId, granted: boolean, context: StepContext): NodeState => {
+/** A vote counts only if it comes from the store that the membership names. */
+const countVote = (
+  state: NodeState,
+  { id, storeId }: { readonly id: NodeId; readonly storeId: StoreId },
+  granted: boolean,
+  context: StepContext
+): NodeState => {
   const { role } = state
   if (role._tag !== "Candidate") return state
-  const votes = withVote(role.votes, voter, granted)
+  const isVoter = Membership.findVoter(state.membership, id)?.storeId === storeId
+  const votes = withVote(role.votes, id, granted && isVoter)
   const counted: NodeState = { ...state, role: { ...role, votes } }
-  return Quorum.isWon(Membership.votingSets(state.membership), votes)
-    ? Replication.becomeLeader(counted, context)
-    : counted
+  return Quorum.isWon(state.membership, votes) ? Replication.becomeLeader(counted, context) : counted
 }
 
 /** Becomes a follower of `leader`, or of no leader yet, in `term` (section 5.1). Reads that wait are refused. */

@@ -3,7 +3,7 @@
  */
 import type { StoredCluster } from "../model/ClusterIdentity.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
-import type { NodeId } from "../model/NodeId.ts"
+import type { NodeId, StoreId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { MembershipChange } from "../model/Membership.ts"
@@ -83,6 +83,13 @@ export interface ClusterCreated {
   readonly cluster: StoredCluster
 }
 
+/** A peer has introduced itself with a store. Its messages follow this event. */
+export interface PeerIntroduced {
+  readonly _tag: "PeerIntroduced"
+  readonly peer: NodeId
+  readonly storeId: StoreId
+}
+
 /** The connection to a peer broke: the peer may be down. */
 export interface PeerLost {
   readonly _tag: "PeerLost"
@@ -120,6 +127,7 @@ export type Event =
   | ReadRetryDue
   | Persisted
   | ClusterCreated
+  | PeerIntroduced
   | PeerLost
   | PeersFound
   | SnapshotTaken

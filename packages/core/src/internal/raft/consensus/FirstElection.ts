@@ -32,7 +32,7 @@ import * as Succession from "./Succession.ts"
  * cluster is known to be new.
  */
 export const atStart = (state: NodeState, context: Readings): NodeState =>
-  Quorum.isQuorum(state.membership, (voter) => voter === state.self) &&
+  Quorum.isQuorum(state, (voter) => voter === state.self) &&
   (state.commitIndex > 0 || state.isClusterNew) &&
   state.commitIndex >= Configurations.latest(state.configurations).index &&
   !Lease.hasPromisedNotToVote(state, context)
@@ -49,7 +49,7 @@ export const onPeersFound = (
   context: Readings
 ): NodeState => {
   const found = new Set([state.self, ...peers])
-  const hasQuorum = Quorum.isQuorum(state.membership, (voter) => found.has(voter))
+  const hasQuorum = Quorum.isQuorum(state, (voter) => found.has(voter))
   if (!isNew(state) || !mayStartEarly(state, context) || !hasQuorum) return state
   const delayMillis =
     state.isClusterNew && isFirstVoter(state)

@@ -6,7 +6,6 @@
  * because it asked for it. If the transfer does not complete within an election timeout, or the connection to the target
  * breaks, the leader aborts it and accepts commands again.
  */
-import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { TimeoutNow } from "../model/RaftMessage.ts"
 import type { Emit, TransferRefusal } from "./Action.ts"
@@ -14,6 +13,7 @@ import * as ClockSkew from "./ClockSkew.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
 import {
+  countsAsVoter,
   isLeader,
   type Leader,
   type LeaderState,
@@ -67,7 +67,7 @@ const refusal = (
   if (role.transfer !== undefined) return "InProgress"
   if (to === undefined) return "NoSuccessor"
   if (to === state.self) return "AlreadyLeader"
-  if (!Membership.isVoter(state.membership, to)) return "NotAVoter"
+  if (!countsAsVoter(state, to)) return "NotAVoter"
   return ClockSkew.isFarAhead(state, to, context) ? "ClockAhead" : undefined
 }
 

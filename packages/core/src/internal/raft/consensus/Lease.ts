@@ -7,7 +7,6 @@
  * when its role changes, and for an election timeout after a restart, because it may have made one before. A leader that
  * has sent `TimeoutNow` has no lease for the rest of its term, because that message may arrive at any time.
  */
-import * as Membership from "../model/Membership.ts"
 import type { Leader, NodeState, Readings } from "./NodeState.ts"
 import * as Progress from "./Progress.ts"
 import * as Quorum from "./Quorum.ts"
@@ -33,7 +32,7 @@ export const isValid = (state: NodeState, role: Leader, context: Readings): bool
 
 /** When the newest round that a quorum has confirmed began. The leader itself counts as always confirming. */
 const confirmedMillis = (state: NodeState, role: Leader): number =>
-  Quorum.reachedByMajority(Membership.votingSets(state.membership), (voter) =>
+  Quorum.reachedByMajority(state, (voter) =>
     voter === state.self
       ? Number.POSITIVE_INFINITY
       : (role.progress.get(voter)?.confirmedMillis ?? Number.NEGATIVE_INFINITY)

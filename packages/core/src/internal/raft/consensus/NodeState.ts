@@ -10,7 +10,7 @@ import type { HardState } from "../ports/RaftStorage.ts"
 import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
-import type { NodeId } from "../model/NodeId.ts"
+import type { NodeId, StoreId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { Term } from "../model/Term.ts"
 import type { Emit } from "./Action.ts"
@@ -175,6 +175,9 @@ export interface Durability {
 
 export interface NodeState {
   readonly self: NodeId
+  readonly storeId: StoreId
+  /** The store with which each peer last introduced itself, and this node's own. See {@link countsAsVoter}. */
+  readonly stores: ReadonlyMap<NodeId, StoreId>
   readonly config: ResolvedConfig
   readonly succession: Succession.Succession
   /** This node's recent transfers to the preferred leader. Kept across terms, because a failed one may end the term. */
@@ -189,18 +192,14 @@ export interface NodeState {
    * knows that only with storage in memory: an empty directory may be that of a lost disk.
    */
   readonly isClusterNew: boolean
-  /**
-   * The index of the leader's last committed configuration when this node joined; 0 for a bootstrap member. The node may
-   * have been a voter before it lost its data. So it neither votes nor starts elections before its log reaches this index:
-   * see `hasReachedJoinedIndex` in Election.
-   */
-  readonly joinedIndex: LogIndex.LogIndex
   /** The latest configuration in the log. */
   readonly membership: Membership.Membership
   /** The latest configuration, and earlier ones to return to if the log is truncated. */
   readonly configurations: Configurations.Configurations
   readonly currentTerm: Term
   readonly votedFor: NodeId | null
+  /** The store of the last peer for which this run has voted. It is not stored, so a vote is not repeated after a restart. */
+  readonly votedForStoreId: StoreId | undefined
   readonly log: RaftLog.RaftLog
   /** The newest snapshot on disk. It covers at least all entries before the first one in the log. */
   readonly snapshot: SnapshotMeta | undefined
@@ -253,6 +252,7 @@ export interface StepContext extends Readings {
 /** The state at the start of the process: a follower without a leader, with the contents of its storage. */
 export const initial = (options: {
   readonly self: NodeId
+  readonly storeId: StoreId
   readonly config: ResolvedConfig
   /** Default: by id. */
   readonly succession?: Succession.Succession | undefined
@@ -277,16 +277,18 @@ export const initial = (options: {
   const configurations = Configurations.fromBlocks(first, options.blocks)
   return {
     self: options.self,
+    storeId: options.storeId,
+    stores: new Map([[options.self, options.storeId]]),
     config: options.config,
     succession: options.succession ?? Succession.byId,
     handBacks: { attempts: 0, lastMillis: Number.NEGATIVE_INFINITY },
     hasCluster: options.hasCluster ?? true,
     isClusterNew: false,
-    joinedIndex: LogIndex.zero,
     membership: Configurations.latest(configurations).membership,
     configurations,
     currentTerm: options.hardState.currentTerm,
     votedFor: options.hardState.votedFor,
+    votedForStoreId: undefined,
     log,
     snapshot: options.snapshot,
     // A committed entry stays committed in all later terms (section 5.4), and a snapshot covers only committed entries.
@@ -353,6 +355,15 @@ export const peersOf = (state: NodeState): ReadonlyArray<NodeId> =>
 export const replicationTargets = ({ role }: NodeState): ReadonlyArray<NodeId> =>
   role._tag === "Leader" ? role.progress.peers : []
 
-/** Every other member that votes. */
+/**
+ * Whether the node with this id is a voter with the store that it runs with. A different store is a different server, which lacks
+ * the voter's votes and entries (docs/decisions/cluster-identity.md). A peer that has not introduced itself has sent nothing to count.
+ */
+export const countsAsVoter = (state: NodeState, id: NodeId, membership = state.membership): boolean => {
+  const voter = Membership.findVoter(membership, id)
+  return voter !== undefined && (!state.stores.has(id) || state.stores.get(id) === voter.storeId)
+}
+
+/** Every other member that counts as a voter. */
 export const otherVoters = (state: NodeState): ReadonlyArray<NodeId> =>
-  Membership.sortedVoterIds(state.membership).filter((id) => id !== state.self)
+  Membership.sortedVoterIds(state.membership).filter((id) => id !== state.self && countsAsVoter(state, id))

@@ -12,11 +12,11 @@
  * or has fallen behind. So an operator's transfer stands, a node that is shutting down does not get its leadership
  * back, and members that prefer different nodes do not pass it around.
  */
-import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import * as ClockSkew from "./ClockSkew.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
 import {
+  countsAsVoter,
   type CatchUp,
   isLeader,
   isRoundOverdue,
@@ -68,8 +68,8 @@ export const ifCaughtUp = (state: NodeState, context: Readings): NodeId | null =
   return isRoundOverdue(state, context) || ClockSkew.isFarAhead(state, to, context) ? null : to
 }
 
-const isReplicatingVoter = ({ membership, role }: LeaderState, peer: NodeId): boolean =>
-  Membership.isVoter(membership, peer) && role.progress.get(peer)?.mode === "Replicate"
+const isReplicatingVoter = (state: LeaderState, peer: NodeId): boolean =>
+  countsAsVoter(state, peer) && state.role.progress.get(peer)?.mode === "Replicate"
 
 /**
  * Without new entries, only a reply shows that the peer is still there. A follower replies to a commit index before it

@@ -10,7 +10,7 @@ import type { NodeId } from "../model/NodeId.ts"
 
 export interface Progress {
   readonly mode: "Probe" | "Replicate"
-  /** The peer's log matches the leader's durably up to here. Decreases only when the peer has lost its data. */
+  /** The peer's log matches the leader's durably up to here. Decreases only when the peer has an older copy of its store. */
   readonly matchIndex: LogIndex.LogIndex
   /** The applied index in the peer's last acknowledgement. Decreases when the peer restarts. */
   readonly appliedIndex: LogIndex.LogIndex
@@ -29,11 +29,11 @@ export interface Progress {
   /** The commit index that was last sent to the peer. */
   readonly sentCommitIndex: LogIndex.LogIndex
   /**
-   * The connection broke after the peer's last acknowledgement, so the peer may have restarted with an empty or older
-   * disk. If it now rejects an entry that it had acknowledged, the leader accepts that.
+   * The connection broke after the peer's last acknowledgement, so the peer may have restarted with an older copy
+   * of its store. If it now rejects an entry that it had acknowledged, the leader accepts that.
    */
   readonly mayHaveLostLog: boolean
-  /** The round in which the peer was added. Replies to earlier rounds belong to an earlier membership. */
+  /** The round in which the peer was added, or came with a different store. Replies to earlier rounds may be another store's. */
   readonly firstRound: number
   /** When the peer last replied in this term, on the monotonic clock in milliseconds. */
   readonly contactMillis: number
@@ -133,7 +133,7 @@ const probeFrom = (progress: Progress, nextIndex: LogIndex.LogIndex): Progress =
   probedHeartbeat: -1
 })
 
-/** Whether the peer rejects an entry that it had acknowledged: it has lost its disk, or has an old copy of it. */
+/** Whether the peer rejects an entry that it had acknowledged: it has an older copy of its store. */
 export const hasLostLog = (progress: Progress, prevLogIndex: LogIndex.LogIndex): boolean =>
   progress.mayHaveLostLog && prevLogIndex > 0 && prevLogIndex === progress.matchIndex
 

@@ -5,11 +5,28 @@
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { NodeState, Readings } from "./NodeState.ts"
+import { countsAsVoter, type NodeState, type Readings } from "./NodeState.ts"
 import * as RaftLog from "./RaftLog.ts"
 
-/** One or two sets of voters. */
-export type VotingSets = ReadonlyArray<ReadonlyArray<NodeId>>
+/** The voters of one set that count (see `countsAsVoter`), and how many are a majority of the whole set. */
+interface VotingSet {
+  readonly voters: ReadonlyArray<NodeId>
+  readonly majority: number
+}
+
+/** Cached by a node's `stores`, because a leader needs the sets for every reply of a peer. */
+const cache = new WeakMap<NodeState["stores"], readonly [Membership.Membership, ReadonlyArray<VotingSet>]>()
+
+const votingSetsOf = (state: NodeState): ReadonlyArray<VotingSet> => {
+  const known = cache.get(state.stores)
+  if (known?.[0] === state.membership) return known[1]
+  const sets = Membership.votingSets(state.membership).map((set) => ({
+    voters: set.map(({ id }) => id).filter((id) => countsAsVoter(state, id)),
+    majority: majority(set.length)
+  }))
+  cache.set(state.stores, [state.membership, sets])
+  return sets
+}
 
 /** The size of a majority of `size` voters; 0 for an empty set. */
 export const majority = (size: number): number => (size === 0 ? 0 : Math.floor(size / 2) + 1)
@@ -18,18 +35,18 @@ export const majority = (size: number): number => (size === 0 ? 0 : Math.floor(s
  * The largest value that a majority of every set has reached. Applied to match indexes it is the last entry on a
  * quorum; to rounds, the last round that a quorum confirmed; to contact times, when a quorum was last in contact.
  */
-export const reachedByMajority = (sets: VotingSets, valueOf: (voter: NodeId) => number): number => {
+export const reachedByMajority = (state: NodeState, valueOf: (voter: NodeId) => number): number => {
   let reached = Number.POSITIVE_INFINITY
-  for (const set of sets) {
-    if (set.length === 0) continue
-    reached = Math.min(reached, sortedDown(set, valueOf)[majority(set.length) - 1]!)
+  for (const set of votingSetsOf(state)) {
+    if (set.majority === 0) continue
+    reached = Math.min(reached, sortedDown(set.voters, valueOf)[set.majority - 1] ?? Number.NEGATIVE_INFINITY)
   }
   return reached
 }
 
-/** Whether the voters for which `counts` holds are a majority of every set. */
-export const isQuorum = (membership: Membership.Membership, counts: (voter: NodeId) => boolean): boolean =>
-  reachedByMajority(Membership.votingSets(membership), (voter) => (counts(voter) ? 1 : 0)) === 1
+/** Whether the voters for which `holds` is true are a majority of every set. */
+export const isQuorum = (state: NodeState, holds: (voter: NodeId) => boolean): boolean =>
+  reachedByMajority(state, (voter) => (holds(voter) ? 1 : 0)) === 1
 
 /** Equal values are compared first, because `Infinity - Infinity` is `NaN`. */
 const sortedDown = (set: ReadonlyArray<NodeId>, valueOf: (voter: NodeId) => number): ReadonlyArray<number> =>
@@ -39,9 +56,9 @@ const sortedDown = (set: ReadonlyArray<NodeId>, valueOf: (voter: NodeId) => numb
  * Whether a majority of each set has granted its vote. There is no counterpart for a majority of refusals: a candidate
  * then waits for its election timeout, as it does without answers.
  */
-export const isWon = (sets: VotingSets, votes: ReadonlyMap<NodeId, boolean>): boolean =>
-  sets.every((set) => {
-    const granted = set.filter((voter) => votes.get(voter) === true).length
+export const isWon = (membership: Membership.Membership, votes: ReadonlyMap<NodeId, boolean>): boolean =>
+  Membership.votingSets(membership).every((set) => {
+    const granted = set.filter(({ id }) => votes.get(id) === true).length
     return granted >= majority(set.length)
   })
 
@@ -53,7 +70,7 @@ export const isWon = (sets: VotingSets, votes: ReadonlyMap<NodeId, boolean>): bo
 export const advanceCommitIndex = (state: NodeState): NodeState => {
   const { role } = state
   if (role._tag !== "Leader") return state
-  const held = reachedByMajority(Membership.votingSets(state.membership), (voter) =>
+  const held = reachedByMajority(state, (voter) =>
     voter === state.self ? state.durability.durableIndex : (role.progress.get(voter)?.matchIndex ?? 0)
   ) as LogIndex.LogIndex
   if (held <= state.commitIndex || RaftLog.termAt(state.log, held) !== state.currentTerm) return state
@@ -77,7 +94,7 @@ export const quorumContactMillis = (state: NodeState, context: Pick<Readings, "n
   const { role } = state
   return role._tag !== "Leader"
     ? Number.NEGATIVE_INFINITY
-    : reachedByMajority(Membership.votingSets(state.membership), (voter) =>
+    : reachedByMajority(state, (voter) =>
         voter === state.self
           ? context.nowMillis
           : (role.progress.get(voter)?.contactMillis ?? Number.NEGATIVE_INFINITY)

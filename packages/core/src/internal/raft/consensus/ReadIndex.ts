@@ -10,7 +10,6 @@
  * With a valid lease (see Lease) the leader confirms reads without a round.
  */
 import * as LogIndex from "../model/LogIndex.ts"
-import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ReadIndex, ReadIndexReply } from "../model/RaftMessage.ts"
 import type { Emit } from "./Action.ts"
@@ -152,7 +151,7 @@ const answerConfirmed = (state: NodeState, emit: Emit): NodeState => {
 
 /** The newest round that a quorum has confirmed. The leader and the requesting follower always count as confirming. */
 export const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId): number =>
-  Quorum.reachedByMajority(Membership.votingSets(state.membership), (voter) =>
+  Quorum.reachedByMajority(state, (voter) =>
     voter === state.self || voter === asker
       ? Number.POSITIVE_INFINITY
       : (role.progress.get(voter)?.confirmedRound ?? 0)

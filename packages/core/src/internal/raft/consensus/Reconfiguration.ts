@@ -9,12 +9,14 @@
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
-import type { Learner, Member, MembershipChange, MembershipRejection } from "../model/Membership.ts"
+import type { Learner, Member, MembershipChange, MembershipRejection, Voter } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
+import type { PeerIntroduced } from "./Event.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
 import {
+  countsAsVoter,
   isLeader,
   type LeaderState,
   type NodeState,
@@ -57,7 +59,7 @@ const nextMembership = (
   const inFlight = whyNoChangeNow(state)
   if (inFlight !== undefined) return inFlight
   if (membership._tag === "Joint") return { _tag: "ChangeInFlight", index: latestIndex(state) }
-  const next = applyChange(membership, change)
+  const next = applyChange(membership, change, state.stores)
   return isMembership(next) ? (unsuitableVoters(state, next, context) ?? next) : next
 }
 
@@ -77,12 +79,12 @@ const latestIndex = (state: NodeState): LogIndex.LogIndex => Configurations.late
 /** Why the next membership cannot have these voters now. */
 const unsuitableVoters = (
   state: LeaderState,
-  { voters }: Membership.Membership,
+  next: Membership.Membership,
   context: Readings
 ): MembershipRejection | undefined => {
-  const ids = voters.map(({ id }) => id)
+  const ids = next.voters.map(({ id }) => id)
   const isSameSet = ids.every((id) => isVoter(state, id)) && ids.length === state.membership.voters.length
-  return isSameSet ? undefined : (laggingVoter(state, ids, context) ?? unreachable(state, ids, context))
+  return isSameSet ? undefined : (laggingVoter(state, ids, context) ?? unreachable(state, next, context))
 }
 
 const isVoter = (state: NodeState, id: NodeId): boolean => Membership.isVoter(state.membership, id)
@@ -100,7 +102,7 @@ const laggingVoter = (
 }
 
 /**
- * Whether a learner responds, has the leader's latest configuration (and so has reached its `joinedIndex`), and lacks
+ * Whether a learner responds, has the leader's latest configuration, and lacks
  * at most `maxPromotionLagBytes` of the committed entries. Its state must also have passed the check of its start: a
  * new voter that stops at that check may leave the cluster without a quorum. A full learner takes no entries, so it
  * could not help to form one.
@@ -118,10 +120,12 @@ const hasCaughtUp = (state: NodeState, learner: NodeId, context: Readings): bool
 /** Without contact to a majority of the new voters nothing could be committed, not even a change back. */
 const unreachable = (
   state: LeaderState,
-  voters: ReadonlyArray<NodeId>,
+  next: Membership.Membership,
   context: Readings
 ): MembershipRejection | undefined => {
+  const voters = next.voters.map(({ id }) => id)
   const reachable = voters.filter((id) => {
+    if (!countsAsVoter(state, id, next)) return false
     const progress = state.role.progress.get(id)
     return id === state.self || (progress !== undefined && isResponding(state, progress, context))
   })
@@ -130,29 +134,37 @@ const unreachable = (
     : undefined
 }
 
-/** Whether a peer has acknowledged entries in this term, and has replied within the last election timeout. */
+/** Whether a peer has acknowledged entries in this term, has replied within the last election timeout, and is not lost since. */
 const isResponding = ({ config }: NodeState, progress: Progress.Progress, context: Readings): boolean =>
   progress.matchIndex > LogIndex.zero &&
+  !progress.isLost &&
   context.nowMillis - progress.contactMillis < config.electionTimeoutMillis
 
 /** Appends a configuration, which takes effect immediately. */
 const append = (state: LeaderState, membership: Membership.Membership, context: StepContext): NodeState => {
   const payload = Membership.toPayload(membership)
   const appended = Replication.appendToLog(state, [{ kind: "Configuration", payload }], context)
-  const isLearner = (peer: NodeId) => membership.learners.some(({ id }) => id === peer)
-  const mayBeEmpty = peersOf(appended).filter(
-    (peer) =>
-      !Membership.isMember(state.membership, peer) ||
-      (Membership.isVoter(state.membership, peer) && isLearner(peer))
-  )
-  return isLeader(appended) && mayBeEmpty.length > 0 ? withProgress(appended, mayBeEmpty, context) : appended
+  const added = peersOf(appended).filter((peer) => !Membership.isMember(state.membership, peer))
+  return isLeader(appended) && added.length > 0 ? withProgress(appended, added, context) : appended
+}
+
+/** Progress belongs to a store, so a leader forgets what a peer has acknowledged when it comes with a different one. */
+export const onPeerIntroduced = (
+  state: NodeState,
+  { peer, storeId }: PeerIntroduced,
+  context: Readings
+): NodeState => {
+  const previous = state.stores.get(peer)
+  if (previous === storeId) return state
+  const next = { ...state, stores: new Map(state.stores).set(peer, storeId) }
+  return previous !== undefined && isLeader(next) && next.role.progress.get(peer) !== undefined
+    ? withProgress(next, [peer], context)
+    : next
 }
 
 /**
- * Starts the progress of new members from nothing, even if they were members before, because their disks may have been
- * replaced. The same applies to a voter that becomes a learner, since a voter that lost its data may return as a
- * learner. A new round distinguishes their replies from earlier ones. Removed members keep their progress until
- * {@link onHeartbeatDue}.
+ * Starts the progress of these peers from nothing. A new round distinguishes their replies from earlier ones, which may still be on
+ * their way. Removed members keep their progress until {@link onHeartbeatDue}.
  */
 const withProgress = (state: LeaderState, peers: ReadonlyArray<NodeId>, context: Readings): NodeState => {
   const round = state.role.round + 1
@@ -175,7 +187,7 @@ export const onCommitted = (before: LogIndex.LogIndex, state: NodeState, context
   if (index <= before && before >= state.role.termStartIndex) return state
   if (membership._tag === "Joint") return append(state, leaveJoint(membership), context)
   if (index > before) context.emit({ _tag: "MembershipSettled", index, membership })
-  if (isVoter(state, state.self)) return state
+  if (countsAsVoter(state, state.self)) return state
   LeadershipTransfer.nominateSuccessor(state, context)
   return Election.stepDown(state, { _tag: "NotAVoter" }, context)
 }
@@ -221,24 +233,26 @@ export type Simple = Extract<Membership.Membership, { readonly _tag: "Simple" }>
 
 type Next = Membership.Membership | MembershipRejection
 
+type Stores = NodeState["stores"]
+
 /** The membership after `change`; joint if one step is not enough. */
-const applyChange = (now: Simple, change: MembershipChange): Next => {
+const applyChange = (now: Simple, change: MembershipChange, stores: Stores): Next => {
   switch (change._tag) {
     case "AddLearner": {
       const { nodeId: id, address, autoPromote } = change
-      const learner: Learner = { id, address, ...(autoPromote === true ? { autoPromote } : undefined) }
+      const learner = toLearner({ id, address }, autoPromote)
       return Membership.isMember(now, id)
         ? { _tag: "AlreadyMember", nodeId: id }
         : (addressTaken(now, learner) ?? { ...now, learners: [...now.learners, learner] })
     }
     case "Promote":
-      return promote(now, change.nodeId)
+      return promote(now, change.nodeId, stores)
     case "Demote":
-      return demote(now, change.nodeId)
+      return demote(now, change)
     case "Remove":
       return remove(now, change.nodeId)
     case "ReplaceVoters":
-      return replaceVoters(now, change.voters, change.mayRemove ?? [])
+      return replaceVoters(now, change.voters, change.mayRemove ?? [], stores)
     case "Move":
       return move(now, { id: change.nodeId, address: change.address })
   }
@@ -255,21 +269,27 @@ const leaveJoint = ({ voters, learners }: Membership.Membership): Simple => ({
   learners
 })
 
-const promote = (now: Simple, nodeId: NodeId): Next => {
+const promote = (now: Simple, nodeId: NodeId, stores: Stores): Next => {
   if (Membership.isVoter(now, nodeId)) return { _tag: "AlreadyVoter", nodeId }
   const learner = now.learners.find(({ id }) => id === nodeId)
   if (learner === undefined) return { _tag: "NotAMember", nodeId }
-  return { ...now, voters: [...now.voters, toVoter(learner)], learners: without(now.learners, nodeId) }
+  return {
+    ...now,
+    voters: [...now.voters, toVoter(learner, stores)],
+    learners: without(now.learners, nodeId)
+  }
 }
 
-const demote = (now: Simple, nodeId: NodeId): Next => {
+const demote = (now: Simple, change: Extract<MembershipChange, { readonly _tag: "Demote" }>): Next => {
+  const { autoPromote, nodeId, storeId } = change
   if (!Membership.isMember(now, nodeId)) return { _tag: "NotAMember", nodeId }
   const voter = now.voters.find(({ id }) => id === nodeId)
   if (voter === undefined) return { _tag: "AlreadyLearner", nodeId }
+  if (storeId !== undefined && storeId !== voter.storeId) return { _tag: "NothingToChange" }
   const voters = without(now.voters, nodeId)
   return voters.length === 0
     ? { _tag: "NoVoterLeft" }
-    : { ...now, voters, learners: [...now.learners, voter] }
+    : { ...now, voters, learners: [...now.learners, toLearner(voter, autoPromote)] }
 }
 
 const remove = (now: Simple, nodeId: NodeId): Next => {
@@ -280,10 +300,20 @@ const remove = (now: Simple, nodeId: NodeId): Next => {
     : { ...now, voters, learners: without(now.learners, nodeId) }
 }
 
-const replaceVoters = (now: Simple, named: ReadonlyArray<NodeId>, mayRemove: ReadonlyArray<NodeId>): Next => {
+const replaceVoters = (
+  now: Simple,
+  named: ReadonlyArray<NodeId>,
+  mayRemove: ReadonlyArray<NodeId>,
+  stores: Stores
+): Next => {
   if (named.length === 0) return { _tag: "NoVoterLeft" }
-  const members = new Map(Membership.allMembers(now).map((member) => [member.id, toVoter(member)]))
-  const voters: Array<Member> = []
+  const members = new Map(
+    [...now.voters, ...now.learners.map((learner) => toVoter(learner, stores))].map((voter) => [
+      voter.id,
+      voter
+    ])
+  )
+  const voters: Array<Voter> = []
   for (const nodeId of named) {
     const member = members.get(nodeId)
     if (member === undefined) return { _tag: "NotAMember", nodeId }
@@ -328,5 +358,14 @@ const addressTaken = (now: Simple, { id, address }: Member): MembershipRejection
 const without = <A extends Member>(members: ReadonlyArray<A>, id: NodeId): ReadonlyArray<A> =>
   members.filter((member) => member.id !== id)
 
-/** The member without `autoPromote`, which has no meaning for a voter. */
-const toVoter = ({ id, address }: Member): Member => ({ id, address })
+/** With the store whose progress the leader has. A learner that has none is rejected as lagging. */
+const toVoter = ({ id, address }: Learner, stores: Stores): Voter => {
+  const storeId = stores.get(id)
+  return { id, address, ...(storeId !== undefined && { storeId }) }
+}
+
+const toLearner = ({ id, address }: Member, autoPromote: boolean | undefined): Learner => ({
+  id,
+  address,
+  ...(autoPromote === true && { autoPromote })
+})

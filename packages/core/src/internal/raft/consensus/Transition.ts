@@ -66,7 +66,9 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
     case "Persisted":
       return onPersisted(state, event, context)
     case "ClusterCreated":
-      return ClusterCreation.onClusterCreated(state, event.cluster, context.emit)
+      return ClusterCreation.onClusterCreated(state, event.cluster)
+    case "PeerIntroduced":
+      return Reconfiguration.onPeerIntroduced(state, event, context)
     case "PeerLost":
       return onPeerLost(state, event.peer, context)
     case "PeersFound":

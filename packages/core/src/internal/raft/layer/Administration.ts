@@ -26,7 +26,7 @@ export interface Administration<Status = NodeStatus> {
 
   /**
    * The status now, after every change of role, term, leader or membership, when a leadership transfer begins or
-   * ends, and on the leader when one of its `peers` becomes reachable or unreachable. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
+   * ends, and on the leader when one of its `peers` becomes reachable or unreachable, or has a different store. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
    * ends, or fails like `failure`.
    */
   readonly statusChanges: Stream.Stream<Status, RaftError>
@@ -62,6 +62,8 @@ export const make = ({ calls, node, peers }: Raft, appliedIndex: () => LogIndex)
     ...announced,
     ...owner,
     clusterId: peers.handshakes.clusterId(),
+    storeId: state().storeId,
+    creationObstacle: peers.handshakes.creationObstacle(),
     missingBootstrapMembers: peers.handshakes.missingBootstrapMembers(),
     refusals: peers.handshakes.refusals(),
     peers: announced.role === "Leader" ? peers.reachability.describePeers() : [],

@@ -98,8 +98,6 @@ const makeSnapshot = ({ node, snapshotter }: Raft.Raft, deliveredIndex: () => nu
       const detail = `applyCh has not delivered index ${index} yet. Pass the index of the last message that the service has applied`
       return new InvalidArgument({ method: "snapshot", detail })
     }
-    // A node that has joined knows the members only from its first configuration entry on. A later snapshot will do.
-    if (!Snapshotter.hasMembershipAt(configurations, index)) return undefined
     savedIndex = index
     const last = RaftLog.entryAt(log, index)
     const meta = Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last)

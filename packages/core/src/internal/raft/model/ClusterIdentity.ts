@@ -8,18 +8,10 @@
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
-import { LogIndex } from "./LogIndex.ts"
 import { Membership, PeerAddress } from "./Membership.ts"
-import { NodeId } from "./NodeId.ts"
+import { isId, NodeId, StoreId } from "./NodeId.ts"
 import { Signature } from "./Signature.ts"
 import { RecordedDigests } from "./StateDigest.ts"
-import { Term } from "./Term.ts"
-
-const isId = Schema.isPattern(/^[0-9a-f]{32}$/, { description: "32 hexadecimal digits" })
-
-/** Identifies one store: the data directory of one node, from its creation to its removal. */
-export const StoreId = Schema.String.check(isId).pipe(Schema.brand("effect-raft/StoreId"))
-export type StoreId = typeof StoreId.Type
 
 /**
  * Identifies one cluster. Nodes of different clusters refuse each other.
@@ -35,14 +27,8 @@ export const StoredCluster = Schema.Struct({
   id: ClusterId,
   /** Whether all bootstrap members have stored the id. Until then the node neither votes nor starts elections. */
   isCreated: Schema.Boolean,
-  /** The initial membership, which applies until the log or a snapshot contains another one. */
-  membership: Membership,
-  /**
-   * For a node that joined an existing cluster: what its leader said then. The node may have been a voter before it
-   * lost its data. So it never returns to an earlier term, and neither votes nor starts elections before its log reaches
-   * this index.
-   */
-  joined: Schema.optionalKey(Schema.Struct({ term: Term, index: LogIndex }))
+  /** The members with which the cluster was created. They apply until the log or a snapshot contains others. */
+  membership: Membership
 })
 export type StoredCluster = typeof StoredCluster.Type
 
@@ -60,7 +46,7 @@ export const StoredIdentity = Schema.Struct({
   machines: Schema.optionalKey(
     Schema.Array(Schema.Struct({ name: Schema.String, signatures: Schema.Array(Schema.NullOr(Signature)) }))
   ),
-  /** The state machines with which a bootstrap member has created its cluster; empty for a node that has joined. */
+  /** The state machines with which a bootstrap member has created its cluster. They mean nothing if it {@link hasJoined}. */
   bootstrapMachines: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The last known digests of the state, against which the node checks its replay of the log. */
   digests: Schema.optionalKey(RecordedDigests),
@@ -68,6 +54,10 @@ export const StoredIdentity = Schema.Struct({
   hasAcceptedHistory: Schema.optionalKey(Schema.Boolean)
 })
 export type StoredIdentity = typeof StoredIdentity.Type
+
+/** Whether a store belongs to a cluster that was created without it. */
+export const hasJoined = ({ cluster, storeId }: StoredIdentity): boolean =>
+  cluster !== null && !cluster.membership.voters.some((voter) => voter.storeId === storeId)
 
 /** What a node sends to a peer at the beginning of a connection. */
 export const Introduction = Schema.Struct({
@@ -80,22 +70,16 @@ export const Introduction = Schema.Struct({
   machines: Schema.Array(
     Schema.Struct({ name: Schema.String, signatureHashes: Schema.Array(Schema.NullOr(Schema.Natural)) })
   ),
-  cluster: Schema.NullOr(Schema.Struct({ id: ClusterId, isCreated: Schema.Boolean })),
+  cluster: Schema.NullOr(StoredCluster),
   /** The bootstrap members that this node expects, sorted by id; empty if it joins an existing cluster. */
   bootstrapMembers: Schema.Array(NodeId),
   /** Id and index of the snapshot from which the node was restored; `null` for an empty one. */
   restoredFrom: Schema.NullOr(Schema.String),
-  /** What the receiver is in the membership that this node knows. */
-  peerIs: Schema.Literals(["Voter", "Learner", "Unknown"]),
+  /** Whether the receiver's id is a member in a configuration that is, or may again be, in effect on this node. */
+  isPeerMember: Schema.Boolean,
   /** The address at which this node expects the receiver; absent if that is not one of its peers. */
   peerAddress: Schema.optionalKey(PeerAddress),
   isLeader: Schema.Boolean,
-  /** The store of the receiver, if it may join the cluster through this leader (see `ClusterCreation.hasLedSince`). */
-  admits: Schema.NullOr(StoreId),
-  /** The current term of this node. */
-  term: Term,
-  /** The index of the last configuration that this node knows to be committed. */
-  committedConfigurationIndex: LogIndex,
   /** The current address of the node, if it was configured. */
   address: Schema.NullOr(PeerAddress)
 })

@@ -28,6 +28,20 @@ export const Member = Schema.Struct({ id: NodeId.NodeId, address: PeerAddress })
 export type Member = typeof Member.Type
 
 /**
+ * A member whose vote counts. To Raft, a server is a node id together with a store: a node that comes back with a different
+ * store, empty or old, lacks the votes and the entries of this one, and counts for nothing until it is promoted itself.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const Voter = Schema.Struct({
+  ...Member.fields,
+  /** Absent only in the members with which a cluster is about to be created, whose stores are not known yet. */
+  storeId: Schema.optionalKey(NodeId.StoreId)
+})
+export type Voter = typeof Voter.Type
+
+/**
  * A member that receives the log, and whose vote does not count. It answers vote requests, because the candidate may know
  * it as a voter.
  *
@@ -42,8 +56,7 @@ export const Learner = Schema.Struct({
 export type Learner = typeof Learner.Type
 
 const shared = {
-  /** The members that vote. */
-  voters: Schema.Array(Member),
+  voters: Schema.Array(Voter),
   learners: Schema.Array(Learner)
 }
 
@@ -56,7 +69,7 @@ const shared = {
  */
 export const Membership = Schema.TaggedUnion({
   Simple: shared,
-  Joint: { ...shared, outgoing: Schema.Array(Member) }
+  Joint: { ...shared, outgoing: Schema.Array(Voter) }
 })
 export type Membership = typeof Membership.Type
 
@@ -93,7 +106,7 @@ export const allMembers = (membership: Membership): ReadonlyArray<Member> => {
   return Array.from(byId.values())
 }
 
-const outgoingOf = (membership: Membership): ReadonlyArray<Member> =>
+const outgoingOf = (membership: Membership): ReadonlyArray<Voter> =>
   membership._tag === "Joint" ? membership.outgoing : []
 
 /**
@@ -102,22 +115,14 @@ const outgoingOf = (membership: Membership): ReadonlyArray<Member> =>
  * @category functions
  * @since 0.1.0
  */
-export const votingSets = (membership: Membership): VotingSets => {
-  let sets = knownVotingSets.get(membership)
-  if (sets === undefined) knownVotingSets.set(membership, (sets = votingSetsIn(membership)))
-  return sets
-}
-
-type VotingSets = ReadonlyArray<ReadonlyArray<NodeId.NodeId>>
-
-/** Cached, because a leader needs the sets for every reply of a peer. */
-const knownVotingSets = new WeakMap<Membership, VotingSets>()
+export const votingSets = (membership: Membership): ReadonlyArray<ReadonlyArray<Voter>> =>
+  membership._tag === "Joint" ? [membership.voters, membership.outgoing] : [membership.voters]
 
 /** Every voter once, of both sets, sorted by id. */
 export const sortedVoterIds = (membership: Membership): ReadonlyArray<NodeId.NodeId> => {
   let voters = knownVotersByName.get(membership)
   if (voters === undefined) {
-    voters = Array.from(new Set(votingSets(membership).flat())).sort()
+    voters = Array.from(new Set(votingSets(membership).flatMap((set) => set.map(({ id }) => id)))).sort()
     knownVotersByName.set(membership, voters)
   }
   return voters
@@ -131,21 +136,24 @@ export const isOnlyVoter = (membership: Membership, id: NodeId.NodeId): boolean 
   return voters.length === 1 && voters[0] === id
 }
 
-const votingSetsIn = (membership: Membership): VotingSets => {
-  const ids = (members: ReadonlyArray<Member>) => members.map((member) => member.id)
-  return membership._tag === "Joint"
-    ? [ids(membership.voters), ids(membership.outgoing)]
-    : [ids(membership.voters)]
-}
+/**
+ * The voter with this id, in either set. An id has the same store in both.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const findVoter = (membership: Membership, id: NodeId.NodeId): Voter | undefined =>
+  membership.voters.find((voter) => voter.id === id) ??
+  outgoingOf(membership).find((voter) => voter.id === id)
 
 /**
- * Whether `id` votes, in either set.
+ * Whether a voter has this id, whichever store its node runs with.
  *
  * @category functions
  * @since 0.1.0
  */
 export const isVoter = (membership: Membership, id: NodeId.NodeId): boolean =>
-  votingSets(membership).some((set) => set.includes(id))
+  sortedVoterIds(membership).includes(id)
 
 /**
  * Whether `id` is a voter or a learner.
@@ -215,8 +223,15 @@ export const MembershipChange = Schema.TaggedUnion({
   },
   /** Makes a learner a voter. It must have caught up. */
   Promote: { nodeId: NodeId.NodeId },
-  /** Makes a voter a learner. */
-  Demote: { nodeId: NodeId.NodeId },
+  /**
+   * Makes a voter a learner. With `autoPromote` it becomes a voter again when it has caught up, with the store that it has then.
+   * With `storeId`, the change is rejected unless the voter still has that store.
+   */
+  Demote: {
+    nodeId: NodeId.NodeId,
+    autoPromote: Schema.optionalKey(Schema.Boolean),
+    storeId: Schema.optionalKey(NodeId.StoreId)
+  },
   /** Removes a voter or a learner. */
   Remove: { nodeId: NodeId.NodeId },
   /**
@@ -299,7 +314,7 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
       : `${nodeId} has the log, but does not respond or has not passed the check of its state; try again when it is ready`
   },
   LearnerRejected: ({ nodeId, detail }) =>
-    `${nodeId} gets no data: ${detail}. It stays a learner without a vote until it is removed`,
+    `${nodeId} cannot become a voter, because it gets no data: ${detail}`,
   QuorumUnreachable: ({ voters, reachable }) =>
     `of the voters ${voters.join(", ")}, the leader can reach only ${reachable.length === 0 ? "none" : reachable.join(", ")}: nothing could be committed`
 })

@@ -55,3 +55,14 @@ export const groupCountOf = (groupId: string): number | undefined => {
   const count = /^\d+-of-(\d+)$/.exec(groupId)?.[1]
   return count === undefined ? undefined : Number(count)
 }
+
+export const isId = Schema.isPattern(/^[0-9a-f]{32}$/, { description: "32 hexadecimal digits" })
+
+/**
+ * Identifies one store: the data directory of one node, from its creation to its removal.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const StoreId = Schema.String.check(isId).pipe(Schema.brand("effect-raft/StoreId"))
+export type StoreId = typeof StoreId.Type

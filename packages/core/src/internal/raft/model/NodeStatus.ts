@@ -4,7 +4,7 @@ import * as Schema from "effect/Schema"
 import { ClusterId } from "./ClusterIdentity.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
-import { ClusterName, GroupId, NodeId } from "./NodeId.ts"
+import { ClusterName, GroupId, NodeId, StoreId } from "./NodeId.ts"
 import { formatRunningTime, RunningMigration } from "./RunningMigration.ts"
 import { Term } from "./Term.ts"
 
@@ -26,6 +26,7 @@ export const Health = Schema.Struct({
    * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
    * voter, and no majority has confirmed it. `MigrationPending`: it answers no call, because the migrations of its release
    * are not applied yet. `Migrating`: it is up to date and answers reads, but runs a migration. Writes wait for the leader's.
+   * `WrongStore`: it is up to date, but the membership names a different store for its id, so it counts for no majority.
    */
   state: Schema.Literals([
     "Healthy",
@@ -35,7 +36,8 @@ export const Health = Schema.Struct({
     "Checking",
     "Diverged",
     "MigrationPending",
-    "Migrating"
+    "Migrating",
+    "WrongStore"
   ]),
   /** The migration that this node is running, whichever release has asked for it. It can accompany any state but `Healthy`. */
   migration: Schema.optionalKey(RunningMigration),
@@ -101,6 +103,11 @@ const describeState = ({ lagMillis, state, unflushedMillis }: Health): string =>
       return "it answers no call until the migrations of its release are applied"
     case "Migrating":
       return "it runs a migration"
+    case "WrongStore":
+      return (
+        "its directory is not the one with which it became a voter, so it does not count for a majority. Unless the autopilot " +
+        'makes it a voter again, start it on the right directory, or run "effect-raft member add" for it'
+      )
     case "Checking":
       return "it has not yet compared its state with that of its peers"
   }
@@ -134,7 +141,12 @@ const PeerStatuses = Schema.Array(
   Schema.Struct({
     nodeId: NodeId,
     /** Whether it is connected to the leader, and has answered within the last election timeout. It may still lag behind. */
-    isReachable: Schema.Boolean
+    isReachable: Schema.Boolean,
+    /** The store with which it last connected to the leader; `null` if it has not. A voter counts only with the store in the membership. */
+    storeId: Schema.NullOr(StoreId),
+    /** How far its log is known to match the leader's, and how far it has applied it; 0 until it has answered. */
+    matchIndex: LogIndex,
+    appliedIndex: LogIndex
   })
 )
 export type PeerStatuses = typeof PeerStatuses.Type
@@ -151,10 +163,13 @@ export const NodeStatus = Schema.Struct({
   clusterId: Schema.NullOr(ClusterId),
   /** The bootstrap members that have not answered yet, while the cluster is being created. */
   missingBootstrapMembers: Schema.Array(NodeId),
+  /** Why this node, which has no cluster, creates none: its archive has a history, or it waits to join one that it has met. */
+  creationObstacle: Schema.NullOr(Schema.String),
   /** Peers that are not connected because one of the two nodes refuses the other. */
   refusals: Refusals,
   groupId: GroupId,
   nodeId: NodeId,
+  storeId: StoreId,
   role: Role,
   term: Term,
   leader: Schema.NullOr(NodeId),
@@ -164,7 +179,7 @@ export const NodeStatus = Schema.Struct({
   health: Health,
   /** The latest membership in the log, which is in effect whether it is committed or not. */
   membership: Membership,
-  /** On the leader: whether each other member is reachable. Empty on all other nodes, which send no heartbeats. */
+  /** On the leader: whether each other member is reachable, and how far it has come. Empty on all other nodes, which send no heartbeats. */
   peers: PeerStatuses,
   /** The target of a leadership transfer, while this leader performs one. */
   transferTo: Schema.NullOr(NodeId)

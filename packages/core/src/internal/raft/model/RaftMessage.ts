@@ -23,6 +23,7 @@ import * as LogEntry from "./LogEntry.ts"
 import type { EntryBlock } from "./LogEntry.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Configuration } from "./Membership.ts"
+import { StoreId } from "./NodeId.ts"
 import { SnapshotId, SnapshotMeta } from "./Snapshot.ts"
 import { TraceParent } from "./Spans.ts"
 import { MachineDigests } from "./StateDigest.ts"
@@ -86,9 +87,13 @@ export const PreVoteReply = Schema.TaggedStruct("PreVoteReply", {
 })
 export type PreVoteReply = typeof PreVoteReply.Type
 
-/** A candidate asks for a vote (section 5.2). */
+/**
+ * A candidate asks for a vote (section 5.2). Request and reply name stores, because the store behind either node id may
+ * change while they are on their way.
+ */
 export const RequestVote = Schema.TaggedStruct("RequestVote", {
   term: Term,
+  candidateStoreId: StoreId,
   lastLogIndex: LogIndex,
   lastLogTerm: Term,
   /**
@@ -103,6 +108,8 @@ export type RequestVote = typeof RequestVote.Type
 
 export const RequestVoteReply = Schema.TaggedStruct("RequestVoteReply", {
   term: Term,
+  candidateStoreId: StoreId,
+  voterStoreId: StoreId,
   granted: Schema.Boolean
 })
 export type RequestVoteReply = typeof RequestVoteReply.Type

@@ -74,7 +74,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
 
   const owner = { clusterName, groupId, nodeId }
-  const { actions, bootstrapMembers, identity, state } = yield* Recovery.recover({
+  const { actions, bootstrapMembers, guard, identity, state } = yield* Recovery.recover({
     store,
     prepared,
     owner,
@@ -112,7 +112,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     config,
     store,
     /** What the node found in its store when it started. */
-    recovered: { identity, bootstrapMembers, snapshotIndex, term: state.currentTerm },
+    recovered: { identity, bootstrapMembers, guard, snapshotIndex, term: state.currentTerm },
     supervisor,
     tracer,
     rules: yield* RaftRules,

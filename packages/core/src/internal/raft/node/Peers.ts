@@ -83,6 +83,8 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     store: node.store,
     peerAddress: (peer) => directory.peers().get(peer),
     onAddress: directory.onAddress,
+    onStore: (peer, storeId) => mailbox.post({ _tag: "PeerIntroduced", peer, storeId }),
+    guard: node.recovered.guard,
     onCreated: (cluster) => {
       mailbox.post({ _tag: "ClusterCreated", cluster })
       reportPeers()

@@ -14,6 +14,7 @@ import { type Membership, allMembers } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
+import { CreationGuard } from "../ports/CreationGuard.ts"
 import {
   isUsed,
   type StoreOwner,
@@ -46,23 +47,6 @@ export interface Options {
   readonly newRequestId: () => number
   readonly takeReadings: () => NodeState.Readings
 }
-
-/**
- * The identity of the store. It is durable before the node sends any message. A node that is the only member creates
- * its cluster immediately.
- */
-const loadIdentity = Effect.fnUntraced(function* (
-  store: LogStore,
-  bootstrapMembers: Membership,
-  { owner: { nodeId: self }, prepared }: Options
-) {
-  const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
-  const creation = { self, identity: stored, membership: bootstrapMembers, introductions: new Map() }
-  const cluster = stored.cluster ?? ClusterCreation.next(creation) ?? null
-  const identity: ClusterIdentity.StoredIdentity = { ...prepared?.identity, storeId: stored.storeId, cluster }
-  if (!isSameIdentity(store.recovered.identity, identity)) yield* store.saveIdentity(identity)
-  return identity
-})
 
 const isSameIdentity = Schema.toEquivalence(Schema.UndefinedOr(ClusterIdentity.StoredIdentity))
 
@@ -110,20 +94,19 @@ export const openStore = Effect.fnUntraced(function* (owner: StoreOwner) {
   return store
 })
 
-/**
- * `actions` contains the writes that are still due: the term in which the node joined its cluster, and what makes the log
- * consistent with the snapshot.
- */
+/** `actions` contains the writes that are still due, which make the log consistent with the snapshot. */
 export const recover = Effect.fnUntraced(function* (options: Options) {
   const { config, membership, newRequestId, owner, prepared, store, takeReadings } = options
   const { base, blocks, committed, hardState } = store.recovered
   const firstRequestId = newRequestId()
   const readings = takeReadings()
+  const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
   const initial = NodeState.initial({
     self: owner.nodeId,
+    storeId: stored.storeId,
     config,
     succession: { groupId: owner.groupId, preferredLeader: options.preferredLeader },
-    membership: store.recovered.identity?.cluster?.membership ?? membership,
+    membership: stored.cluster?.membership ?? membership,
     hardState,
     base,
     blocks,
@@ -134,15 +117,26 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
     hasCluster: false
   })
   const bootstrapMembers = initial.membership
-  const identity = yield* loadIdentity(store, bootstrapMembers, options)
+  // Whoever has restored a store has decided that it begins a cluster.
+  const creationGuard = initial.snapshot === undefined ? yield* CreationGuard : undefined
+  const guard = creationGuard && ((report: (reason: string) => void) => creationGuard(owner, report))
+  // A sole member creates its cluster here, unless it has a guard. All others do that later, with their peers.
+  const alone = { self: owner.nodeId, identity: stored, introductions: new Map(), hasMetCluster: false }
+  const created = guard ? undefined : ClusterCreation.next({ ...alone, membership: bootstrapMembers })
+  const identity: ClusterIdentity.StoredIdentity = {
+    ...prepared?.identity,
+    storeId: stored.storeId,
+    cluster: stored.cluster ?? created ?? null
+  }
+  // It is durable before the node sends any message.
+  if (!isSameIdentity(store.recovered.identity, identity)) yield* store.saveIdentity(identity)
   const actions: Array<Action> = []
   const emit = (action: Action) => void actions.push(action)
-  const found = identity.cluster ? ClusterCreation.withCluster(initial, identity.cluster, emit) : initial
+  const found = identity.cluster ? ClusterCreation.withCluster(initial, identity.cluster) : initial
   const reconciled = Snapshotting.reconcile(found, emit)
-  // A sole member has created its cluster in `loadIdentity`. All others do that later, with their peers.
   const isClusterNew = store.isVolatile === true && store.recovered.identity === undefined && found.hasCluster
   const state = FirstElection.atStart({ ...reconciled, isClusterNew }, readings)
   if (state.hasCluster)
     yield* warnIfMembersDiffer(membership, identity.cluster?.membership ?? membership, state)
-  return { state, actions, identity, bootstrapMembers }
+  return { state, actions, identity, bootstrapMembers, guard }
 })

@@ -76,10 +76,12 @@ const takeWhenDue = Effect.fnUntraced(function* (
   }
   const offerState = (consider: (state: Snapshotter.SnapshotSource) => void) => (): void => {
     if (!node.checked.isOpen()) return
-    const { configurations, log } = node.state()
-    const index = applier.appliedIndex()
-    if (Snapshotter.hasMembershipAt(configurations, index))
-      consider({ log, index, snapshot: capture, ...snapshotHints?.() })
+    consider({
+      log: node.state().log,
+      index: applier.appliedIndex(),
+      snapshot: capture,
+      ...snapshotHints?.()
+    })
   }
   const onApplied = offerState(snapshotter.consider)
   const runIdle = Snapshotter.runIdle({ applier, snapshotter, onIdle: offerState(snapshotter.considerIdle) })

@@ -16,13 +16,12 @@ import type { NodeState } from "../consensus/NodeState.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
-import type { NodeId } from "../model/NodeId.ts"
+import type { NodeId, StoreId } from "../model/NodeId.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import { DuplicateNode } from "../../../RaftError.ts"
 import type { LogStore, StorageError } from "../ports/RaftStorage.ts"
 import type { Endpoint, HandshakeRefusal } from "../ports/RaftTransport.ts"
-import * as Newcomers from "./Newcomers.ts"
 
 export interface Handshakes {
   readonly introduce: (peer: NodeId) => string
@@ -49,9 +48,11 @@ export interface Handshakes {
   readonly clusterId: () => ClusterId | null
   /** The bootstrap members without which the cluster cannot be created; empty when it is created. */
   readonly missingBootstrapMembers: () => ReadonlyArray<NodeId>
+  /** Why a node without a cluster creates none: what the guard has last reported, or that it has met one. */
+  readonly creationObstacle: () => string | null
   /**
-   * Stores the cluster's identity when it is known, sends it to the peers, and lets new members join. Fails if a peer
-   * is connected with another process that has this node's id.
+   * Stores the cluster's identity when it is known, and sends it to the peers. Fails if a peer is connected with another
+   * process that has this node's id.
    */
   readonly run: (endpoint: Endpoint) => Effect.Effect<never, StorageError | DuplicateNode>
 }
@@ -75,14 +76,18 @@ export interface Options {
   readonly peerAddress: (peer: NodeId) => PeerAddress | undefined
   /** A peer has introduced itself with this address. */
   readonly onAddress: (peer: NodeId, address: PeerAddress) => void
+  /** A peer has introduced itself with a different store than before, or for the first time. */
+  readonly onStore: (peer: NodeId, storeId: StoreId) => void
+  /** See `CreationGuard`. */
+  readonly guard: ((report: (reason: string) => void) => Effect.Effect<void>) | undefined
   /** The node has become part of a cluster. */
   readonly onCreated: (cluster: StoredCluster) => void
 }
 
 interface Refused {
   readonly detail: string
-  /** What the peer was to this node at the time of the refusal. */
-  readonly relation: Introduction["peerIs"]
+  /** Whether the peer was a member at the time of the refusal. */
+  readonly wasMember: boolean
 }
 
 /** How many refused peers are remembered. Any process can connect, each time with another id. */
@@ -96,13 +101,13 @@ const makeRefusals = (state: () => NodeState) => {
   const refused = new Map<NodeId, Refused>()
   const reasonOf = (peer: NodeId): string | undefined => {
     const refusal = refused.get(peer)
-    return refusal?.relation === relationOf(state(), peer) ? refusal.detail : undefined
+    return refusal?.wasMember === isMember(state(), peer) ? refusal.detail : undefined
   }
   return {
     reasonOf,
     add: (peer: NodeId, detail: string): void => {
       refused.delete(peer)
-      refused.set(peer, { detail, relation: relationOf(state(), peer) })
+      refused.set(peer, { detail, wasMember: isMember(state(), peer) })
       const [oldest] = refused.keys()
       if (refused.size > maxRefused) refused.delete(oldest!)
     },
@@ -124,7 +129,9 @@ interface HandshakeState {
   /** Opened when a peer has introduced itself or reconnected, so that creating the cluster is tried again. */
   readonly changed: Latch.Latch
   readonly refusals: ReturnType<typeof makeRefusals>
-  readonly newcomers: Newcomers.Newcomers
+  /** Opens when the node meets a created cluster that it may join. */
+  readonly metCluster: Latch.Latch
+  creationObstacle: string | null
 }
 
 export const make = (options: Options): Handshakes => {
@@ -135,7 +142,8 @@ export const make = (options: Options): Handshakes => {
     disconnected: new Set(),
     changed: Latch.makeUnsafe(true),
     refusals: makeRefusals(state),
-    newcomers: Newcomers.make(state)
+    metCluster: Latch.makeUnsafe(false),
+    creationObstacle: null
   }
   const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
   return {
@@ -150,8 +158,7 @@ export const make = (options: Options): Handshakes => {
       known.refusals.add(peer, detail)
       // A node that joins knows no members yet.
       const isJoining = state().membership.voters.length === 0
-      const isMember = isJoining || relationOf(state(), peer) !== "Unknown"
-      if (isMember && ClusterCreation.isSecondProcess({ runId }, detail))
+      if ((isJoining || isMember(state(), peer)) && ClusterCreation.isSecondProcess({ runId }, detail))
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
     acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
@@ -161,20 +168,17 @@ export const make = (options: Options): Handshakes => {
     identity: () => known.identity,
     clusterId: () => known.identity.cluster?.id ?? null,
     missingBootstrapMembers: () => missingBootstrapMembers(options, known),
+    creationObstacle: () => (known.identity.cluster === null ? known.creationObstacle : null),
     run: (endpoint) =>
       Effect.raceFirst(createCluster(options, known, endpoint), reportMissing(options, known)).pipe(
         Effect.when(Effect.sync(() => known.identity.cluster?.isCreated !== true)),
-        Effect.andThen(known.newcomers.run(endpoint.reintroduce)),
+        Effect.andThen(Effect.never),
         Effect.raceFirst(Deferred.await(duplicate))
       )
   }
 }
 
-const introductionTo = (
-  options: Options,
-  { identity, newcomers }: HandshakeState,
-  peer: NodeId
-): Introduction => {
+const introductionTo = (options: Options, { identity }: HandshakeState, peer: NodeId): Introduction => {
   const state = options.state()
   const peerAddress = options.peerAddress(peer)
   return {
@@ -182,15 +186,12 @@ const introductionTo = (
     runId: options.runId,
     location: options.location,
     machines: options.machines,
-    cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
+    cluster: identity.cluster,
     bootstrapMembers: ClusterCreation.bootstrapIds(options.membership),
     restoredFrom: identity.cluster?.isCreated === true ? null : describeOrigin(state.snapshot),
-    peerIs: relationOf(state, peer),
+    isPeerMember: isMember(state, peer),
     ...(peerAddress !== undefined && { peerAddress }),
     isLeader: state.role._tag === "Leader",
-    admits: newcomers.admitted(peer),
-    term: state.currentTerm,
-    committedConfigurationIndex: lastCommittedAndLater(state)[0]!.index,
     address: options.address
   }
 }
@@ -222,6 +223,7 @@ const onIntroduced = (
       ClusterCreation.secondProcess({ nodeId: peer, introduction: connected }, { nodeId: peer, introduction })
     )
   if (refusal === undefined) {
+    if (introductions.get(peer)?.storeId !== introduction.storeId) options.onStore(peer, introduction.storeId)
     introductions.set(peer, introduction)
     known.disconnected.delete(peer)
     refusals.delete(peer)
@@ -230,9 +232,11 @@ const onIntroduced = (
     introductions.delete(peer)
     if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
   }
+  const hasMetCluster = introduction.cluster?.isCreated === true && refusal?.isTemporary !== false
+  if (hasMetCluster && refusal !== undefined) known.creationObstacle = refusal.detail
   // These two calls come last, because they can resume fibers that call this function again.
+  if (hasMetCluster) known.metCluster.openUnsafe()
   known.changed.openUnsafe()
-  if (refusal === undefined) known.newcomers.meet(peer, introduction)
   return refusal
 }
 
@@ -258,9 +262,10 @@ const acceptsMessagesFrom = (
  */
 const creationOf = (
   { membership, self }: Options,
-  { disconnected, identity, introductions }: HandshakeState
+  { disconnected, identity, introductions, metCluster }: HandshakeState
 ) => ({
   self,
+  hasMetCluster: metCluster.isOpen(),
   identity,
   membership,
   introductions:
@@ -270,7 +275,7 @@ const creationOf = (
 })
 
 const missingBootstrapMembers = (options: Options, known: HandshakeState): ReadonlyArray<NodeId> =>
-  known.identity.cluster?.isCreated === true
+  known.identity.cluster?.isCreated === true || known.metCluster.isOpen()
     ? []
     : ClusterCreation.missingBootstrapMembers(creationOf(options, known))
 
@@ -279,6 +284,7 @@ const createCluster = Effect.fnUntraced(function* (
   known: HandshakeState,
   endpoint: Endpoint
 ) {
+  let { guard } = options
   while (known.identity.cluster?.isCreated !== true) {
     known.changed.closeUnsafe()
     const cluster = ClusterCreation.next(creationOf(options, known))
@@ -287,6 +293,12 @@ const createCluster = Effect.fnUntraced(function* (
       continue
     }
     const identity = { ...known.identity, cluster }
+    if (guard !== undefined && known.identity.cluster === null && !ClusterIdentity.hasJoined(identity)) {
+      const guarded = guard((reason) => void (known.creationObstacle = reason))
+      yield* Effect.raceFirst(guarded, known.metCluster.await)
+      guard = undefined
+      continue
+    }
     yield* options.store.saveIdentity(identity)
     known.identity = identity
     if (cluster.isCreated) options.onCreated(cluster)
@@ -316,15 +328,11 @@ const newerOf = (known: Introduction | undefined, received: Introduction): Intro
 const creationStepOf = ({ cluster }: Introduction): number =>
   cluster === null ? 0 : cluster.isCreated ? 2 : 1
 
-const lastCommittedAndLater = ({ commitIndex, configurations }: NodeState) =>
-  Configurations.lastCommittedAndLater(configurations, commitIndex)
-
-/** A peer counts as a voter while any configuration that may stay in effect contains its vote. */
-const relationOf = (state: NodeState, peer: NodeId): Introduction["peerIs"] => {
-  if (lastCommittedAndLater(state).some(({ membership }) => Membership.isVoter(membership, peer)))
-    return "Voter"
-  return Membership.isMember(state.membership, peer) ? "Learner" : "Unknown"
-}
+/** A peer counts as a member while any configuration that may stay in effect contains it. */
+const isMember = ({ commitIndex, configurations }: NodeState, peer: NodeId): boolean =>
+  Configurations.lastCommittedAndLater(configurations, commitIndex).some(({ membership }) =>
+    Membership.isMember(membership, peer)
+  )
 
 const describeMissing = (
   missing: ReadonlyArray<NodeId>,

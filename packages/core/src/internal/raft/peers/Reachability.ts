@@ -23,10 +23,8 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   let lostLeaderTerm = Number.NEGATIVE_INFINITY
 
   /** Whether this node and the peers to which it is connected are a quorum. */
-  const hasQuorum = (): boolean => {
-    const { membership, self } = state()
-    return Quorum.isQuorum(membership, (voter) => voter === self || isConnected(voter))
-  }
+  const hasQuorum = (): boolean =>
+    Quorum.isQuorum(state(), (voter) => voter === state().self || isConnected(voter))
 
   /** Whether the leader has gone without a transfer, and has no successor yet. */
   const isFailingOver = (): boolean => {
@@ -50,15 +48,15 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   })
 
   const describePeers = (): PeerStatuses => {
-    const { config, role } = state()
+    const { config, role, stores } = state()
     if (role._tag !== "Leader") return []
     // As of the last heartbeat, because a pause of this process leaves the contact times only in the next turn.
     const sinceMillis = role.heartbeatMillis - config.electionTimeoutMillis
-    return peersOf(state()).map((nodeId) => ({
-      nodeId,
-      isReachable:
-        isConnected(nodeId) && (role.progress.get(nodeId)?.contactMillis ?? -Infinity) > sinceMillis
-    }))
+    return peersOf(state()).map((nodeId) => {
+      const { appliedIndex, contactMillis, matchIndex } = role.progress.get(nodeId)!
+      const isReachable = isConnected(nodeId) && contactMillis > sinceMillis
+      return { nodeId, isReachable, storeId: stores.get(nodeId) ?? null, matchIndex, appliedIndex }
+    })
   }
 
   return {
@@ -70,11 +68,11 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
       if (leaderOf(state()) === peer) lostLeaderTerm = state().currentTerm
       peerLost.openUnsafe()
     },
-    /** Whether `describePeers` says something different than at the last call of this function. */
+    /** Whether other peers or stores are reachable than at the last call of this function. */
     havePeersChanged: (): boolean => {
       const previous = announced
       announced = describePeers()
-        .flatMap(({ isReachable, nodeId }) => (isReachable ? [] : [nodeId]))
+        .map(({ isReachable, storeId }) => isReachable && storeId)
         .join()
       return announced !== previous
     },

@@ -226,15 +226,6 @@ export const runIdle = ({ applier, onIdle, snapshotter }: Options): Effect.Effec
     }
   })
 
-/**
- * Whether this node knows the members at `index`. A node that joined later may have the log from its beginning,
- * where no configuration names the bootstrap members.
- */
-export const hasMembershipAt = (
-  configurations: Configurations.Configurations,
-  index: LogIndex.LogIndex
-): boolean => Configurations.at(configurations, index).voters.length > 0
-
 /** The metadata of a snapshot that ends with the entry `last`. The state machine fills in its own fields. */
 export const makeMeta = (
   nodeId: NodeId,

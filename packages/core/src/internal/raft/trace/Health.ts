@@ -9,10 +9,11 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { Lagging, NoLeader } from "../../../RaftError.ts"
 import type { Event } from "../consensus/Event.ts"
-import type { NodeState } from "../consensus/NodeState.ts"
+import { countsAsVoter, type NodeState } from "../consensus/NodeState.ts"
 import * as SlowDisk from "../consensus/SlowDisk.ts"
 import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
+import { isVoter } from "../model/Membership.ts"
 import { describeClock, describeHealth, type Health } from "../model/NodeStatus.ts"
 import type { RunningMigration } from "../model/RunningMigration.ts"
 import type { PauseDetector } from "../model/PauseDetector.ts"
@@ -138,8 +139,10 @@ export class HealthMonitor {
     const serving = migration === undefined ? "Healthy" : "Migrating"
     const checked = this.isMigrationPending ? "MigrationPending" : serving
     const isChecking = !this.node.isChecked() && !this.isCheckHeldUp()
-    const upToDate = this.isDiverged ? "Diverged" : isChecking ? "Checking" : checked
     const state = this.node.state()
+    const hasWrongStore = isVoter(state.membership, state.self) && !countsAsVoter(state, state.self)
+    const ready = hasWrongStore ? "WrongStore" : checked
+    const upToDate = this.isDiverged ? "Diverged" : isChecking ? "Checking" : ready
     const wallMillis = this.node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
     const isStalled =
