@@ -26,6 +26,8 @@ export interface Server {
 export class KvServer extends Context.Service<
   KvServer,
   Server & {
+    /** All keys and values at one moment, for a copy of the data. */
+    readonly entries: Effect.Effect<ReadonlyArray<[string, string]>, RaftError | TryAgain>
     /** Fails when the server has stopped for good, with the node's error or with a defect of our own. */
     readonly failure: Effect.Effect<never, RaftError>
   }
@@ -113,7 +115,12 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
     return values.get(key) ?? null
   })
 
-  return { get, write, failure }
+  const entries = raft.readIndex.pipe(
+    Effect.flatMap(awaitApplied),
+    Effect.map(() => Array.from(values))
+  )
+
+  return { get, write, entries, failure }
 })
 
 /** The server of one node. It needs `Raft`. */

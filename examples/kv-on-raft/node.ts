@@ -1,58 +1,70 @@
-/** One of three processes: `node node.ts 1`. Raft uses TCP and files, and clients use HTTP. */
-import { createServer } from "node:http"
-import { Raft } from "@effect-raft/core"
+/** One of three processes: `node node.ts 1`. Raft uses TCP and files, and clients and operators use HTTP. */
 import type { RaftError } from "@effect-raft/core/RaftError"
-import { FileStorage } from "@effect-raft/storage-file"
-import { TcpTransport } from "@effect-raft/transport-tcp"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import { NodeHttp, NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Effect, Layer, Schema } from "effect"
-import { HttpRouter, HttpServerRequest, HttpServerResponse } from "effect/http"
+import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiGroup, HttpApiSchema } from "effect/http-api"
 import { KvServer, layer, type TryAgain, Write } from "./KvServer.ts"
 
 const n = Number(process.argv[2])
 const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
 
-const raft = Raft.layer({ nodeId: `n${n}`, members }).pipe(
-  Layer.provide(TcpTransport.layer({ listen: `127.0.0.1:${7000 + n}` })),
-  Layer.provide(FileStorage.layer({ directory: `data/n${n}` }))
+const raft = NodeRaft.layerService({
+  nodeId: `n${n}`,
+  // Any further node waits until it is added to the cluster.
+  ...(n <= 3 ? { members } : { join: true, address: `127.0.0.1:${7000 + n}` }),
+  directory: `data/n${n}`,
+  http: `127.0.0.1:${7100 + n}`
+})
+
+const Retry = NodeHttp.apiError(503, "Retry", "Send the same request again, to any server.", {})
+const error = [Retry, NodeHttp.BadRequest] as const
+const toHttpError = ({ isRetryable, message }: RaftError | TryAgain) =>
+  isRetryable ? Retry.make({ message }) : NodeHttp.BadRequest.make({ message, in: "body" })
+
+// With TLS, a client's certificate needs the role of the endpoint.
+const get = HttpApiEndpoint.post("get", "/get", {
+  payload: Schema.Struct({ key: Schema.String }),
+  success: Schema.NullOr(Schema.String),
+  error
+}).annotate(NodeHttp.Role, "reader")
+const write = HttpApiEndpoint.post("write", "/write", {
+  payload: Write,
+  success: Schema.String,
+  error
+}).annotate(NodeHttp.Role, "writer")
+const dump = HttpApiEndpoint.get("dump", "/dump", {
+  success: Schema.String.pipe(HttpApiSchema.asText()),
+  error
+})
+const api = HttpApi.make("kv").add(
+  HttpApiGroup.make("kv").add(get, write, dump).middleware(NodeHttp.RefuseBadRequests)
 )
 
-/** A route that takes and returns JSON. 400 means that the request is wrong, and 503 that another server may do better. */
-const route = <A>(
-  path: `/${string}`,
-  schema: Schema.Codec<A>,
-  handle: (request: A) => Effect.Effect<string | null, RaftError | TryAgain, KvServer>
-) =>
-  HttpRouter.add(
-    "POST",
-    path,
-    HttpServerRequest.schemaBodyJson(schema).pipe(
-      Effect.matchEffect({
-        onFailure: ({ message }) => Effect.succeed(HttpServerResponse.text(message, { status: 400 })),
-        onSuccess: (request) =>
-          Effect.match(handle(request), {
-            onFailure: ({ isRetryable, message }) =>
-              HttpServerResponse.text(message, { status: isRetryable ? 503 : 400 }),
-            onSuccess: (value) => HttpServerResponse.jsonUnsafe(value)
-          })
-      })
-    )
+/** A line of a dump is the write that brings one key back. */
+const toLine = ([key, value]: readonly [string, string], at: number) =>
+  `${JSON.stringify({ op: "put", key, value, clientId: "dump", sequence: at + 1 })}\n`
+
+const handlers = HttpApiBuilder.group(api, "kv", (handlers) =>
+  KvServer.useSync((server) =>
+    handlers.handleAll({
+      get: ({ payload }) => Effect.mapError(server.get(payload.key), toHttpError),
+      write: ({ payload }) => Effect.mapError(Effect.as(server.write(payload), "OK"), toHttpError),
+      dump: () =>
+        Effect.mapBoth(server.entries, {
+          onSuccess: (entries) => entries.map(toLine).join(""),
+          onFailure: toHttpError
+        })
+    })
   )
-
-const routes = Layer.merge(
-  route("/get", Schema.Struct({ key: Schema.String }), ({ key }) =>
-    KvServer.use((server) => server.get(key))
-  ),
-  route("/write", Write, (write) => KvServer.use((server) => Effect.as(server.write(write), "OK")))
 )
 
-const node = HttpRouter.serve(routes, { disableLogger: true }).pipe(
-  Layer.provide(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: 7100 + n })),
+const app = NodeHttp.layerApi(api).pipe(
+  Layer.provide(handlers),
   Layer.provideMerge(layer({ snapshotEveryEntries: 100 })),
-  Layer.provide(raft)
+  Layer.provideMerge(raft)
 )
 
 // After a failure of the disk or of the apply loop, the process exits, so that it can be restarted.
 const untilFailure = KvServer.use((server) => server.failure)
-NodeRuntime.runMain(Effect.provide(untilFailure, node))
+NodeRuntime.runMain(NodeRaft.launch(app, untilFailure))

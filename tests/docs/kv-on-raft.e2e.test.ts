@@ -1,4 +1,5 @@
-/** The programs of docs/tutorials/build-a-service-on-raft.md as processes, and what a bundle of them contains. */
+/** The programs of docs/tutorials/build-a-service-on-raft.md as processes, the guide that operates them, and what a bundle of them contains. */
+import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { gzipSync } from "node:zlib"
 import { Faults, Linearizability } from "@effect-raft/testing"
@@ -19,7 +20,7 @@ const files = ["KvServer", "Clerk", "log", "main", "node"].map((name) => `exampl
 
 const serverAt = (url: string): Server => {
   const post = (path: string, body: object) =>
-    Http.request("POST", `${url}${path}`, JSON.stringify(body)).pipe(
+    Http.request("POST", `${url}${path}`, JSON.stringify(body), { "content-type": "application/json" }).pipe(
       Effect.mapError(({ message }) => new TryAgain({ message })),
       Effect.flatMap(({ status, text }) => {
         assert.oneOf(status, [200, 503], text)
@@ -33,16 +34,14 @@ const serverAt = (url: string): Server => {
 
 Command.scenario("the steps of the tutorial print what it says", () =>
   Effect.gen(function* () {
-    const { directory, paste, start, url } = yield* Shell.open(files)
+    const { directory, paste, start, untilReady, url } = yield* Shell.open(files)
     const [log, main] = [yield* start("log.ts"), yield* start("main.ts")]
     assert.deepEqual([yield* log.ended, yield* main.ended], [0, 0])
     assert.match(log.stdout(), /started { index: 2[^]*n3 Internal { index: 1.*\nn3 Command { index: 2/)
     assert.include(main.stdout(), "hello, world")
 
     const nodes = yield* Effect.forEach([1, 2, 3], (n) => start("node.ts", `${n}`))
-    yield* Effect.forEach(nodes, (node) => node.waitForOutput(/Listening/))
-    // A Get is answered as soon as there is a leader.
-    yield* makeClerk("first", [serverAt(url(1))]).get("greeting")
+    yield* Effect.forEach([1, 2, 3], untilReady)
     const tutorial = yield* Shell.page("docs/tutorials/build-a-service-on-raft.md")
     const { output } = yield* paste(tutorial.next())
     assert.match(output, /^"OK" from port \d+\n"hello"$/)
@@ -59,10 +58,53 @@ Command.scenario("the steps of the tutorial print what it says", () =>
       "--remove=n3"
     ])
     assert.include(stdout, "start your service on this directory")
-    yield* (yield* start("node.ts", "1")).waitForOutput(/Listening/)
+    yield* Effect.andThen(start("node.ts", "1"), untilReady(1))
     const clerk = makeClerk("second", [serverAt(url(1))])
     yield* clerk.append("greeting", " again")
     assert.strictEqual(yield* clerk.get("greeting"), "hello again")
+  })
+)
+
+Command.scenario("the guide operates the service, and gets its data back from a dump and from a copy", () =>
+  Effect.gen(function* () {
+    const { address, directory, paste, start, untilReady, url } = yield* Shell.open(files)
+    const guide = yield* Shell.page("docs/guides/operate/service-on-raft.md")
+    const startAll = Effect.tap(
+      Effect.forEach([1, 2, 3], (n) => start("node.ts", `${n}`)),
+      Effect.forEach([1, 2, 3], untilReady)
+    )
+    const clerkOf = (name: string, ...ns: ReadonlyArray<number>) => makeClerk(name, ns.map(url).map(serverAt))
+    const first = yield* startAll
+    const ann = clerkOf("ann", 1, 2, 3)
+    yield* ann.put("greeting", 'say "hello"\n')
+    yield* ann.put("other", "key")
+    assert.lengthOf((yield* paste(guide.next())).output.match(/voter .* Healthy/g) ?? [], 3)
+    const added = yield* paste(guide.next())
+    assert.match(added.output, /n4 is a voter[^]*n4 is the leader/)
+    yield* Shell.kill(added.started)
+
+    yield* ann.get("greeting")
+    yield* paste(guide.next())
+    yield* Shell.kill(first)
+    rmSync(join(directory, "data"), { recursive: true })
+    const second = yield* startAll
+    assert.isNull(yield* ann.get("greeting"))
+    yield* paste(guide.next())
+    assert.deepEqual([yield* ann.get("greeting"), yield* ann.get("other")], ['say "hello"\n', "key"])
+
+    yield* untilReady(3)
+    yield* Shell.kill([second[2]!], "SIGTERM")
+    assert.strictEqual(yield* second[2]!.ended, 0)
+    assert.include((yield* paste(guide.next())).output, "n3")
+    yield* ann.put("other", "after the copy")
+    yield* Shell.kill(second)
+    yield* paste(guide.next())
+    yield* untilReady(3)
+    assert.strictEqual(yield* clerkOf("bob", 3).get("other"), "key")
+    yield* start("node.ts", "5")
+    const { stdout } = yield* Command.run(["member", "add", `n5=${address(5)}`, "--endpoint", url(3)])
+    assert.include(stdout, "n5 is a voter")
+    assert.strictEqual(yield* clerkOf("bob", 5).get("other"), "key")
   })
 )
 
@@ -72,7 +114,7 @@ Command.scenario(
     Effect.gen(function* () {
       const examples = yield* Examples.install(files)
       const start = (n: number) =>
-        Effect.tap(examples.start("node.ts", `${n}`), (node) => node.waitForOutput(/Listening/))
+        Effect.tap(examples.start("node.ts", `${n}`), Http.awaitListening(`${examples.url(n)}/livez`))
       const kill = (node: Command.Running) => Effect.suspend(() => (node.kill("SIGKILL"), node.ended))
       const nodes = yield* Effect.forEach([1, 2, 3], start, { concurrency: 3 })
       const servers = [1, 2, 3].map((n) => serverAt(examples.url(n)))
@@ -149,12 +191,13 @@ const bundle = async (file: string) => {
     )
 }
 
-it("a bundle of the example has nothing from machines/ or service/, unlike one of the counter", async () => {
+it("a bundle of the example has no code that runs state machines, unlike one of the counter", async () => {
   const isAboveRaft = (module: string) => /^(machines|service)\b/.test(module)
-  for (const program of ["main", "node"]) {
-    const modules = await bundle(`examples/kv-on-raft/${program}.ts`)
-    assert.isTrue(modules.some((module) => module.endsWith("Election.ts")))
-    assert.deepEqual(modules.filter(isAboveRaft), [])
-  }
-  assert.isNotEmpty((await bundle("docs/snippets/readme-counter.ts")).filter(isAboveRaft))
+  const modules = await bundle("examples/kv-on-raft/main.ts")
+  assert.isTrue(modules.some((module) => module.endsWith("Election.ts")))
+  assert.deepEqual(modules.filter(isAboveRaft), [])
+  // The admin API needs the Schemas of the status and of calls, but nothing that runs a machine.
+  const runsMachines = (module: string) => /^(machines.(host|replica)|service.(node|layers))\b/.test(module)
+  assert.deepEqual((await bundle("examples/kv-on-raft/node.ts")).filter(runsMachines), [])
+  assert.isNotEmpty((await bundle("docs/snippets/readme-counter.ts")).filter(runsMachines))
 })

@@ -17,12 +17,13 @@ const timeoutMillis = 60_000
 export const request = (
   method: "GET" | "POST" | "PUT",
   url: string,
-  body?: Uint8Array<ArrayBuffer> | string
+  body?: Uint8Array<ArrayBuffer> | string,
+  headers: Readonly<Record<string, string>> = {}
 ): Effect.Effect<Answer, Error> =>
   Effect.tryPromise({
     try: async () => {
       const signal = AbortSignal.timeout(timeoutMillis)
-      const response = await fetch(url, { method, signal, ...(body === undefined ? {} : { body }) })
+      const response = await fetch(url, { method, headers, signal, ...(body === undefined ? {} : { body }) })
       const bytes = Buffer.from(await response.arrayBuffer())
       const etag = response.headers.get("etag")
       return { status: response.status, bytes, text: bytes.toString("utf8"), etag }

@@ -8,7 +8,6 @@
  * @since 0.1.0
  */
 import * as Context from "effect/Context"
-import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
@@ -97,8 +96,6 @@ export interface Options extends Omit<Raft.Options, "config"> {
   readonly config?: RaftConfig | undefined
   /** A label for this release in `status`, such as a tag or a commit: 1 to 64 printable ASCII characters. Default: none. */
   readonly release?: string | undefined
-  /** Information for the peers of this node, such as the URL of its HTTP API. See `RaftNode.attributesOf`. */
-  readonly attributes?: Readonly<Record<string, string>> | undefined
   /**
    * Whether a command is sent again after its reply was lost, and still applied once (thesis, section 6.3). Without it,
    * such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default: true.
@@ -161,21 +158,9 @@ export class RaftNode extends Context.Service<
   Raft.Administration<RaftStatus> & {
     /** The names of its state machines, in the order of the list. */
     readonly machineNames: ReadonlyArray<string>
-    /** The settings that code around a node must respect, with their defaults. */
-    readonly config: {
-      readonly electionTimeout: Duration.Duration
-      readonly requestTimeout: Duration.Duration
-      readonly maxCommandBytes: number
-    }
-
-    /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
-    readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
 
     /** The address at which a node accepts remote clients, if it does and this node knows it. */
     readonly clientAddressOf: (nodeId: string) => string | undefined
-
-    /** About how many bytes of the snapshot and the log a peer still lacks. Only the leader knows it. */
-    readonly missingBytesOf: (nodeId: string) => number | undefined
 
     /** Waits until this node has applied all writes that were acknowledged on any node before the call (thesis, section 6.4). */
     readonly catchUp: Effect.Effect<void, RaftError>
@@ -268,9 +253,6 @@ export class RaftNode extends Context.Service<
 
     /** @internal For `@effect-raft/archive`. */
     readonly "~archive": ArchiveSource
-
-    /** @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with. */
-    readonly "~logging": Context.Context<never>
 
     /** @internal For the admin API and the dashboard, which work with any state machine. */
     readonly "~machines": ReadonlyArray<MachineService>

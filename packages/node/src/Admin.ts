@@ -461,7 +461,8 @@ const beginBackup = (endpoint: Node) => {
         !("error" in error) && (error.status === 401 || error.status === 403)
           ? new AdminError({ kind: "Invalid", message: error.message })
           : ofRead({
-              kind: "error" in error ? "NotSent" : error.kind,
+              kind:
+                "error" in error ? (error.error === "OperationRefused" ? "Refused" : "NotSent") : error.kind,
               message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : error.message}`
             }),
       onSuccess: (bytes) =>

@@ -1,75 +1,32 @@
 /**
  * Runs replicated state machines on Node.js: their logs in files, their peers and remote clients over TCP, and the admin
- * API over HTTP.
+ * API over HTTP. {@link layerService} does the same for a service that is built directly on `Raft`.
  *
  * @since 0.1.0
  */
+import type * as Raft from "@effect-raft/core/Raft"
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import {
-  type ClientOptions as MachineClientOptions,
-  InvalidOptions,
-  type RaftConfig
-} from "@effect-raft/core/RaftConfig"
+import type { ClientOptions as MachineClientOptions, InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as RaftNode from "@effect-raft/core/RaftNode"
-import type { RaftStorage } from "@effect-raft/core/RaftStorage"
-import { RaftTransport, type TransportError } from "@effect-raft/core/RaftTransport"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { Drains, MemoryTransport } from "@effect-raft/core/unstable"
-import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
+import { MemoryTransport } from "@effect-raft/core/unstable"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
-import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import type * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Predicate from "effect/Predicate"
 import * as Redacted from "effect/Redacted"
 import type * as NodeHttp from "./NodeHttp.ts"
-import * as ClientMemory from "./internal/ClientMemory.ts"
+import * as Assembly from "./internal/Assembly.ts"
 import * as Dev from "./internal/Dev.ts"
 import * as Launch from "./internal/Launch.ts"
-import * as MembershipLog from "./internal/MembershipLog.ts"
 import * as OptionTypes from "./internal/Options.ts"
-import { IsStarting } from "./internal/Starting.ts"
+import type { Options, ServiceOptions } from "./internal/Options.ts"
 import * as V8Heap from "./internal/V8Heap.ts"
-import * as HttpSettings from "./internal/http/Settings.ts"
 
-/**
- * A node: its place in the cluster, its files and its ports.
- *
- * @category options
- * @since 0.1.0
- */
-export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
-  extends RaftNode.Options, NodeHttp.Security {
-  /** The directory of the node's log and snapshots. Created if it does not exist. */
-  readonly directory: string
-  /** The address at which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
-  readonly listen?: string | undefined
-  /**
-   * The address at which it listens for remote clients, or an object with that address, the advertised one, and limits.
-   * Each limit for the memory of all clients is at most a sixteenth of the process's memory by default. Default: none.
-   */
-  readonly clients?: string | Omit<TcpClientServer.Options, keyof NodeHttp.Security> | undefined
-  /** Wraps the transport between the nodes, for example to count or to drop messages. */
-  readonly mapTransport?: ((transport: RaftTransport["Service"]) => RaftTransport["Service"]) | undefined
-  /**
-   * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership, leadership
-   * transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
-   */
-  readonly http?: Http | undefined
-}
-
-const mebibyte = 1024 * 1024
-
-/** Node runs TypeScript without checking its types, and a typo would silently leave the default. */
-const schemas = OptionTypes.node satisfies Record<keyof Options, unknown>
-
-const refuse = (option: string, detail: string) =>
-  Layer.effectContext<unknown, InvalidOptions, never>(Effect.fail(new InvalidOptions({ option, detail })))
+export type { Options, ServiceOptions } from "./internal/Options.ts"
 
 /**
  * Runs a node of the cluster, with one state machine or a list of them (see `StateMachine.layer`). With `http`, it also provides the server to layers that add routes, such as
@@ -102,13 +59,41 @@ export const layer = <const M extends StateMachine.Machines, Http extends string
 ): Layer.Layer<
   StateMachine.Services<M> | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
   RaftNode.StartError
-> => {
-  const unknown = Object.keys(all).find((name) => !(name in schemas))
-  if (unknown !== undefined)
-    return refuse(unknown, `unknown option; expected one of: ${Object.keys(schemas).join(", ")}`)
+> =>
   // Without `http`, the type `Http` is `never`.
-  return Layer.unwrap(Effect.map(OptionTypes.validate(schemas, all), () => assemble(machines, all))) as never
-}
+  Layer.unwrap(
+    Effect.map(OptionTypes.validate(OptionTypes.node, all), () => Assembly.withMachines(machines, all))
+  ) as never
+
+/**
+ * Runs a node without state machines, and provides `Raft` to a service of your own. With `http`, it serves the same status,
+ * probes, metrics, membership changes and leadership transfer as {@link layer}, and `NodeHttp.layerApi` can add the
+ * service's routes. The node is ready when it is healthy and the service has taken all that is committed from `applyCh`.
+ * The routes for backups, schedules, calls and machines answer with 409. See docs/guides/operate/service-on-raft.md.
+ *
+ * @example
+ * ```ts
+ * import { Console, Effect, Queue } from "effect"
+ * import { Raft } from "@effect-raft/core/Raft"
+ * import { NodeRaft } from "@effect-raft/node"
+ * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+ *
+ * const printLog = Raft.use((raft) => Effect.forever(Effect.flatMap(Queue.take(raft.applyCh), Console.log)))
+ *
+ * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
+ * const node = NodeRaft.layerService({ nodeId: "n1", members, directory: "data/n1", http: "127.0.0.1:7101" })
+ * NodeRuntime.runMain(NodeRaft.launch(node, printLog))
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerService = <Http extends string | NodeHttp.Options = never>(
+  options: ServiceOptions<Http>
+): Layer.Layer<Raft.Raft | ([Http] extends [never] ? never : NodeHttp.NodeHttp), Raft.StartError> =>
+  Layer.unwrap(
+    Effect.map(OptionTypes.validate(OptionTypes.service, options), () => Assembly.forService(options))
+  ) as never
 
 /**
  * {@link layer} with options from Effect's `Config`, which reads environment variables by default. Takes one `Config` of all
@@ -194,15 +179,14 @@ export const layerDev = <const M extends StateMachine.Machines>(
   machines: M,
   options: DevOptions = {}
 ): Layer.Layer<StateMachine.Services<M> | NodeHttp.NodeHttp, RaftNode.StartError> => {
-  const unknown = Object.keys(options).find((name) => !devOptionNames.some((known) => known === name))
-  if (unknown !== undefined)
-    return refuse(unknown, `unknown option; expected one of: ${devOptionNames.join(", ")}`)
   const { directory = Dev.defaultDirectory, http = "127.0.0.1:7101" } = options
   const all = { ...options, directory, http, ...Dev.identity }
   // No other node can reach the transport in memory, so this node never becomes part of a real cluster.
-  const layerIn = (store: string) => assemble(machines, { ...all, directory: store }, MemoryTransport.layer)
+  const layerIn = (store: string) =>
+    Assembly.withMachines(machines, { ...all, directory: store }, MemoryTransport.layer)
   return Layer.effectContext(
-    OptionTypes.validate(schemas, all).pipe(
+    OptionTypes.rejectUnknown(devOptionNames, options).pipe(
+      Effect.andThen(OptionTypes.validate(OptionTypes.node, all)),
       Effect.andThen(Dev.start(directory, layerIn)),
       Effect.tapError(Launch.dropStackOfMistake)
     )
@@ -235,70 +219,6 @@ export const clearDev: (directory?: string) => Effect.Effect<
  * @since 0.1.0
  */
 export const layerHeap: Layer.Layer<RaftNode.Heap> = V8Heap.layer
-
-const assemble = (
-  machines: StateMachine.Machines,
-  { clients, directory, http, insecure, listen, mapTransport, tls, ...options }: Options,
-  peers?: Layer.Layer<RaftTransport>
-): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError> => {
-  const address = listen ?? options.address ?? options.members?.[options.nodeId]
-  if (address === undefined)
-    return refuse("nodeId", `${options.nodeId} has no address: add it to the members, or set listen`)
-  const config: RaftConfig =
-    options.config?.maxUncommittedBytes === undefined
-      ? { ...options.config, maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte) }
-      : options.config
-  const nodeWith = (
-    attributes: RaftNode.Options["attributes"]
-  ): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError> =>
-    Layer.provide(
-      StateMachine.layer(machines, { ...options, config, attributes }),
-      layerServices(
-        { clients, directory, insecure, tls },
-        peers ?? layerPeers({ insecure, listen: address, mapTransport, tls })
-      )
-    )
-  if (http === undefined) return nodeWith(options.attributes)
-  return Layer.unwrap(
-    Effect.gen(function* () {
-      const settings = yield* HttpSettings.resolve({ ...withListen(http), insecure, tls })
-      const serve = yield* Effect.promise(() => import("./internal/http/Serve.ts"))
-      // The server starts when the node has read its log, so a port that the system picks is not known in time.
-      const { port } = settings.listen
-      const node = nodeWith({ ...options.attributes, ...(port !== 0 && { http: settings.urlAt(port) }) })
-      const server = Layer.unwrap(RaftNode.RaftNode.useSync((running) => serve.layer(settings, running)))
-      return Layer.provideMerge(server, node)
-    })
-  )
-}
-
-const withListen = <A extends { readonly listen: string }>(option: string | A) =>
-  typeof option === "string" ? { listen: option } : option
-
-const layerPeers = ({
-  mapTransport = (transport) => transport,
-  ...tcp
-}: Pick<Options, "insecure" | "mapTransport" | "tls"> & { readonly listen: string }) =>
-  Layer.effect(
-    RaftTransport,
-    Effect.map(TcpTransport.make(tcp), ({ transport }) => mapTransport(transport))
-  )
-
-/** The files and ports of a node. */
-const layerServices = (
-  { clients, directory, insecure, tls }: Pick<Options, "clients" | "directory" | "insecure" | "tls">,
-  peers: Layer.Layer<RaftTransport, InvalidOptions | TransportError>
-): Layer.Layer<RaftStorage | RaftTransport, InvalidOptions | TransportError> => {
-  const node = Layer.mergeAll(peers, FileStorage.layer({ directory }), layerHeap)
-  if (clients === undefined) return node
-  const limits = {
-    maxTotalUnsentBytes: ClientMemory.atMost(256 * mebibyte),
-    maxUnfinishedBytes: ClientMemory.atMost(64 * mebibyte)
-  }
-  // A spread of two size types is too complex for the compiler.
-  const server = TcpClientServer.layer(Object.assign(limits, withListen(clients), { insecure, tls }))
-  return Layer.provideMerge(server, node)
-}
 
 /**
  * The nodes that a client uses, and how it connects to them.
@@ -383,13 +303,16 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
 }
 
 /**
- * Runs `app`, which contains a node, like `Layer.launch`, and logs when the node becomes the leader. It logs as the node does:
+ * Runs `app`, which contains a node with state machines or `Raft`, like `Layer.launch`, and logs when the node becomes the leader. It logs as the node does:
  * a `Logger` or a minimum level that `app` provides to the node applies to these lines too.
  *
  * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership,
  * while its clients are still connected; under
  * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
  * for example of its disk or of any state machine, also during that shutdown, so that the process exits and can be restarted.
+ *
+ * `main` runs meanwhile, with the services of `app`, and `launch` fails if it fails. Pass the apply loop of a service on `Raft`,
+ * or an effect that fails when that loop has ended. It is interrupted only after the transfer of the leadership.
  *
  * @example
  * ```ts
@@ -413,34 +336,16 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
  * @category running
  * @since 0.1.0
  */
-export const launch = <A, E, R>(
-  // No value has the second type. The compiler prints it if the layer hides its node.
-  app:
-    | Layer.Layer<A | RaftNode.RaftNode, E, R>
-    | { readonly "launch needs RaftNode: use Layer.provideMerge for the node, not Layer.provide": never }
-): Effect.Effect<never, E | RaftError, R> =>
-  Effect.suspend(() => {
-    const drains = new Set<Effect.Effect<void>>()
-    let running: RaftNode.RaftNode["Service"] | undefined
-    return Effect.gen(function* () {
-      const node = yield* RaftNode.RaftNode
-      running = node
-      // `node.failure` reports a failure.
-      yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))
-      yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status)))
-      return yield* Effect.onInterrupt(node.failure, () =>
-        Effect.andThen(
-          Effect.all([node.drainJobs, ...drains], { concurrency: "unbounded" }),
-          Launch.handOver(node.transferLeadership(), node.config.electionTimeout)
-        )
-      )
-    }).pipe(
-      // `Layer.provide` hides a Logger from all but the layers that it was given to, so it is taken from the node.
-      (supervise) => RaftNode.RaftNode.use((node) => Effect.provideContext(supervise, node["~logging"])),
-      Effect.provide(app as Layer.Layer<A | RaftNode.RaftNode, E, R>),
-      Effect.tapError(Launch.dropStackOfMistake),
-      Effect.provideService(Drains, drains),
-      Effect.provideService(IsStarting, () => running === undefined),
-      Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? Launch.afterStop(running) : Effect.void))
-    )
-  })
+export const launch = <A, E, R, E2 = never>(
+  app: Layer.Layer<A, E, R> & HasNode,
+  main?: Effect.Effect<never, E2, NoInfer<A>>
+): Effect.Effect<never, E | E2 | RaftError, R> =>
+  Launch.run<A, E | E2, R>(app as Layer.Layer<A | Raft.Raft, E, R>, main)
+
+/** No value has the last type. The compiler prints it if a layer hides its node. */
+type HasNode =
+  | Layer.Layer<RaftNode.RaftNode, unknown, unknown>
+  | Layer.Layer<Raft.Raft, unknown, unknown>
+  | {
+      readonly "launch needs RaftNode or Raft: use Layer.provideMerge for the node, not Layer.provide": never
+    }

@@ -22,12 +22,13 @@ const nodes: ReadonlyArray<Group> = [
     "The options of `NodeRaft.layer`. `NodeRaft.layerDev` takes only `directory`, `http`, `clients` and `config`, all optional",
     [nodeOptions, "Options"],
     ["core/src/RaftNode.ts", "Options"],
-    ["node/src/NodeRaft.ts", "Options"],
+    ["node/src/internal/Options.ts", "Options"],
     [http, "Security"]
   ],
   [
     "Node without state machines",
-    "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`",
+    "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`. " +
+      "`NodeRaft.layerService` also takes `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
     [nodeOptions, "Options"]
   ],
   [

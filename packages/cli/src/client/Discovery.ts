@@ -36,6 +36,8 @@ export const makeTransport = (
       return yield* fail("the native protocol needs a certificate for TLS", true)
     const own = status.members.find(({ id }) => id === status.nodeId)
     if (own === undefined) return yield* fail(`node ${status.nodeId} is not a member of a cluster`, false)
+    if (status.machines.length === 0)
+      return yield* fail(`node ${own.id} runs a service on Raft, which has no state machines to call`, true)
     if (own.clients === null)
       return yield* fail(
         `node ${own.id} runs ${status.machines.map(({ name }) => name).join(", ")}, and has no address for native clients`,

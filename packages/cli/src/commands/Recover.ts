@@ -89,7 +89,7 @@ const warnings = [
 
 const nextForService = [
   "next:     start your service on this directory",
-  "          then add new nodes, with new names and empty directories, with `changeMembership`"
+  "          then add new nodes, with new names and empty directories, with `effect-raft member add`"
 ]
 
 const textOf = (recovery: FileAdmin.Recovery, directory: string, dryRun: boolean): string => {

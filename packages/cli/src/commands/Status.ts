@@ -172,7 +172,9 @@ const formatAll = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): st
     .toSorted((a, b) => b.term - a.term || Number(b.role === "Leader") - Number(a.role === "Leader"))
   const nodes = tableOf(answers, colours)
   if (statuses.length === 0) return nodes
-  return [nodes, ...formatArchive(statuses[0]!), MachinesText.formatRunning(statuses)].join("\n\n")
+  // A service on Raft has none.
+  const machines = statuses[0]!.machines.length === 0 ? [] : [MachinesText.formatRunning(statuses)]
+  return [nodes, ...formatArchive(statuses[0]!), ...machines].join("\n\n")
 }
 
 const formatArchive = ({ archive }: Admin.Status): ReadonlyArray<string> => {

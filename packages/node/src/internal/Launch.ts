@@ -1,24 +1,67 @@
 /**
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
+import { type NodeStatus, Raft } from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { IncompatibleSchema, RaftError } from "@effect-raft/core/RaftError"
-import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
-import { ErrorText, isStopReason } from "@effect-raft/core/unstable"
+import { Drains, ErrorText, isStopReason } from "@effect-raft/core/unstable"
 import * as Config from "effect/Config"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import type * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
+import { type AnyNode, hasMachines } from "./AnyNode.ts"
+import * as MembershipLog from "./MembershipLog.ts"
+import { IsStarting } from "./Starting.ts"
+
+/** The type of `NodeRaft.launch` ensures that `app` provides one of the two kinds of nodes. */
+export const run = <A, E, R>(
+  app: Layer.Layer<A | Raft, E, R>,
+  main: Effect.Effect<never, E, A> = Effect.never
+): Effect.Effect<never, E | RaftError, R> =>
+  Effect.suspend(() => {
+    const drains = new Set<Effect.Effect<void>>()
+    let running: AnyNode | undefined
+    const supervise = Effect.fnUntraced(function* (node: AnyNode) {
+      running = node
+      // `node.failure` reports a failure.
+      yield* Effect.forkChild(Effect.ignore(logLeadership(node.statusChanges)))
+      yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status)))
+      // In a fiber of its own, so that a service goes on applying while the node drains and hands over.
+      const mainFiber = yield* Effect.forkScoped(main)
+      return yield* Effect.onInterrupt(Effect.raceFirst(node.failure, Fiber.join(mainFiber)), () =>
+        Effect.andThen(
+          Effect.all([hasMachines(node) ? node.drainJobs : Effect.void, ...drains], {
+            concurrency: "unbounded"
+          }),
+          handOver(node.transferLeadership(), node.config.electionTimeout)
+        )
+      )
+    }, Effect.scoped)
+    return Effect.serviceOption(RaftNode).pipe(
+      Effect.flatMap(Option.match({ onSome: Effect.succeed<AnyNode>, onNone: () => Raft })),
+      // `Layer.provide` hides a Logger from all but the layers that it was given to, so it is taken from the node.
+      Effect.flatMap((node) => Effect.provideContext(supervise(node), node["~logging"])),
+      Effect.provide(app),
+      Effect.tapError(dropStackOfMistake),
+      Effect.provideService(Drains, drains),
+      Effect.provideService(IsStarting, () => running === undefined),
+      Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? afterStop(running) : Effect.void))
+    )
+  })
 
 /** Clients wait during an election, and the first line of a log takes longer than a write. */
 const logDelay = "1 second"
 
 /** Logs each term in which the node becomes the leader, with the time, a second later. */
-export const logLeadership = <E>(changes: Stream.Stream<RaftStatus, E>): Effect.Effect<void, E> =>
+export const logLeadership = <E>(changes: Stream.Stream<NodeStatus, E>): Effect.Effect<void, E> =>
   changes.pipe(
     Stream.filter(({ role }) => role === "Leader"),
     Stream.mapEffect((status) => Effect.map(DateTime.now, (since) => ({ ...status, since }))),
@@ -64,9 +107,7 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
  * `runMain` answers a signal by interrupting the main fiber, and then exits with 130, which a supervisor takes for a
  * crash. The interrupted effect cannot change that code; only a listener of the process can.
  */
-export const afterStop = Effect.fnUntraced(function* (
-  node: RaftNode["Service"] | undefined
-): Effect.fn.Return<void, RaftError> {
+const afterStop = Effect.fnUntraced(function* (node: AnyNode | undefined): Effect.fn.Return<void, RaftError> {
   const failure = yield* Effect.forkChild(node?.failure ?? Effect.never, { startImmediately: true })
   yield* failure.pollUnsafe() ?? Effect.void
   // A layer that ends with an interruption of its own, as of a fiber that it joins, was not asked to stop.

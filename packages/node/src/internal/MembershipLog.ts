@@ -3,7 +3,7 @@
  * contacts such a node, so without these lines its log would be empty while it is not ready.
  */
 import * as Membership from "@effect-raft/core/Membership"
-import type { RaftStatus } from "@effect-raft/core/RaftNode"
+import type { NodeStatus } from "@effect-raft/core/Raft"
 import * as Effect from "effect/Effect"
 
 const checkIntervalMillis = 5_000
@@ -15,17 +15,17 @@ const maxReminderMillis = 3_600_000
 type Standing = "Waiting" | "Removed" | "Member"
 
 /** A new member replays configurations from before it was added, so a node counts as removed only if no leader contacts it. */
-const standingOf = ({ health, membership, nodeId, term }: RaftStatus): Standing => {
+const standingOf = ({ health, membership, nodeId, term }: NodeStatus): Standing => {
   if (membership.voters.length === 0) return term === 0 ? "Waiting" : "Member"
   const isListed = Membership.allMembers(membership).some(({ id }) => id === nodeId)
   return !isListed && health.state === "NoLeader" ? "Removed" : "Member"
 }
 
-const describeWaiting = ({ nodeId }: RaftStatus): string =>
+const describeWaiting = ({ nodeId }: NodeStatus): string =>
   `${nodeId} has no data, and waits to be added to a cluster. To add it, run "effect-raft member add ${nodeId}=HOST:PORT" ` +
   "with its address for other nodes, and with a member as --endpoint"
 
-const describeRemoved = ({ membership, nodeId }: RaftStatus): string => {
+const describeRemoved = ({ membership, nodeId }: NodeStatus): string => {
   const members = Membership.allMembers(membership).map(({ id }) => id)
   return (
     `${nodeId} is not among the members in its log (${members.join(", ")}), and no leader contacts it. ` +
@@ -33,13 +33,13 @@ const describeRemoved = ({ membership, nodeId }: RaftStatus): string => {
   )
 }
 
-const logChange = (from: Standing, to: Standing, status: RaftStatus): Effect.Effect<void> => {
+const logChange = (from: Standing, to: Standing, status: NodeStatus): Effect.Effect<void> => {
   if (to === "Waiting") return Effect.logInfo(describeWaiting(status))
   if (to === "Removed") return Effect.logWarning(describeRemoved(status))
   return from === "Waiting" ? Effect.logInfo(`${status.nodeId} was added to a cluster`) : Effect.void
 }
 
-const remind = (standing: Exclude<Standing, "Member">, status: RaftStatus): Effect.Effect<void> =>
+const remind = (standing: Exclude<Standing, "Member">, status: NodeStatus): Effect.Effect<void> =>
   Effect.logWarning(
     standing === "Removed"
       ? describeRemoved(status)
@@ -48,7 +48,7 @@ const remind = (standing: Exclude<Standing, "Member">, status: RaftStatus): Effe
 
 /** Logs when the node begins or ends to be outside a cluster, and reminds of it meanwhile. Runs until `status` fails. */
 export const run = Effect.fnUntraced(
-  function* <E>(status: Effect.Effect<RaftStatus, E>): Effect.fn.Return<never, E> {
+  function* <E>(status: Effect.Effect<NodeStatus, E>): Effect.fn.Return<never, E> {
     let logged: Standing = "Member"
     let silentMillis = 0
     let reminderMillis = firstReminderMillis

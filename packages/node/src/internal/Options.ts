@@ -1,14 +1,56 @@
 /**
- * The types of the options of `NodeRaft`, for callers without a type check. What a value means is checked where it is used:
- * by the core, the transport or the HTTP server.
+ * The options of `NodeRaft`, and Schemas of their types. Node runs TypeScript without checking its types, and a typo would
+ * silently leave the default. What a value means is checked where it is used: by the core, the transport or the HTTP server.
  */
+import type * as Raft from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import { decodeOption } from "@effect-raft/core/unstable"
+import type * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
+import type * as NodeHttp from "../NodeHttp.ts"
+
+/**
+ * A node: its place in the cluster, its files and its ports.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
+  extends RaftNode.Options, NodeHttp.Security {
+  /** The directory of the node's log and snapshots. Created if it does not exist. */
+  readonly directory: string
+  /** The address at which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
+  readonly listen?: string | undefined
+  /**
+   * The address at which it listens for remote clients, or an object with that address, the advertised one, and limits.
+   * Each limit for the memory of all clients is at most a sixteenth of the process's memory by default. Default: none.
+   */
+  readonly clients?: string | Omit<TcpClientServer.Options, keyof NodeHttp.Security> | undefined
+  /** Wraps the transport between the nodes, for example to count or to drop messages. */
+  readonly mapTransport?: ((transport: RaftTransport["Service"]) => RaftTransport["Service"]) | undefined
+  /**
+   * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership, leadership
+   * transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
+   */
+  readonly http?: Http | undefined
+}
+
+/**
+ * The options of `NodeRaft.layerService`: those of `Raft.layer`, and the files and ports of {@link Options}.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ServiceOptions<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
+  extends
+    Raft.Options,
+    Pick<Options<Http>, "directory" | "http" | "insecure" | "listen" | "mapTransport" | "tls"> {}
 
 const text = Schema.optional(Schema.String)
 const texts = Schema.optional(Schema.Array(Schema.String))
@@ -38,7 +80,8 @@ const listener = <Fields extends Schema.Struct.Fields>(fields: Fields) =>
     Schema.Union([Schema.String, Schema.Struct({ listen: Schema.String, maxConnections: count, ...fields })])
   )
 
-export const node = {
+/** The options that both kinds of nodes have. */
+export const service = {
   nodeId: Schema.String,
   members: Schema.optional(Schema.Record(Schema.String, Schema.String)),
   address: text,
@@ -48,20 +91,36 @@ export const node = {
   preferredLeader: checkedLater,
   config: Schema.optional(Schema.ObjectKeyword),
   attributes: Schema.optional(Schema.ObjectKeyword),
-  release: checkedLater,
-  exactlyOnce: checkedLater,
-  acceptHistory: checkedLater,
   directory: Schema.String.annotate({ message: "expected the path of the node's data" }),
   listen: text,
-  clients: listener({ address: text }),
   http: listener({ url: text, groups: texts, allowedHosts: texts }),
   ...security,
   mapTransport: Schema.optional(Schema.declare(Predicate.isFunction, { expected: "a function" }))
+} satisfies Record<keyof ServiceOptions, unknown>
+
+export const node = {
+  ...service,
+  release: checkedLater,
+  exactlyOnce: checkedLater,
+  acceptHistory: checkedLater,
+  clients: listener({ address: text })
+} satisfies Record<keyof Options, unknown>
+
+export const rejectUnknown = (known: ReadonlyArray<string>, options: object) => {
+  const option = Object.keys(options).find((name) => !known.includes(name))
+  return option === undefined
+    ? Effect.void
+    : Effect.fail(
+        new InvalidOptions({ option, detail: `unknown option; expected one of: ${known.join(", ")}` })
+      )
 }
 
 export const validate = (schemas: Readonly<Record<string, Schema.Codec<unknown>>>, options: object) =>
-  Effect.forEach(Object.entries(schemas), ([name, schema]) =>
-    decodeOption(name, schema, Reflect.get(options, name))
+  Effect.andThen(
+    rejectUnknown(Object.keys(schemas), options),
+    Effect.forEach(Object.entries(schemas), ([name, schema]) =>
+      decodeOption(name, schema, Reflect.get(options, name))
+    )
   )
 
 /**

@@ -58,7 +58,10 @@ export const Status = Schema.Struct({
   appliedIndex: Schema.Natural,
   lastIndex: Schema.Natural,
   health: RaftNode.Health,
-  /** The state machines, each with its version and its schedule. The `key` and `lastError` of its items, and the `error` of a failed upgrade, are always `null` here. */
+  /**
+   * The state machines, each with its version and its schedule; empty for a service on `Raft`. The `key` and `lastError` of its
+   * items, and the `error` of a failed upgrade, are always `null` here.
+   */
   machines: Schema.Array(RaftNode.MachineStatus),
   /** The releases of this node and of the members that are connected to it. */
   releases: RaftNode.RaftStatus.fields.releases,
@@ -118,7 +121,7 @@ const metrics = HttpApiEndpoint.get("metrics", "/metrics", {
 
 const backup = HttpApiEndpoint.get("backup", "/backup", {
   success: HttpApiSchema.StreamUint8Array({ contentType: backupContentType }),
-  error: ApiError.Unavailable
+  error: [ApiError.Unavailable, ApiError.OperationRefused]
 })
   .annotate(
     OpenApi.Summary,
@@ -276,7 +279,8 @@ const follow = HttpApiEndpoint.post("follow", "/call/changes", {
  * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`. The others need the role `operator`, and only the
  * leader accepts them: `GET /machines`; `POST /membership`, `/leadership`, `/machines/remove`,
  * `/machines/retry-migration` and `/schedule/{cancel,retry,pause,resume}`. Any node accepts an operator's
- * `GET /schedule` and `/schedule/item`, and `POST /call` and `/call/changes`.
+ * `GET /schedule` and `/schedule/item`, and `POST /call` and `/call/changes`. A node without state machines refuses
+ * `/backup`, `/machines`, `/schedule` and `/call` with 409.
  *
  * @category api
  * @since 0.1.0

@@ -1,23 +1,28 @@
 /**
  * The handlers for the node's status, metrics and backups, and for operators.
  */
+import type { NodeStatus } from "@effect-raft/core/Raft"
 import { NotLeader, RaftError } from "@effect-raft/core/RaftError"
 import { JsonCall, Membership } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Pull from "effect/Pull"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
+import { type AnyNode, hasMachines, isCaughtUp } from "../AnyNode.ts"
 import * as ApiError from "../http/ApiError.ts"
 import * as Api from "./Api.ts"
 import * as Backups from "./Backups.ts"
 import { redactMachine } from "./Machines.ts"
 import { toMembers, urlOf } from "./Members.ts"
 
+type MachinesNode = RaftNode.RaftNode["Service"]
+
 export interface Options {
-  readonly node: RaftNode.RaftNode["Service"]
+  readonly node: AnyNode
   /** This node's URL. */
   readonly url: () => string
   /** Samples the application's gauges. */
@@ -25,6 +30,15 @@ export interface Options {
 }
 
 export const layer = (options: Options) => Layer.merge(layerNode(options), layerOperator(options))
+
+const noMachines = Effect.fail<typeof ApiError.OperationRefused.Type>({
+  error: "OperationRefused",
+  message:
+    "This cluster runs a service on Raft, which has no state machines, and so no backups, schedule or methods to call. " +
+    "See docs/guides/operate/service-on-raft.md for what works, and for how to keep a copy of its data",
+  outcome: "none",
+  reason: "NoMachines"
+})
 
 const layerNode = ({ node, scrape, url }: Options) =>
   HttpApiBuilder.group(
@@ -37,25 +51,27 @@ const layerNode = ({ node, scrape, url }: Options) =>
         Effect.annotateLogs({ fiber: "health" }),
         Effect.forkScoped
       )
-      const backups = Backups.make(node)
+      const backup = hasMachines(node) ? Backups.make(node).take : noMachines
+      const status: Effect.Effect<NodeStatus & Partial<RaftNode.RaftStatus>> = node.status
       const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
-      const healthy = Effect.filterOrFail(node.status, ({ health }) => RaftNode.isServing(health))
+      const healthy = Effect.filterOrFail(status, ({ health }) => RaftNode.isServing(health))
 
       return handlers.handleAll({
-        backup: () => backups.take,
+        backup: () => backup,
         // The schema drops the other fields of the node's status.
         status: () =>
-          Effect.map(node.status, (status) => ({
-            ...status,
-            machines: status.machines.map(redactMachine),
-            members: toMembers(node, url(), status)
+          Effect.map(status, (current) => ({
+            ...current,
+            machines: current.machines?.map(redactMachine) ?? [],
+            members: toMembers(node, url(), current)
           })),
         health: () =>
-          Effect.flatMap(node.status, (status) =>
-            failure === undefined ? serving(status) : unhealthy(status.leader, failure.message)
+          Effect.flatMap(status, (current) =>
+            failure === undefined ? serving(current) : unhealthy(current.leader, failure.message)
           ),
         livez: () => probe(running),
-        readyz: () => probe(Effect.all([running, node.ready, healthy])),
+        readyz: () =>
+          probe(Effect.all([running, Effect.filterOrFail(isCaughtUp(node), (is) => is), healthy])),
         metrics: () => Effect.andThen(scrape, PrometheusMetrics.format())
       })
     })
@@ -76,7 +92,7 @@ const serving = ({
   missingBootstrapMembers,
   nodeId,
   refusals
-}: RaftNode.RaftStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
+}: NodeStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
   missingBootstrapMembers.length > 0
     ? unhealthy(
         leader,
@@ -94,7 +110,7 @@ const serving = ({
         ? unhealthy(leader, RaftNode.describeHealth(health))
         : Effect.succeed({ status: "ok", leader })
 
-const reasonsOf = (refusals: RaftNode.RaftStatus["refusals"]): string =>
+const reasonsOf = (refusals: NodeStatus["refusals"]): string =>
   refusals.map(({ reason }) => `; ${reason}`).join("")
 
 /** Requests are not forwarded; other nodes answer with the leader's URL. */
@@ -121,16 +137,24 @@ const layerOperator = ({ node, url }: Options) => {
           : ApiError.OperationRefused.make({ message, reason: reason._tag })
     }
   }
+  /** For the routes that need state machines. */
+  const withMachines = <A, E>(
+    handle: (node: MachinesNode) => Effect.Effect<A, E, Scope.Scope>
+  ): Effect.Effect<A, E | typeof ApiError.OperationRefused.Type, Scope.Scope> =>
+    hasMachines(node) ? handle(node) : noMachines
+  const change = <A>(run: (node: MachinesNode) => Effect.Effect<A, RaftError>) =>
+    withMachines((own) => Effect.mapError(run(own), toFailure))
+  const readCurrent = <A>(read: (node: MachinesNode) => Effect.Effect<A, RaftError>) =>
+    withMachines((own) =>
+      Effect.mapError(Effect.andThen(own.catchUp, read(own)), (error) => toFailure(error, "query"))
+    )
   /** Only the leader knows why an upgrade has failed. */
-  const readAsLeader = <A>(read: Effect.Effect<A, RaftError>) =>
-    Effect.gen(function* () {
-      const { leader, role } = yield* node.status
-      if (role !== "Leader") return yield* new RaftError({ reason: new NotLeader({ leader }) })
-      yield* node.catchUp
-      return yield* read
-    }).pipe(Effect.mapError((error) => toFailure(error, "query")))
-  const readCurrent = <A>(read: Effect.Effect<A, RaftError>) =>
-    Effect.mapError(Effect.andThen(node.catchUp, read), (error) => toFailure(error, "query"))
+  const readMachines = Effect.fnUntraced(function* ({ catchUp, status }: MachinesNode) {
+    const { leader, role } = yield* status
+    if (role !== "Leader") return yield* new RaftError({ reason: new NotLeader({ leader }) })
+    yield* catchUp
+    return { machines: (yield* status).machines }
+  })
   return HttpApiBuilder.group(Api.api, "operator", (handlers) =>
     handlers.handleAll({
       changeMembership: ({ payload }) =>
@@ -142,42 +166,26 @@ const layerOperator = ({ node, url }: Options) => {
           onSuccess: (leader) => ({ leader }),
           onFailure: toFailure
         }),
-      machines: () => readAsLeader(Effect.map(node.status, ({ machines }) => ({ machines }))),
+      machines: () => withMachines((own) => Effect.mapError(readMachines(own), toFailure)),
       removeMachine: ({ payload: { name } }) =>
-        Effect.mapBoth(node.removeMachine(name), {
-          onSuccess: () => ({ removed: name }),
-          onFailure: toFailure
-        }),
+        change((own) => Effect.as(own.removeMachine(name), { removed: name })),
       retryMigration: ({ payload: { name } }) =>
-        Effect.mapBoth(node.retryMigration(name), {
-          onSuccess: (hadFailed) => ({ hadFailed }),
-          onFailure: toFailure
-        }),
-      scheduled: ({ query }) => readCurrent(Effect.map(node.scheduled(query), (items) => ({ items }))),
+        change((own) => Effect.map(own.retryMigration(name), (hadFailed) => ({ hadFailed }))),
+      scheduled: ({ query }) =>
+        readCurrent((own) => Effect.map(own.scheduled(query), (items) => ({ items }))),
       scheduledItem: ({ query }) =>
-        readCurrent(Effect.map(node.scheduledItem(query.id), (item) => ({ item }))),
+        readCurrent((own) => Effect.map(own.scheduledItem(query.id), (item) => ({ item }))),
       retryScheduled: ({ payload: { id } }) =>
-        Effect.mapBoth(node.retryScheduled(id), {
-          onSuccess: (retried) => ({ retried }),
-          onFailure: toFailure
-        }),
+        change((own) => Effect.map(own.retryScheduled(id), (retried) => ({ retried }))),
       pauseSchedule: ({ payload }) =>
-        Effect.mapBoth(node.pauseSchedule(payload), {
-          onSuccess: () => ({ paused: true }),
-          onFailure: toFailure
-        }),
+        change((own) => Effect.as(own.pauseSchedule(payload), { paused: true })),
       resumeSchedule: ({ payload }) =>
-        Effect.mapBoth(node.resumeSchedule(payload), {
-          onSuccess: () => ({ paused: false }),
-          onFailure: toFailure
-        }),
+        change((own) => Effect.as(own.resumeSchedule(payload), { paused: false })),
       cancelScheduled: ({ payload: { id } }) =>
-        Effect.mapBoth(node.cancelScheduled(id), {
-          onSuccess: (cancelled) => ({ cancelled }),
-          onFailure: toFailure
-        }),
-      call: ({ payload }) => Effect.mapError(JsonCall.call(node["~machines"], payload), toCallFailure),
-      follow: ({ payload }) => Effect.mapError(follow(node, payload), toCallFailure)
+        change((own) => Effect.map(own.cancelScheduled(id), (cancelled) => ({ cancelled }))),
+      call: ({ payload }) =>
+        withMachines((own) => Effect.mapError(JsonCall.call(own["~machines"], payload), toCallFailure)),
+      follow: ({ payload }) => withMachines((own) => Effect.mapError(follow(own, payload), toCallFailure))
     })
   )
 }
@@ -191,7 +199,7 @@ const toCallFailure = (error: RaftError) => {
 }
 
 /** A failure of the first answer gets a status. A later one ends the events, and the client finds it when it asks again. */
-const follow = Effect.fnUntraced(function* (node: Options["node"], call: Api.Call) {
+const follow = Effect.fnUntraced(function* (node: MachinesNode, call: Api.Call) {
   const pull = yield* Stream.toPull(JsonCall.follow(node["~machines"], call))
   const first = yield* Pull.catchDone(pull, () => Effect.succeed([]))
   return Stream.concat(Stream.fromArray(first), Stream.ignore(Stream.fromPull(Effect.succeed(pull))))

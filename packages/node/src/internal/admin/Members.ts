@@ -2,7 +2,8 @@
  * The members of a cluster as the admin API shows them.
  */
 import { Membership } from "@effect-raft/core/unstable"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type * as Raft from "@effect-raft/core/Raft"
+import { hasMachines } from "../AnyNode.ts"
 import type { Member } from "./Api.ts"
 
 /**
@@ -13,9 +14,9 @@ import type { Member } from "./Api.ts"
  * @since 0.1.0
  */
 export const toMembers = (
-  node: RaftNode.RaftNode["Service"],
+  node: Raft.Administration,
   url: string,
-  { membership, refusals }: Pick<RaftNode.RaftStatus, "membership" | "refusals">
+  { membership, refusals }: Pick<Raft.NodeStatus, "membership" | "refusals">
 ): ReadonlyArray<Member> => {
   const sets = Membership.votingSets(membership)
   return Membership.allMembers(membership).map(({ address, id }) => {
@@ -32,7 +33,7 @@ export const toMembers = (
             : "leaving"
           : "learner",
       http: urlOf(node, url, id),
-      clients: node.clientAddressOf(id) ?? null,
+      clients: hasMachines(node) ? (node.clientAddressOf(id) ?? null) : null,
       refusal: refusals.find(({ nodeId }) => nodeId === id)?.reason ?? null,
       ...(missingBytes !== undefined && { missingBytes })
     }
@@ -40,7 +41,7 @@ export const toMembers = (
 }
 
 /** The URL of a node's HTTP API; `null` if unknown. */
-export const urlOf = (node: RaftNode.RaftNode["Service"], ownUrl: string, id: string): string | null => {
+export const urlOf = (node: Raft.Administration, ownUrl: string, id: string): string | null => {
   if (id === node.nodeId) return ownUrl
   return node.attributesOf(id)["http"] ?? null
 }

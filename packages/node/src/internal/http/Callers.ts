@@ -4,7 +4,6 @@
 import * as Caller from "@effect-raft/core/Caller"
 import type * as CertificateRole from "@effect-raft/core/CertificateRole"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
 import { toCaller } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as Function from "effect/Function"
@@ -13,6 +12,7 @@ import * as Stream from "effect/Stream"
 import * as HttpBody from "effect/http/HttpBody"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import { type AnyNode, hasMachines } from "../AnyNode.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Permissions from "./Permissions.ts"
 import type { Rules } from "./Rules.ts"
@@ -29,7 +29,7 @@ export type Admit = <E, R>(
 ) => Effect.Effect<Response, E, R>
 
 export interface Options {
-  readonly node: RaftNode.RaftNode["Service"]
+  readonly node: AnyNode
   readonly roleOf: CertificateRole.RoleOf
   readonly authenticator: () => Authenticator | undefined
   readonly isStarting: () => boolean
@@ -59,11 +59,13 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
   }
 
   const requireOperator = (caller: Caller.Caller, isRead: boolean) =>
-    // A read shows only what this node knows, and must work without a leader.
-    Effect.mapError(
-      node.requireOperator(caller, { consistency: isRead ? "stale" : "linearizable" }),
-      toRefusal
-    )
+    hasMachines(node)
+      ? // A read shows only what this node knows, and must work without a leader.
+        Effect.mapError(
+          node.requireOperator(caller, { consistency: isRead ? "stale" : "linearizable" }),
+          toRefusal
+        )
+      : Effect.void
 
   const isAuthorized = (caller: Caller.Caller) =>
     Effect.match(requireOperator(caller, true), { onSuccess: () => true, onFailure: () => false })

@@ -3,7 +3,6 @@
  * HTTP load it.
  */
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -20,6 +19,7 @@ import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { clusterHeader } from "../admin/Endpoint.ts"
+import { type AnyNode, hasMachines } from "../AnyNode.ts"
 import { IsStarting } from "../Starting.ts"
 import * as AdminApi from "../admin/Api.ts"
 import * as Handlers from "../admin/Handlers.ts"
@@ -35,7 +35,7 @@ import { type Authenticator, Server } from "./Service.ts"
 import type { Settings } from "./Settings.ts"
 
 /** A server with the admin API of a node. */
-export const layer = (settings: Settings, node: RaftNode.RaftNode["Service"]) =>
+export const layer = (settings: Settings, node: AnyNode) =>
   Layer.effectContext(
     Effect.gen(function* () {
       const site = yield* adminSite(settings, node)
@@ -59,7 +59,7 @@ export const layerServer = (settings: Settings) =>
 type Listening = Pick<Server["Service"], "url" | "port" | "stopping">
 
 /** Made before the server listens, so that the first request finds these routes. */
-const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNode.RaftNode["Service"]) {
+const adminSite = Effect.fnUntraced(function* (settings: Settings, node: AnyNode) {
   const site = yield* makeSite(settings, node)
   const { scrape, table } = site
   const badRequests = yield* Layer.build(ApiError.layerBadRequests)
@@ -69,7 +69,7 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
     Layer.provide(Handlers.layer(options), Layer.succeedContext(badRequests))
   )
   yield* Effect.provideContext(addApi(table)(AdminApi.api), handlers)
-  yield* addDocs(table, node.machineNames.join(", "))
+  yield* addDocs(table, hasMachines(node) ? node.machineNames.join(", ") : "A service on Raft")
   const open = (listening: Listening) => {
     url = listening.url
     return Context.add(badRequests, Server, site.serverAt(listening))
@@ -101,7 +101,7 @@ const addApi =
     })
 
 /** The routes of one node, with the checks of their requests. */
-const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNode.RaftNode["Service"]) {
+const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: AnyNode) {
   const table = yield* RouteTable.make
   const samples = new Set<Effect.Effect<void>>()
   const scrape = Effect.suspend(() => Effect.all(samples, { discard: true }))
@@ -154,7 +154,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
  * it has any effect.
  */
 const checkClusterHeader = <E, R>(
-  node: RaftNode.RaftNode["Service"],
+  node: AnyNode,
   handle: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
 ) => {
   // It never changes once the node has one.

@@ -1,9 +1,14 @@
 /** The part of a node's public interface that does not depend on what it replicates: its status, its members and its leader. */
+import * as Console from "effect/Console"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as References from "effect/References"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { fromReason, type RaftError } from "../../../RaftError.ts"
-import type { LogIndex } from "../model/LogIndex.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import * as LogIndex from "../model/LogIndex.ts"
 import type { Membership, MembershipChange } from "../model/Membership.ts"
 import type { AnnouncedStatus, NodeStatus } from "../model/NodeStatus.ts"
 import * as Node from "../node/Node.ts"
@@ -20,6 +25,18 @@ import { validate } from "./Arguments.ts"
 export interface Administration<Status = NodeStatus> {
   readonly nodeId: string
   readonly groupId: string
+  /** The settings that code around a node must respect, with their defaults. */
+  readonly config: {
+    readonly electionTimeout: Duration.Duration
+    readonly requestTimeout: Duration.Duration
+    readonly maxCommandBytes: number
+  }
+
+  /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
+  readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
+
+  /** About how many bytes of the snapshot and the log a peer still lacks. Only the leader knows it. */
+  readonly missingBytesOf: (nodeId: string) => number | undefined
 
   /** The current status. */
   readonly status: Effect.Effect<Status>
@@ -53,10 +70,26 @@ export interface Administration<Status = NodeStatus> {
 
   /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
   readonly failure: Effect.Effect<never, RaftError>
+
+  /** @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with. */
+  readonly "~logging": Context.Context<never>
 }
 
-export const make = ({ calls, node, peers }: Raft, appliedIndex: () => LogIndex): Administration => {
-  const { owner, state } = node
+const pickLogging = Context.pick(
+  References.CurrentLoggers,
+  References.MinimumLogLevel,
+  References.CurrentLogAnnotations,
+  References.LogToStderr,
+  Console.Console
+)
+
+export const make = (
+  { calls, node, peers }: Raft,
+  { appliedIndex, snapshotBytes }: { appliedIndex: () => LogIndex.LogIndex; snapshotBytes: () => number },
+  attributes: Readonly<Record<string, string>>,
+  context: Context.Context<never>
+): Administration => {
+  const { config, owner, state } = node
   const { failure, stopped } = node.supervisor
   const toStatus = (announced: AnnouncedStatus): NodeStatus => ({
     ...announced,
@@ -76,6 +109,21 @@ export const make = ({ calls, node, peers }: Raft, appliedIndex: () => LogIndex)
   return {
     nodeId: owner.nodeId,
     groupId: owner.groupId,
+    config: {
+      electionTimeout: Duration.millis(config.electionTimeoutMillis),
+      requestTimeout: Duration.millis(config.requestTimeoutMillis),
+      maxCommandBytes: config.maxCommandBytes
+    },
+    attributesOf: (nodeId) => (nodeId === owner.nodeId ? attributes : peers.endpoint.attributesOf(nodeId)),
+    missingBytesOf: (nodeId) => {
+      const { log, role } = state()
+      const progress = role._tag === "Leader" ? role.progress.get(nodeId) : undefined
+      if (progress === undefined) return undefined
+      const { matchIndex, snapshotTransfer } = progress
+      const ofSnapshot =
+        matchIndex < log.base.index ? Math.max(0, snapshotBytes() - (snapshotTransfer?.offset ?? 0)) : 0
+      return ofSnapshot + RaftLog.bytesBetween(log, LogIndex.plus(matchIndex, 1), log.lastIndex)
+    },
     status: Effect.sync(() => toStatus(Node.statusOf(state(), stopped() !== undefined))),
     statusChanges: SubscriptionRef.changes(node.status).pipe(
       Stream.takeUntil(({ role }) => role === "Shutdown"),
@@ -93,6 +141,7 @@ export const make = ({ calls, node, peers }: Raft, appliedIndex: () => LogIndex)
       Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
         Effect.mapError(calls.admin.transferLeadership(valid.options?.to ?? null), fromReason)
       ),
-    failure
+    failure,
+    "~logging": pickLogging(context)
   }
 }

@@ -41,6 +41,8 @@ export interface Options {
    * or has fallen behind. Default: none, and a leader stays until it fails.
    */
   readonly preferredLeader?: string | undefined
+  /** Information for the peers of this node, such as the URL of its HTTP API. They read it with `attributesOf`. */
+  readonly attributes?: Readonly<Record<string, string>> | undefined
   /** Timeouts and limits. The other settings of `RaftConfig` concern state machines. */
   readonly config?: Config | undefined
 }
@@ -78,6 +80,7 @@ export const schemas = {
   clusterName: Schema.optional(ClusterName),
   groupId: Schema.optional(GroupId),
   preferredLeader: Schema.optional(NodeId),
+  attributes: Schema.optional(Schema.Record(Schema.String, Schema.String)),
   config: Schema.optional(Schema.ObjectKeyword)
 } satisfies Record<keyof Options, Schema.Top>
 
@@ -115,6 +118,7 @@ export const check = Effect.fnUntraced(function* (
     clusterName: options.clusterName ?? "effect-raft",
     groupId: options.groupId ?? "default",
     preferredLeader: options.preferredLeader,
+    attributes: options.attributes ?? {},
     membership: yield* toBootstrapMembership(options, nodeId),
     addresses,
     address: options.address ?? addresses.get(nodeId) ?? null,

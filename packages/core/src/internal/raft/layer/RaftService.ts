@@ -36,15 +36,12 @@ export const make = Effect.fnUntraced(function* (given: NodeOptions.NumericOptio
     yield* Raft.start(raft, channel.application)
     // The applier's own index includes the messages of its batch that the service has not taken yet.
     const appliedIndex = () => SubscriptionRef.getUnsafe(raft.node.applied)
-    yield* NodeMetrics.register(raft, {
-      appliedIndex,
-      snapshotBytes: raft.snapshotter.sizeBytes,
-      queued: () => 0
-    })
+    const metrics = { appliedIndex, snapshotBytes: raft.snapshotter.sizeBytes, queued: () => 0 }
+    yield* NodeMetrics.register(raft, metrics)
     yield* Effect.addFinalizer((exit) => TransferOnShutdown.run(raft, exit))
 
     return {
-      ...Administration.make(raft, appliedIndex),
+      ...Administration.make(raft, metrics, options.attributes, yield* Effect.context()),
       start: makeStart(raft),
       applyCh: Queue.asDequeue(channel.queue),
       snapshot: makeSnapshot(raft, channel.deliveredIndex),

@@ -22,8 +22,6 @@ export interface LocalNode {
   readonly channels: ReadonlyMap<string, LocalChannel.LocalChannel>
   readonly listener: ClientListener
   readonly clientService: RaftClientService["Service"]
-  /** What the node tells its peers when they connect. */
-  readonly attributes: Readonly<Record<string, string>>
 }
 
 /**
@@ -58,8 +56,7 @@ export const start = Effect.fnUntraced(function* (
       ])
     ),
     listener,
-    clientService,
-    attributes: checked.attributes
+    clientService
   }
   return node
 })

@@ -90,7 +90,7 @@ export const toContext = Effect.fnUntraced(function* (
       Context.add(each.Node, NodeServices.toMachineNode(machine, methods, node))
     )
   }
-  const raftNode = NodeServices.toRaftNode(node, services, yield* Effect.context())
+  const raftNode = NodeServices.toRaftNode(node, services)
   return Context.add(context, RaftNode.RaftNode, raftNode) as Context.Context<never>
 })
 

@@ -3,15 +3,11 @@
  * arguments, because a turn trusts its mail.
  */
 import * as Clock from "effect/Clock"
-import * as Console from "effect/Console"
-import * as Context from "effect/Context"
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Digest from "effect/crypto/Digest"
 import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import * as References from "effect/References"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import * as Backup from "../../../Backup.ts"
@@ -27,8 +23,6 @@ import type { MachineService } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
 import type { LocalNode } from "./LocalNode.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
-import * as RaftLog from "../../raft/consensus/RaftLog.ts"
-import * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as UpgradeEntry from "../../machines/model/UpgradeEntry.ts"
 import * as ScheduleOperations from "./ScheduleOperations.ts"
 import * as Reads from "../../raft/calls/Reads.ts"
@@ -41,20 +35,11 @@ import { readAs } from "./AuthorizedChannel.ts"
 
 const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
 
-const pickLogging = Context.pick(
-  References.CurrentLoggers,
-  References.MinimumLogLevel,
-  References.CurrentLogAnnotations,
-  References.LogToStderr,
-  Console.Console
-)
-
 export const toRaftNode = (
-  { attributes, channels, clientService, listener, running: node }: LocalNode,
-  services: ReadonlyArray<MachineService> = [],
-  context: Context.Context<never> = Context.empty()
+  { channels, clientService, listener, running: node }: LocalNode,
+  services: ReadonlyArray<MachineService> = []
 ): RaftNode["Service"] => {
-  const { administration, config, owner } = node
+  const { administration, owner } = node
   const all = node.replicas.listed
   const present = () => all.filter((replica) => replica.lifecycle() !== "Removed")
   /** Two removals at once would each count on the other machine to remain. */
@@ -70,7 +55,6 @@ export const toRaftNode = (
     ...archiveStatus(),
     machines: all.map((replica) => ReplicaStatus.describe(node, replica))
   })
-  const attributesOf = (nodeId: string) => (nodeId === owner.nodeId ? attributes : node.attributesOf(nodeId))
   const confirmRead = Effect.mapError(Reads.read(node, constVoid, { mayUseLease: false }), fromReason)
   /** An operator's change must see the entries of earlier leaders. */
   const confirmLeadership = Effect.suspend(() =>
@@ -93,26 +77,9 @@ export const toRaftNode = (
   return {
     ...administration,
     machineNames: Array.from(channels.keys()),
-    config: {
-      electionTimeout: Duration.millis(config.electionTimeoutMillis),
-      requestTimeout: Duration.millis(config.requestTimeoutMillis),
-      maxCommandBytes: config.maxCommandBytes
-    },
     status: Effect.map(administration.status, withMachines),
     statusChanges: Stream.map(administration.statusChanges, withMachines),
-    attributesOf,
-    clientAddressOf: (nodeId) => attributesOf(nodeId)[ClientService.clientAttribute],
-    missingBytesOf: (nodeId) => {
-      const { log, role } = node.state()
-      const progress = role._tag === "Leader" ? role.progress.get(nodeId) : undefined
-      if (progress === undefined) return undefined
-      const { matchIndex, snapshotTransfer } = progress
-      const ofSnapshot =
-        matchIndex < log.base.index
-          ? Math.max(0, node.estimateStateBytes() - (snapshotTransfer?.offset ?? 0))
-          : 0
-      return ofSnapshot + RaftLog.bytesBetween(log, LogIndex.plus(matchIndex, 1), log.lastIndex)
-    },
+    clientAddressOf: (nodeId) => administration.attributesOf(nodeId)[ClientService.clientAttribute],
     catchUp: confirmRead,
     ready: Reads.read(
       node,
@@ -186,7 +153,6 @@ export const toRaftNode = (
     outdated: node.untilOutdated,
     clientService,
     "~archive": node.archive,
-    "~logging": pickLogging(context),
     "~machines": services
   }
 }

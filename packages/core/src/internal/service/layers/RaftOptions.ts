@@ -18,7 +18,6 @@ export interface Options extends Omit<RaftNode.Options, "config"> {
 /** The Schema of each option. `config` has its own, `ResolvedConfig`. */
 export const schemas = {
   ...NodeOptions.schemas,
-  attributes: Schema.optional(Schema.Record(Schema.String, Schema.String)),
   release: Schema.optional(
     Schema.String.check(Schema.isPattern(/^[ -~]{1,64}$/, { expected: "1 to 64 printable ASCII characters" }))
   ),
@@ -86,7 +85,7 @@ export const check = Effect.fnUntraced(function* (
   options: Options,
   isOnDisk: boolean = false
 ): Effect.fn.Return<Checked, InvalidOptions> {
-  const { acceptHistory, attributes = {}, release } = options
+  const { acceptHistory, release } = options
   const checked = yield* NodeOptions.check(options, schemas, isOnDisk ? defaultsOnDisk : {})
-  return { ...checked, acceptHistory, release, attributes }
+  return { ...checked, acceptHistory, release }
 })

@@ -127,11 +127,16 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
       })
     ])
   )
+  const metrics = {
+    appliedIndex: applier.appliedIndex,
+    snapshotBytes: snapshots.sizeBytes,
+    queued: calls.queued
+  }
   const running: RunningNode = {
     replicas,
     admission,
     reachability: peers.reachability,
-    administration: Administration.make(raft, applier.appliedIndex),
+    administration: Administration.make(raft, metrics, options.attributes, yield* Effect.context()),
     transferOnShutdown: (exit) => TransferOnShutdown.run(raft, exit),
     isVolatile: raft.node.store.isVolatile === true,
     releases,
@@ -257,10 +262,5 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   yield* Effect.catch(Effect.raceFirst(checks.replayed, supervisor.ended), ({ reason }) =>
     reason._tag === "HistoryChanged" ? Effect.fail(reason) : Effect.void
   )
-  const metrics = {
-    appliedIndex: applier.appliedIndex,
-    snapshotBytes: snapshots.sizeBytes,
-    queued: calls.queued
-  }
   return { raft, running, metrics }
 })

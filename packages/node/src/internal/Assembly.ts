@@ -1,0 +1,99 @@
+/**
+ * Puts a node together from its files, its ports and the layer of the core that runs on them.
+ */
+import * as Raft from "@effect-raft/core/Raft"
+import { InvalidOptions, type RaftConfig } from "@effect-raft/core/RaftConfig"
+import * as RaftNode from "@effect-raft/core/RaftNode"
+import type { RaftStorage } from "@effect-raft/core/RaftStorage"
+import { RaftTransport } from "@effect-raft/core/RaftTransport"
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
+import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type { AnyNode } from "./AnyNode.ts"
+import * as ClientMemory from "./ClientMemory.ts"
+import type { Options, ServiceOptions } from "./Options.ts"
+import * as V8Heap from "./V8Heap.ts"
+import * as HttpSettings from "./http/Settings.ts"
+
+const mebibyte = 1024 * 1024
+
+/** A node with state machines. `peers` replaces TCP. */
+export const withMachines = (
+  machines: StateMachine.Machines,
+  { clients, ...options }: Options,
+  peers?: Layer.Layer<RaftTransport>
+): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError> =>
+  assemble(
+    RaftNode.RaftNode,
+    (own): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError, RaftStorage | RaftTransport> =>
+      Layer.provide(StateMachine.layer(machines, own), [V8Heap.layer, layerClients(clients, options)]),
+    options,
+    peers
+  )
+
+/** A node under a service of the user's own. */
+export const forService = (options: ServiceOptions): Layer.Layer<Raft.Raft, Raft.StartError> =>
+  assemble(Raft.Raft, Raft.layer, options)
+
+/** What both kinds of nodes have in common. `layerCore` gets the options that are not used here, and provides `running`. */
+const assemble = <Id, E>(
+  running: Effect.Effect<AnyNode, never, Id>,
+  layerCore: (options: Raft.Options) => Layer.Layer<Id, E, RaftStorage | RaftTransport>,
+  { directory, http, insecure, listen, mapTransport, tls, ...options }: ServiceOptions,
+  peers?: Layer.Layer<RaftTransport>
+): Layer.Layer<Id, E | Raft.StartError> =>
+  Layer.unwrap(
+    Effect.gen(function* () {
+      const address = listen ?? options.address ?? options.members?.[options.nodeId]
+      if (address === undefined) {
+        const detail = `${options.nodeId} has no address: add it to the members, or set listen`
+        return yield* new InvalidOptions({ option: "nodeId", detail })
+      }
+      const config: RaftConfig =
+        options.config?.maxUncommittedBytes === undefined
+          ? { ...options.config, maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte) }
+          : options.config
+      const settings =
+        http === undefined ? undefined : yield* HttpSettings.resolve({ ...withListen(http), insecure, tls })
+      // The server starts when the node has read its log, so a port that the system picks is not known in time.
+      const attributes =
+        settings === undefined || settings.listen.port === 0
+          ? options.attributes
+          : { ...options.attributes, http: settings.urlAt(settings.listen.port) }
+      const node = Layer.provide(layerCore({ ...options, config, attributes }), [
+        peers ?? layerPeers({ insecure, listen: address, mapTransport, tls }),
+        FileStorage.layer({ directory })
+      ])
+      if (settings === undefined) return node
+      const serve = yield* Effect.promise(() => import("./http/Serve.ts"))
+      return Layer.provideMerge(Layer.unwrap(Effect.map(running, (own) => serve.layer(settings, own))), node)
+    })
+  )
+
+const withListen = <A extends { readonly listen: string }>(option: string | A) =>
+  typeof option === "string" ? { listen: option } : option
+
+const layerPeers = ({
+  mapTransport = (transport) => transport,
+  ...tcp
+}: Pick<Options, "insecure" | "mapTransport" | "tls"> & { readonly listen: string }) =>
+  Layer.effect(
+    RaftTransport,
+    Effect.map(TcpTransport.make(tcp), ({ transport }) => mapTransport(transport))
+  )
+
+const layerClients = (
+  clients: Options["clients"],
+  { insecure, tls }: Pick<Options, "insecure" | "tls">
+): Layer.Layer<never, Raft.StartError> => {
+  if (clients === undefined) return Layer.empty
+  const limits = {
+    maxTotalUnsentBytes: ClientMemory.atMost(256 * mebibyte),
+    maxUnfinishedBytes: ClientMemory.atMost(64 * mebibyte)
+  }
+  // A spread of two size types is too complex for the compiler.
+  return TcpClientServer.layer(Object.assign(limits, withListen(clients), { insecure, tls }))
+}
