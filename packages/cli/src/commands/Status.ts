@@ -94,6 +94,7 @@ export const status = Command.make(
       "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending or Diverged (docs/guides/operate/monitoring.md); " +
       "a node that runs a migration in another state shows both, as in Migrating+Checking. " +
       "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
+      "Then, from the leader, the index up to which each other member has stored and applied the log, and how many entries it is behind. " +
       "Then each state machine with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
@@ -174,7 +175,21 @@ const formatAll = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): st
   if (statuses.length === 0) return nodes
   // A service on Raft has none.
   const machines = statuses[0]!.machines.length === 0 ? [] : [MachinesText.formatRunning(statuses)]
-  return [nodes, ...formatArchive(statuses[0]!), ...machines].join("\n\n")
+  return [nodes, ...formatPeers(statuses[0]!), ...formatArchive(statuses[0]!), ...machines].join("\n\n")
+}
+
+/** Only the leader has `peers`. It also knows how far a member has come that does not answer this command. */
+const formatPeers = ({ lastIndex, members, nodeId, peers }: Admin.Status): ReadonlyArray<string> => {
+  if (peers.length === 0) return []
+  const table = Table.format([
+    ["PEER", "REACHABLE", "STORED", "APPLIED", "BEHIND"],
+    ...peers.map(({ appliedIndex, isReachable, matchIndex, nodeId: peer }) => {
+      const { missingBytes = 0 } = members.find(({ id }) => id === peer) ?? {}
+      const behind = `${lastIndex - matchIndex}${missingBytes === 0 ? "" : ` (${missingBytes} bytes)`}`
+      return [peer, isReachable ? "yes" : "no", String(matchIndex), String(appliedIndex), behind]
+    })
+  ])
+  return [`Replication from ${nodeId}, whose log ends at ${lastIndex}:\n${table}`]
 }
 
 const formatArchive = ({ archive }: Admin.Status): ReadonlyArray<string> => {

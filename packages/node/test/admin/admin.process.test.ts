@@ -15,6 +15,7 @@ describe("the node", () => {
         assert.deepStrictEqual(answer.json, {
           clusterName: "effect-raft",
           clusterId: "c".repeat(32),
+          storeId: "d".repeat(32),
           health: {
             state: "Healthy",
             lagMillis: 0,

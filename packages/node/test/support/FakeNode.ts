@@ -84,7 +84,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       nodeId,
       status: Effect.map(real.status, (status) => ({
         ...status,
-        ...{ clusterId: ClusterId.make("c".repeat(32)), nodeId, membership },
+        ...{ clusterId: ClusterId.make("c".repeat(32)), storeId: "d".repeat(32), nodeId, membership },
         ...{ leader: raft.leader, health: raft.health }
       })),
       attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002" } : {}),

@@ -51,6 +51,8 @@ export const Status = Schema.Struct({
   clusterId: Schema.NullOr(Schema.String),
   groupId: Schema.String,
   nodeId: Schema.String,
+  /** The random id of the node's data. A node that has lost its directory has a different one. */
+  storeId: Schema.optionalKey(Schema.String),
   role: RaftNode.Role,
   term: Schema.Natural,
   leader: Schema.NullOr(Schema.String),
@@ -68,7 +70,7 @@ export const Status = Schema.Struct({
   /** Present if the node runs with an archive. */
   archive: RaftNode.RaftStatus.fields.archive,
   members: Schema.Array(Member),
-  /** On the leader: whether each other member is reachable. Empty on all other nodes. */
+  /** On the leader: whether each other member is reachable, and how far it has come. Empty on all other nodes. */
   peers: RaftNode.RaftStatus.fields.peers
 }).annotate({ identifier: "Status" })
 export type Status = typeof Status.Type
