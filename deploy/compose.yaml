@@ -10,6 +10,8 @@ x-node: &node
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: on-failure
+  # Longer than --max-stop-delay, for which a node that the majority needs goes on.
+  stop_grace_period: 60s
   # Commands in the containers use these: docker compose exec n1 effect-raft status
   environment:
     EFFECT_RAFT_ENDPOINT: http://n1:7101,http://n2:7101,http://n3:7101
@@ -22,6 +24,8 @@ x-node: &node
     - --clients=0.0.0.0:7201
     - --archive=file:/var/lib/effect-raft-archive
     - --insecure
+    - --autopilot
+    - --max-stop-delay=30000
     - --member=n1=n1:7001
     - --member=n2=n2:7001
     - --member=n3=n3:7001

@@ -73,6 +73,26 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{node="n2"}', value: 1 }]
 
+  - name: what the autopilot cannot put right is reported, and one rebuild is not
+    interval: 15s
+    input_series:
+      - { series: 'raft_healthy{job="a",node="n3"}', values: 0x80 }
+      - { series: 'raft_has_leader{job="a",node="n3"}', values: 1x80 }
+      - { series: 'raft_lag_seconds{job="a",node="n3"}', values: 0x80 }
+      - { series: 'raft_autopilot_steps_total{job="a",node="n1",step="rebuild"}', values: 0+0.1x80 }
+      - { series: 'raft_autopilot_steps_total{job="b",node="n1",step="rebuild"}', values: 0x40 1x39 }
+      - { series: 'raft_autopilot_declared_members{job="a",node="n1"}', values: 2x80 }
+      - { series: 'raft_autopilot_declared_members{job="b",node="n1"}', values: 3x80 }
+      - { series: 'raft_autopilot_source_up{job="a",node="n2"}', values: 0x80 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="NodeUnhealthy",job="a"}', value: 1 }
+          - { labels: '{alertname="NodeRebuiltOften",job="a"}', value: 1 }
+          - { labels: '{alertname="TooFewMembers",job="a"}', value: 1 }
+          - { labels: '{alertname="MemberSourceDown",job="a"}', value: 1 }
+
   - name: a long migration is reported on each node that still runs it, and a short one is not
     interval: 15s
     input_series:

@@ -80,6 +80,34 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind its leader"
 
+      - alert: NodeUnhealthy
+        # For the states that no other alert reports, above all a voter with a different directory.
+        expr: raft_healthy == 0 and raft_has_leader == 1 and raft_lag_seconds <= 10
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} is up to date, but not healthy"
+
+      - alert: NodeRebuiltOften
+        expr: sum by (job, group) (increase(raft_autopilot_steps_total{step="rebuild"}[1h])) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "The autopilot of {{ $labels.job }} has rebuilt nodes {{ $value | humanize }} times in an hour"
+
+      - alert: TooFewMembers
+        expr: max by (job, group) (raft_autopilot_declared_members) < 3
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} is meant to have only {{ $value }} members, so it survives no failure"
+
+      - alert: MemberSourceDown
+        expr: raft_autopilot_source_up == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} cannot read the declared members"
+
       - alert: DiskStalled
         expr: raft_oldest_unflushed_write_seconds > 5
         for: 15s

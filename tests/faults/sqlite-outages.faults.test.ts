@@ -104,7 +104,7 @@ Command.scenario(
 
       yield* expectServing
       expect(yield* nodes[0]!.ended).toBe(1)
-      expect(nodes[0]!.stdout()).toMatch(/state\.0\.db is damaged.*add it again with an empty directory/)
+      expect(nodes[0]!.stdout()).toMatch(/state\.0\.db is damaged.*start it again with an empty directory/)
 
       yield* operate("member", "remove", id)
       NodeFs.rmSync(directory, { recursive: true })

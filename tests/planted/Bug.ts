@@ -9,14 +9,14 @@ export interface Bug {
   /** The rule that it breaks, and its source: sections of the Raft paper, of the thesis, or of docs/. */
   readonly claim: string
   /** The package that it is in. The core unless told; the write-ahead log is hunted on itself. */
-  readonly package?: "archive" | "core" | "sqlite" | "storage-file" | "web"
+  readonly package?: "archive" | "core" | "node" | "sqlite" | "storage-file" | "web"
   /** The source file, below the package's `src/internal`. */
   readonly file: string
   /** Stands in the file exactly once. */
   readonly find: string
   readonly replace: string
   /** The state machine that is simulated, if it is not `Shelf`. Only `Shelf`, `Alarms` and `Chain` take an `aim`. */
-  readonly machine?: "Leases" | "Alarms" | "Chain" | "Agenda" | "Journals" | "SqlJournals"
+  readonly machine?: "Leases" | "Alarms" | "Chain" | "Agenda" | "Journals" | "SqlJournals" | "Autopilot"
   /** Whether the nodes keep their state in simulated files. */
   readonly stateOnDisk?: true
   /** The seed at which the hunt begins; default 1. Only a hint: after a change of the code a later one may detect it. */

@@ -53,6 +53,10 @@ const run = async (bug: Bug | undefined, seed: number): Promise<Failed | undefin
     return JournalRuns.run(bug.machine === "Journals" ? "in memory" : "in SQL", JournalRuns.drawPlan(seed))
       .failure
   }
+  if (bug?.machine === "Autopilot") {
+    const AutopilotRuns = await import("../../packages/node/test/support/AutopilotRuns.ts")
+    return AutopilotRuns.run(seed).failure
+  }
   if (bug?.machine === "Leases")
     return Simulation.run(Leases, LeaseWorkload.workload, LeasePlan.draw(String(seed))).failure
   if (bug?.machine === "Alarms")

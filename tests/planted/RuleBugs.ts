@@ -11,7 +11,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     seed: 3,
     claim: "each server votes for at most one candidate in a term (paper, 5.2)",
     file: "raft/consensus/Election.ts",
-    find: "    (state.votedFor === null || state.votedFor === from) &&\n",
+    find: " && (state.votedFor === null || isRepeated)",
     replace: ""
   },
   {
@@ -55,9 +55,8 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a vote is told before it is on disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/consensus/Election.ts",
-    find: 'StableStorage.sendWhenTermAndVoteAreDurable(\n    voted,\n    from,\n    { _tag: "RequestVoteReply", term: voted.currentTerm, granted },\n    context.emit\n  )',
-    replace:
-      'context.emit({ _tag: "SendNow", to: from, message: { _tag: "RequestVoteReply", term: voted.currentTerm, granted } })'
+    find: "StableStorage.sendWhenTermAndVoteAreDurable(voted, from, reply, context.emit)",
+    replace: 'context.emit({ _tag: "SendNow", to: from, message: reply })'
   },
   {
     name: "a candidate asks for votes before its own is on disk",

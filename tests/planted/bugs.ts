@@ -1,6 +1,7 @@
 /** All planted bugs. */
 import { applicationBugs } from "./ApplicationBugs.ts"
 import { archiveBugs } from "./ArchiveBugs.ts"
+import { autopilotBugs } from "./AutopilotBugs.ts"
 import type { Bug } from "./Bug.ts"
 import { callerBugs } from "./CallerBugs.ts"
 import { evaluationBugs } from "./EvaluationBugs.ts"
@@ -31,6 +32,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...sessionBugs,
   ...leaseBugs,
   ...membershipBugs,
+  ...autopilotBugs,
   ...storageBugs,
   ...callerBugs,
   ...migrationBugs,

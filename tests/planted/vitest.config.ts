@@ -9,7 +9,7 @@ const bug = bugNamed(process.env["PLANTED_BUG"])
 export default defineConfig({
   root: fileURLToPath(new URL("../../packages", import.meta.url)),
   test: {
-    include: ["{archive,core,sqlite,storage-file,web}/test/**/*.test.ts"],
+    include: ["{archive,core,node,sqlite,storage-file,web}/test/**/*.test.ts"],
     exclude: ["**/*.{process,smoke,e2e,faults}.test.ts"],
     bail: 1,
     // With some bugs a test never ends.

@@ -50,6 +50,8 @@ const inWords = (flight: Flight): string => {
       return "Start an election now."
     case "RequestMigration":
       return "Please apply my migration"
+    case "Note":
+      return "May I stop?"
     case "RequestCheck":
     case "StateDigest":
       return "Is your state like mine?"

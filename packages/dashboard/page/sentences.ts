@@ -78,7 +78,8 @@ const healthProblems: Readonly<Record<string, string>> = {
   Diverged: "has a state that no majority shares",
   MigrationPending: "waits for its migrations",
   Migrating: "runs a migration",
-  Checking: "is checking its state"
+  Checking: "is checking its state",
+  WrongStore: "has a different directory than its vote, and counts for no majority"
 }
 
 /** What is wrong with a node that runs, as a predicate; `undefined` if nothing is. A missing leader has other sentences. */

@@ -23,6 +23,7 @@ import * as Stream from "effect/Stream"
 import type { HttpClient } from "effect/http/HttpClient"
 import * as Endpoint from "./internal/admin/Endpoint.ts"
 import { type Answer, api, type Call, type Member, type Status } from "./internal/admin/Api.ts"
+import type { StopVerdict } from "./internal/autopilot/Service.ts"
 
 export { Answer, api, Call, Member, Status } from "./internal/admin/Api.ts"
 export { EndpointsInvalid, RequestFailed } from "./internal/admin/Endpoint.ts"
@@ -84,6 +85,8 @@ export interface Admin {
   ) => Effect.Effect<ReadonlyArray<Member>, AdminError>
   /** Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader. */
   readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, AdminError>
+  /** Asks a member whether it can stop now (see `Autopilot`). `Invalid` for an unknown one, and `Refused` if it has no autopilot. */
+  readonly okToStop: (nodeId: string) => Effect.Effect<StopVerdict, AdminError>
   /** The state machines as in the leader's status, with the keys and last errors that a status leaves out. */
   readonly machines: Effect.Effect<ReadonlyArray<MachineStatus>, AdminError>
   /** Deletes a state machine for good (see `RaftNode.removeMachine`). `Invalid` for one that is unknown, waiting or the last. */
@@ -272,20 +275,32 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         )
       })
 
-    /** A read without an answer has changed nothing, so it is repeated. */
     const readAtLeader = <A>(call: (operator: Operator, node: Node) => Effect.Effect<A, OperatorFailure>) =>
-      retry((deadlineMillis) =>
-        Effect.mapError(atLeader(call)(deadlineMillis), (error) =>
-          error.kind === "OutcomeUnknown"
-            ? new AdminError({ kind: "Unavailable", message: error.message })
-            : error
-        )
-      )
+      retry((deadlineMillis) => Effect.mapError(atLeader(call)(deadlineMillis), asRead))
 
     const status = Effect.fnUntraced(function* (deadlineMillis: number) {
       const node = yield* leader(deadlineMillis)
       const limitMillis = Math.min(statusTimeoutMillis, yield* remainingUntil(deadlineMillis))
       return yield* Effect.mapError(ask(node, limitMillis), ofRead)
+    })
+
+    const okToStop = Effect.fnUntraced(function* (nodeId: string, deadlineMillis: number) {
+      const { clusterId, members } = yield* status(deadlineMillis)
+      const member = members.find(({ id }) => id === nodeId)
+      if (member === undefined) {
+        const message = `${nodeId} is not a member; expected one of: ${members.map(({ id }) => id).join(", ")}`
+        return yield* new AdminError({ kind: "Invalid", message })
+      }
+      if (member.http === null)
+        return yield* new AdminError({
+          kind: "Unavailable",
+          message: `The leader does not know the URL of ${nodeId}`
+        })
+      const { request } = yield* nodeAt(member.http, clusterId ?? undefined)
+      const answer = request(({ node }) => node.okToStop({}), yield* remainingUntil(deadlineMillis), {
+        preflight: false
+      })
+      return yield* Effect.mapError(answer, (error) => asRead(ofOperation(error)))
     })
 
     const query = Effect.fnUntraced(function* (
@@ -320,6 +335,7 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         retry(
           atLeader((operator) => Effect.map(operator.transferLeadership({ payload }), ({ leader }) => leader))
         ),
+      okToStop: (nodeId) => retry((deadlineMillis) => okToStop(nodeId, deadlineMillis)),
       machines: readAtLeader((operator) => Effect.map(operator.machines({}), ({ machines }) => machines)),
       retryMigration: (name) =>
         retry(
@@ -372,6 +388,10 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
       backup: Stream.unwrap(retry(backup))
     }
   })
+
+/** A read without an answer has changed nothing, so it is repeated. */
+const asRead = (error: AdminError): AdminError =>
+  error.kind === "OutcomeUnknown" ? new AdminError({ kind: "Unavailable", message: error.message }) : error
 
 type Operator = Endpoint.Client<typeof api>["operator"]
 type OperatorFailure = Effect.Error<ReturnType<Operator["changeMembership"]>>

@@ -179,6 +179,7 @@ const examples: Examples = {
   ForwardProposal: { term, requestId: 9, kind: "Command", machine, payload: bytes, traceParent },
   ForwardAbandoned: { term, requestId: 9 },
   ForwardReply: { term, requestId: 9, outcome: { _tag: "Applied", reply: bytes, index: at(46), term } },
+  Note: { term, text: "{}" },
   RequestCheck: { term },
   RequestMigration: {
     term,

@@ -28,13 +28,23 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Node without state machines",
     "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`. " +
-      "`NodeRaft.layerService` also takes `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
+      "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
     [nodeOptions, "Options"]
   ],
   [
     "Timeouts, backpressure and snapshots",
     "A node's option `config`",
     ["core/src/RaftConfig.ts", "RaftConfig"]
+  ],
+  [
+    "Autopilot",
+    "A node's option `autopilot`, and the options of `Autopilot.layer`",
+    ["node/src/internal/autopilot/Service.ts", "Options"]
+  ],
+  [
+    "Members from Kubernetes",
+    "The options of `Autopilot.layerKubernetes`",
+    ["node/src/internal/autopilot/Kubernetes.ts", "Options"]
   ],
   ["HTTP server", "A node's option `http`", [http, "Options"]],
   [

@@ -37,7 +37,7 @@ export const storeOf = (name: string, generation = 0): StoreId =>
       .padEnd(32, "0")
   )
 
-export const member = (name: string): Member => ({ id: name, address: `memory:${name}` })
+const member = (name: string): Member => ({ id: name, address: `memory:${name}` })
 
 export const voter = (name: string): Voter => ({ ...member(name), storeId: storeOf(name) })
 

@@ -160,6 +160,8 @@ const describeMessage = (message: RaftMessage): string => {
       return message.matchIndex > 0
         ? `(term ${message.term}) our logs match up to ${message.matchIndex}`
         : `(term ${message.term}) I want your snapshot from byte ${message.offset} on`
+    case "Note":
+      return `(term ${message.term}) ${message.text}`
     case "RequestCheck":
     case "RequestMigration":
       return `(term ${message.term}) I have started: let us compare our states`

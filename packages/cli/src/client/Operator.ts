@@ -69,11 +69,11 @@ export const leaderStatus = (nodes: Nodes): Effect.Effect<Admin.Status, ExitCode
 /** Waits until the members are as wanted; `None` after the timeout. */
 export const waitFor = (
   nodes: Nodes & { readonly timeoutMillis: number },
-  isWanted: (members: ReadonlyArray<Admin.Member>) => boolean
+  isWanted: (status: Admin.Status) => boolean
 ): Effect.Effect<Option.Option<Admin.Status>, ExitCode.CommandFailed> =>
   leaderStatus(nodes).pipe(
     Effect.tap(reportLearners()),
-    Effect.repeat({ until: ({ members }) => isWanted(members), schedule: Schedule.spaced("200 millis") }),
+    Effect.repeat({ until: isWanted, schedule: Schedule.spaced("200 millis") }),
     Effect.timeoutOption(nodes.timeoutMillis)
   )
 

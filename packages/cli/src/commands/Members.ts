@@ -58,7 +58,7 @@ const withLearners = <A>(
   )
 }
 
-/** Adds a node as a learner, unless it is a member already. Returns whether it did. */
+/** Adds a node as a learner, unless it is a member already, with the directory that it has now. Returns whether it did. */
 const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, autoPromote: boolean) {
   const { members } = yield* Operator.leaderStatus(nodes)
   const member = members.find(({ id }) => id === place.nodeId)
@@ -71,6 +71,13 @@ const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, auto
     return yield* fail(
       `${place.nodeId} is already a member, at ${member.address}; \`effect-raft member move\` changes its address`
     )
+  }
+  if (member.hasWrongStore === true) {
+    yield* change(nodes, { _tag: "Demote", nodeId: place.nodeId, autoPromote })
+    yield* Console.log(
+      `${place.nodeId} has a different directory than before, and was added with it as a learner`
+    )
+    return true
   }
   if (member.membership === "learner" && autoPromote) {
     yield* Console.log(
@@ -87,9 +94,9 @@ const print = (members: ReadonlyArray<Admin.Member>, leader: string | null) =>
   Console.log(
     Table.format([
       ["NODE", "MEMBER", "ADDRESS", "HTTP", ""],
-      ...members.map(({ address, http, id, membership }) => [
+      ...members.map(({ address, hasWrongStore, http, id, membership }) => [
         ...[id, membership, address, http ?? "unknown"],
-        id === leader ? "leader" : ""
+        id === leader ? "leader" : hasWrongStore ? "different directory: does not count" : ""
       ])
     ])
   )
@@ -135,33 +142,52 @@ const add = Command.make(
     )
   },
   ({ learner, place, ...nodes }) =>
-    withLearners(
-      nodes,
-      [place],
-      !learner,
-      Effect.andThen(learner ? Effect.void : becomesVoter(nodes, place.nodeId), show(nodes))
+    Effect.andThen(
+      awaitVoter(nodes, place),
+      withLearners(
+        nodes,
+        [place],
+        !learner,
+        Effect.andThen(learner ? Effect.void : becomesVoter(nodes, place.nodeId), show(nodes))
+      )
     )
 ).pipe(
   Command.withDescription(
-    "Add a node that was started to join (`join: true`, or `effect-raft serve --join`). It gets the log as a learner and then becomes a voter; " +
+    "Add a node that was started to join (`join: true`, or `effect-raft serve --join`), or a voter that has lost its directory. It gets the log as a learner and then becomes a voter; " +
       "the command waits for that. " +
       codesHelp
   ),
   Command.withShortDescription("Add a node to the cluster")
 )
 
+/** Whether a voter still has its directory shows only when it has connected, and it may have been started a moment ago. */
+const awaitVoter = Effect.fnUntraced(function* (nodes: Nodes, { address, nodeId }: Place) {
+  const isUnheard = ({ members, peers }: Admin.Status) =>
+    members.some(
+      (one) =>
+        one.id === nodeId && one.address === address && one.membership === "voter" && one.refusal === null
+    ) && peers.some((peer) => peer.nodeId === nodeId && !peer.isReachable)
+  // First without a limit of its own, so that a cluster without a leader is reported as such.
+  if (!isUnheard(yield* Operator.leaderStatus(nodes))) return
+  if (Option.isNone(yield* Operator.waitFor(nodes, (status) => !isUnheard(status))))
+    return yield* fail(
+      `${nodeId} is a voter already, but has not connected to the leader in ${nodes.timeoutMillis} ms. Start it, and if it has lost its directory, run this command again`
+    )
+})
+
 const becomesVoter = Effect.fnUntraced(function* (nodes: Nodes, nodeId: NodeId) {
-  const isDecided = (members: ReadonlyArray<Admin.Member>) =>
+  const isDecided = ({ members }: Admin.Status) =>
     members.some(
       ({ id, membership, refusal }) => id === nodeId && (membership === "voter" || refusal !== null)
     )
   const status = yield* Progress.show(Operator.waitFor(nodes, isDecided))
-  const refusal = Option.getOrUndefined(status)?.members.find(({ id }) => id === nodeId)?.refusal
-  if (typeof refusal === "string") {
-    return yield* fail(
-      `${nodeId} gets no data: ${refusal}. It stays a learner without a vote; ` +
-        `\`effect-raft member remove ${nodeId}\` removes it`
-    )
+  const member = Option.getOrUndefined(status)?.members.find(({ id }) => id === nodeId)
+  if (typeof member?.refusal === "string") {
+    const standing =
+      member.membership === "learner"
+        ? "It stays a learner without a vote until that is put right"
+        : "It is a voter already, but does not count while the nodes refuse each other"
+    return yield* fail(`${nodeId} gets no data: ${member.refusal}. ${standing}`)
   }
   if (Option.isNone(status)) {
     return yield* fail(
@@ -202,8 +228,8 @@ const demote = simple(
 
 const remove = simple(
   "remove",
-  "Remove a node from the cluster. It may be dead; if it still runs, stop it afterwards, and never start it again on its " +
-    "old data. If it is the leader, another one is elected.",
+  "Remove a node from the cluster. It may be dead; if it still runs, stop it afterwards. " +
+    "If it is the leader, another one is elected.",
   (nodeId) => ({ _tag: "Remove", nodeId })
 )
 
@@ -268,10 +294,27 @@ const replace = Command.make(
   Command.withShortDescription("Replace voters in one step")
 )
 
+const okToStop = Command.make("ok-to-stop", { ...EndpointFlags.httpNodes, node }, ({ node, ...nodes }) =>
+  Operator.use(nodes, (admin) =>
+    Effect.flatMap(admin.okToStop(node), ({ isOk, reason }) =>
+      isOk
+        ? Console.log(`${node} can stop, because ${reason}`)
+        : fail(`${node} should not stop now, because ${reason}`)
+    )
+  )
+).pipe(
+  Command.withDescription(
+    "Ask whether the other voters would remain a working majority without a node, before a script stops it. The nodes must run with " +
+      "the autopilot. It reserves nothing, so stop one node at a time. " +
+      "Exit codes: 0 it can stop; 1 it should not, or it has no autopilot; 2 wrong usage; 3 no leader, or the node does not answer."
+  ),
+  Command.withShortDescription("Ask whether a node can stop")
+)
+
 export const member = Command.make("member").pipe(
   Command.withDescription("Show and change the members of a running cluster."),
   Command.withShortDescription("Show and change the members"),
-  Command.withSubcommands([list, add, promote, demote, remove, replace, move])
+  Command.withSubcommands([list, add, promote, demote, remove, replace, move, okToStop])
 )
 
 export const transfer = Command.make(

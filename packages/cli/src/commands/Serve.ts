@@ -25,7 +25,7 @@ const flags = {
   nodeId: Flags.name("node-id").pipe(
     Flag.withDescription(
       "This node's name. No other node of the cluster may have it, and a new machine gets a new name. --member must list it, " +
-        "unless --join is given"
+        "unless --join or --stateful-set is given"
     )
   ),
   directory: Flags.directory.pipe(
@@ -119,6 +119,25 @@ const flags = {
     ),
     Flag.withDefault(false)
   ),
+  autopilot: Flag.Boolean("autopilot").pipe(
+    Flag.withDescription(
+      "Make a node that comes back with an empty or an old directory a voter again (docs/guides/operate/autopilot.md). Give it to all nodes"
+    ),
+    Flag.withDefault(false)
+  ),
+  statefulSet: Flags.name("stateful-set").pipe(
+    Flag.withDescription(
+      "With --autopilot, in Kubernetes: add and remove members as the replicas of this StatefulSet change. Each pod must be " +
+        "reachable at POD.NAME and the port of --listen. A node that --member does not list then joins"
+    ),
+    Flag.optional
+  ),
+  maxStopDelayMillis: Flags.millisAtLeast("max-stop-delay", 1).pipe(
+    Flag.withDescription(
+      "With --autopilot: how long after SIGTERM the node goes on while the majority needs it. A second signal ends the wait. None by default"
+    ),
+    Flag.optional
+  ),
   preferredLeader: Flags.name("preferred-leader").pipe(
     Flag.withDescription(
       "The voter that should lead, and that takes leadership back when it has caught up; give all nodes the same value. None by default"
@@ -188,7 +207,8 @@ export const serve = Command.make(
     const mistake =
       Flags.validateTiming(input) ??
       validateJoin(input) ??
-      (input.join ? undefined : Flags.validateMembers(input)) ??
+      validateAutopilot(input) ??
+      (input.join || isDeclaredLater(input) ? undefined : Flags.validateMembers(input)) ??
       validateArchive(input) ??
       validatePorts(input) ??
       validateWildcardAddress(input) ??
@@ -248,6 +268,17 @@ const validateJoin = (input: {
     ? undefined
     : "Give --member for each bootstrap member of a new cluster, including this node, or --join to add this node to an existing cluster"
 }
+
+const validateAutopilot = (
+  input: Pick<Node.NodeOptions, "autopilot" | "maxStopDelayMillis" | "statefulSet">
+) => {
+  if (input.autopilot) return undefined
+  if (Option.isSome(input.statefulSet)) return "--stateful-set needs --autopilot"
+  return Option.isSome(input.maxStopDelayMillis) ? "--max-stop-delay needs --autopilot" : undefined
+}
+
+const isDeclaredLater = (input: Pick<Node.NodeOptions, "members" | "nodeId" | "statefulSet">): boolean =>
+  Option.isSome(input.statefulSet) && !Object.hasOwn(input.members, input.nodeId)
 
 const validateArchive = (input: Pick<Node.NodeOptions, "archive" | "archiveRetentionDays">) =>
   Option.isNone(input.archive) && Option.isSome(input.archiveRetentionDays)

@@ -91,10 +91,11 @@ export const status = Command.make(
 ).pipe(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
-      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending or Diverged (docs/guides/operate/monitoring.md); " +
+      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending, WrongStore or Diverged (docs/guides/operate/monitoring.md); " +
       "a node that runs a migration in another state shows both, as in Migrating+Checking. " +
       "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
       "Then, from the leader, the index up to which each other member has stored and applied the log, and how many entries it is behind. " +
+      "Then what the autopilot is doing or waiting for. " +
       "Then each state machine with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
@@ -175,7 +176,13 @@ const formatAll = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): st
   if (statuses.length === 0) return nodes
   // A service on Raft has none.
   const machines = statuses[0]!.machines.length === 0 ? [] : [MachinesText.formatRunning(statuses)]
-  return [nodes, ...formatPeers(statuses[0]!), ...formatArchive(statuses[0]!), ...machines].join("\n\n")
+  return [
+    nodes,
+    ...formatPeers(statuses[0]!),
+    ...formatAutopilot(statuses),
+    ...formatArchive(statuses[0]!),
+    ...machines
+  ].join("\n\n")
 }
 
 /** Only the leader has `peers`. It also knows how far a member has come that does not answer this command. */
@@ -190,6 +197,20 @@ const formatPeers = ({ lastIndex, members, nodeId, peers }: Admin.Status): Reado
     })
   ])
   return [`Replication from ${nodeId}, whose log ends at ${lastIndex}:\n${table}`]
+}
+
+/** The leader changes the members, but any node may wait to stop, or lack an answer from the source. */
+const formatAutopilot = (statuses: ReadonlyArray<Admin.Status>): ReadonlyArray<string> => {
+  const lines = statuses.flatMap(({ autopilot, nodeId }) =>
+    typeof autopilot?.activity === "string" ? [`Autopilot on ${nodeId}: ${autopilot.activity}`] : []
+  )
+  if (lines.length > 0) return [lines.join("\n")]
+  const { autopilot, role } = statuses[0]!
+  if (autopilot === undefined) return []
+  if (role !== "Leader") return ["Autopilot: it acts only on a leader, and none has answered"]
+  return [
+    `Autopilot: nothing to do${autopilot.declared === null ? "" : `; declared are ${autopilot.declared.join(", ")}`}`
+  ]
 }
 
 const formatArchive = ({ archive }: Admin.Status): ReadonlyArray<string> => {
@@ -255,8 +276,10 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
 }
 
 /** No leader contacts a node that is not a member, which would look like a fault of the network. */
-const describeProblem = ({ health, members, nodeId }: Admin.Status): string => {
+const describeProblem = ({ autopilot, health, members, nodeId }: Admin.Status): string => {
   if (health.state !== "NoLeader" || members.some(({ id }) => id === nodeId)) return describeHealth(health)
+  if (autopilot?.declared?.includes(nodeId) === true)
+    return "it waits for the autopilot of the leader to add it"
   return members.length === 0
     ? "it waits to be added to a cluster (`effect-raft member add`)"
     : "it is not a member, and no leader contacts it. If it was removed, stop it"

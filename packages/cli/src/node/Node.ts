@@ -7,6 +7,7 @@ import { Auth } from "@effect-raft/kv/Auth"
 import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as Autopilot from "@effect-raft/node/Autopilot"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Console from "effect/Console"
@@ -57,6 +58,10 @@ export interface NodeOptions {
   readonly join: boolean
   /** The first members of the cluster, with their addresses for each other. */
   readonly members: Readonly<Record<string, string>>
+  readonly autopilot: boolean
+  /** The StatefulSet whose pods the autopilot makes the members. */
+  readonly statefulSet: Option.Option<string>
+  readonly maxStopDelayMillis: Option.Option<number>
   /** The member that should lead. */
   readonly preferredLeader: Option.Option<string>
   readonly electionTimeoutMillis: number
@@ -122,6 +127,7 @@ const nodeOf = (options: NodeOptions) =>
     nodeId: options.nodeId,
     ...(options.join ? joining(options) : { members: options.members }),
     preferredLeader: Option.getOrUndefined(options.preferredLeader),
+    autopilot: options.autopilot && toAutopilot(options),
     directory: options.directory,
     listen: Host.formatHostPort(options.listen),
     clients: Option.getOrElse(clientsOf(options), () => defaultClients(options)),
@@ -144,6 +150,17 @@ const nodeOf = (options: NodeOptions) =>
     exactlyOnce: false,
     mapTransport: options.gate?.mapTransport
   })
+
+const toAutopilot = ({
+  listen: { port },
+  maxStopDelayMillis,
+  statefulSet
+}: NodeOptions): Autopilot.Options => ({
+  source: Option.isSome(statefulSet)
+    ? Autopilot.layerKubernetes({ statefulSet: statefulSet.value, port })
+    : undefined,
+  maxStopDelay: Option.getOrUndefined(maxStopDelayMillis)
+})
 
 /** Where the node listens for native clients, and the address that other nodes give to them. */
 const clientsOf = ({ clients, clientsAt }: NodeOptions) =>

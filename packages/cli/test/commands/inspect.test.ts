@@ -110,7 +110,7 @@ describe("inspect", () => {
       expect(code).toBe(1)
       expect(text).toMatch(/verdict: damaged: .*00000001\.wal at byte \d+: /)
       expect(errorLines).toMatch(
-        /^effect-raft: damaged: .*Remove the node from the cluster.* add it again with an empty directory/
+        /^effect-raft: damaged: .*start it again with an empty directory.*member add/
       )
       const json = yield* inspect(directory, "--json")
       expect(json.code).toBe(1)

@@ -160,17 +160,13 @@ describe("effect-raft member", () => {
 
       yield* node.stop
       NodeFs.rmSync(victim.directory, { recursive: true })
-      const emptied = yield* InProcess.serve(victim)
+      yield* InProcess.serve(victim)
       yield* until(
-        Effect.map(emptied.errorLines, (lines) =>
-          lines.join().includes("is not the one with which it became a voter")
+        Effect.map(cli("member", "list"), ({ outputLines }) =>
+          outputLines.join().includes("different directory")
         )
       )
-      yield* emptied.stop
-      NodeFs.rmSync(victim.directory, { recursive: true })
 
-      expect((yield* cli("member", "remove", victim.id)).code).toBe(0)
-      yield* InProcess.serve({ ...victim, flags: joining(victim) })
       const added = yield* cli("member", "add", `${victim.id}=127.0.0.1:${victim.peerPort}`)
       expect([added.code, added.errorLines]).toEqual([0, []])
       expect((yield* InProcess.run(["get", "k", "--endpoint", victim.url])).bytes.toString()).toBe("v")

@@ -175,6 +175,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     groupId: defaultGroup,
     machineNames: [machine.name],
     "~archive": undefined as never,
+    "~autopilot": undefined as never,
     "~logging": undefined as never,
     "~machines": [],
     config: {

@@ -12,6 +12,7 @@ import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Autopilot from "../Autopilot.ts"
 import type { AnyNode } from "./AnyNode.ts"
 import * as ClientMemory from "./ClientMemory.ts"
 import type { Options, ServiceOptions } from "./Options.ts"
@@ -42,7 +43,7 @@ export const forService = (options: ServiceOptions): Layer.Layer<Raft.Raft, Raft
 const assemble = <Id, E>(
   running: Effect.Effect<AnyNode, never, Id>,
   layerCore: (options: Raft.Options) => Layer.Layer<Id, E, RaftStorage | RaftTransport>,
-  { directory, http, insecure, listen, mapTransport, tls, ...options }: ServiceOptions,
+  { autopilot = false, directory, http, insecure, listen, mapTransport, tls, ...options }: ServiceOptions,
   peers?: Layer.Layer<RaftTransport>
 ): Layer.Layer<Id, E | Raft.StartError> =>
   Layer.unwrap(
@@ -63,10 +64,21 @@ const assemble = <Id, E>(
         settings === undefined || settings.listen.port === 0
           ? options.attributes
           : { ...options.attributes, http: settings.urlAt(settings.listen.port) }
-      const node = Layer.provide(layerCore({ ...options, config, attributes }), [
+      // So that all nodes can have the same options, also those that the source declares later.
+      const isDeclaredLater =
+        typeof autopilot === "object" &&
+        autopilot.source !== undefined &&
+        options.members !== undefined &&
+        !Object.hasOwn(options.members, options.nodeId)
+      const joining = isDeclaredLater ? { members: undefined, join: true } : undefined
+      const core = Layer.provide(layerCore({ ...options, ...joining, config, attributes }), [
         peers ?? layerPeers({ insecure, listen: address, mapTransport, tls }),
         FileStorage.layer({ directory })
       ])
+      const node =
+        autopilot === false
+          ? core
+          : Layer.provideMerge(Autopilot.layer(running, autopilot === true ? {} : autopilot), core)
       if (settings === undefined) return node
       const serve = yield* Effect.promise(() => import("./http/Serve.ts"))
       return Layer.provideMerge(Layer.unwrap(Effect.map(running, (own) => serve.layer(settings, own))), node)

@@ -14,10 +14,12 @@ import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
 import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { type AnyNode, hasMachines } from "./AnyNode.ts"
+import { Autopilot } from "./autopilot/Service.ts"
 import * as MembershipLog from "./MembershipLog.ts"
 import { IsStarting } from "./Starting.ts"
 
@@ -31,16 +33,21 @@ export const run = <A, E, R>(
     let running: AnyNode | undefined
     const supervise = Effect.fnUntraced(function* (node: AnyNode) {
       running = node
+      const autopilot = Option.getOrUndefined(yield* Effect.serviceOption(Autopilot))
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(logLeadership(node.statusChanges)))
-      yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status)))
+      yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status, autopilot)))
       // In a fiber of its own, so that a service goes on applying while the node drains and hands over.
       const mainFiber = yield* Effect.forkScoped(main)
+      const drain = Effect.suspend(() =>
+        Effect.all([hasMachines(node) ? node.drainJobs : Effect.void, ...drains], {
+          concurrency: "unbounded",
+          discard: true
+        })
+      )
       return yield* Effect.onInterrupt(Effect.raceFirst(node.failure, Fiber.join(mainFiber)), () =>
         Effect.andThen(
-          Effect.all([hasMachines(node) ? node.drainJobs : Effect.void, ...drains], {
-            concurrency: "unbounded"
-          }),
+          autopilot === undefined ? drain : drainAndWait(autopilot, drain),
           handOver(node.transferLeadership(), node.config.electionTimeout)
         )
       )
@@ -56,6 +63,27 @@ export const run = <A, E, R>(
       Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? afterStop(running) : Effect.void))
     )
   })
+
+/** A second signal ends the wait, but not the drain. `runMain` ignores it, because its fiber is being interrupted already. */
+const drainAndWait = Effect.fnUntraced(function* (
+  autopilot: Autopilot["Service"],
+  drain: Effect.Effect<void>
+) {
+  const [signalled, drained] = [yield* Latch.make(), yield* Latch.make()]
+  const onSignal = () => void signalled.openUnsafe()
+  yield* Effect.acquireRelease(
+    Effect.sync(() => void process.on("SIGINT", onSignal).on("SIGTERM", onSignal)),
+    () => Effect.sync(() => void process.off("SIGINT", onSignal).off("SIGTERM", onSignal))
+  )
+  yield* Effect.raceFirst(
+    autopilot.prepareStop(Effect.andThen(drain, Effect.asVoid(drained.open))),
+    Effect.all([
+      signalled.await,
+      drained.await,
+      Effect.logWarning("A second signal: this node no longer delays its stop")
+    ])
+  )
+}, Effect.scoped)
 
 /** Clients wait during an election, and the first line of a log takes longer than a write. */
 const logDelay = "1 second"

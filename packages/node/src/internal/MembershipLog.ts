@@ -5,6 +5,7 @@
 import * as Membership from "@effect-raft/core/Membership"
 import type { NodeStatus } from "@effect-raft/core/Raft"
 import * as Effect from "effect/Effect"
+import type { Autopilot } from "./autopilot/Service.ts"
 
 const checkIntervalMillis = 5_000
 
@@ -21,47 +22,75 @@ const standingOf = ({ health, membership, nodeId, term }: NodeStatus): Standing 
   return !isListed && health.state === "NoLeader" ? "Removed" : "Member"
 }
 
-const describeWaiting = ({ nodeId }: NodeStatus): string =>
-  `${nodeId} has no data, and waits to be added to a cluster. To add it, run "effect-raft member add ${nodeId}=HOST:PORT" ` +
-  "with its address for other nodes, and with a member as --endpoint"
+/** The declared members, if an autopilot adds and removes them. */
+type Declared = ReadonlyArray<string> | null
 
-const describeRemoved = ({ membership, nodeId }: NodeStatus): string => {
-  const members = Membership.allMembers(membership).map(({ id }) => id)
-  return (
-    `${nodeId} is not among the members in its log (${members.join(", ")}), and no leader contacts it. ` +
-    "If it was removed, stop it, and never start it again on this data. If it is being added, check the leader and the network"
-  )
+const describeWaiting = ({ nodeId }: NodeStatus, declared: Declared): string => {
+  const waiting = `${nodeId} has no data, and waits to be added to a cluster`
+  if (declared === null)
+    return (
+      `${waiting}. To add it, run "effect-raft member add ${nodeId}=HOST:PORT" ` +
+      "with its address for other nodes, and with a member as --endpoint"
+    )
+  return declared.includes(nodeId)
+    ? `${waiting}. The autopilot of the leader will add it`
+    : `${waiting}, but it is not among the declared members (${declared.join(", ")})`
 }
 
-const logChange = (from: Standing, to: Standing, status: NodeStatus): Effect.Effect<void> => {
-  if (to === "Waiting") return Effect.logInfo(describeWaiting(status))
-  if (to === "Removed") return Effect.logWarning(describeRemoved(status))
+const describeRemoved = ({ membership, nodeId }: NodeStatus, declared: Declared): string => {
+  const members = Membership.allMembers(membership).map(({ id }) => id)
+  const cure = declared?.includes(nodeId)
+    ? "It is declared, so the autopilot of the leader will add it. If that does not happen"
+    : "If it was removed, stop it. If it is being added"
+  return `${nodeId} is not among the members in its log (${members.join(", ")}), and no leader contacts it. ${cure}, check the leader and the network`
+}
+
+const logChange = (
+  from: Standing,
+  to: Standing,
+  status: NodeStatus,
+  declared: Declared
+): Effect.Effect<void> => {
+  if (to === "Waiting") return Effect.logInfo(describeWaiting(status, declared))
+  if (to === "Removed") return Effect.logWarning(describeRemoved(status, declared))
   return from === "Waiting" ? Effect.logInfo(`${status.nodeId} was added to a cluster`) : Effect.void
 }
 
-const remind = (standing: Exclude<Standing, "Member">, status: NodeStatus): Effect.Effect<void> =>
-  Effect.logWarning(
-    standing === "Removed"
-      ? describeRemoved(status)
-      : `${describeWaiting(status)}. If it had data, check its directory and volume. To create a cluster, start with members instead of join`
-  )
+const remind = (
+  standing: Exclude<Standing, "Member">,
+  status: NodeStatus,
+  declared: Declared
+): Effect.Effect<void> => {
+  if (standing === "Removed") return Effect.logWarning(describeRemoved(status, declared))
+  const cure =
+    declared === null
+      ? "If it had data, check its directory and volume. To create a cluster, start with members instead of join"
+      : "Check that the other members run and have a leader, and that it reaches this node"
+  return Effect.logWarning(`${describeWaiting(status, declared)}. ${cure}`)
+}
 
 /** Logs when the node begins or ends to be outside a cluster, and reminds of it meanwhile. Runs until `status` fails. */
 export const run = Effect.fnUntraced(
-  function* <E>(status: Effect.Effect<NodeStatus, E>): Effect.fn.Return<never, E> {
+  function* <E>(
+    status: Effect.Effect<NodeStatus, E>,
+    autopilot?: Pick<Autopilot["Service"], "status">
+  ): Effect.fn.Return<never, E> {
+    // Until its source has answered, an autopilot cannot tell which advice fits.
+    if (autopilot !== undefined) yield* Effect.sleep(checkIntervalMillis)
     let logged: Standing = "Member"
     let silentMillis = 0
     let reminderMillis = firstReminderMillis
     while (true) {
       const current = yield* status
+      const declared = autopilot === undefined ? null : (yield* autopilot.status).declared
       const standing = standingOf(current)
       if (standing !== logged) {
-        yield* logChange(logged, standing, current)
+        yield* logChange(logged, standing, current, declared)
         logged = standing
         silentMillis = 0
         reminderMillis = firstReminderMillis
       } else if (standing !== "Member" && silentMillis >= reminderMillis) {
-        yield* remind(standing, current)
+        yield* remind(standing, current, declared)
         silentMillis = 0
         reminderMillis = Math.min(2 * reminderMillis, maxReminderMillis)
       }

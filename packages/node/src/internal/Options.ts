@@ -14,6 +14,7 @@ import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import type * as NodeHttp from "../NodeHttp.ts"
+import type { Options as AutopilotOptions } from "./autopilot/Service.ts"
 
 /**
  * A node: its place in the cluster, its files and its ports.
@@ -39,6 +40,11 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
    * transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
    */
   readonly http?: Http | undefined
+  /**
+   * Lets the cluster look after its members (see `Autopilot`): `true`, or an object with a source of members and a delay for stops.
+   * With a source, `members` are only those that create the cluster, and a node that is not one of them joins. Default: false.
+   */
+  readonly autopilot?: boolean | AutopilotOptions | undefined
 }
 
 /**
@@ -50,7 +56,10 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
 export interface ServiceOptions<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
   extends
     Raft.Options,
-    Pick<Options<Http>, "directory" | "http" | "insecure" | "listen" | "mapTransport" | "tls"> {}
+    Pick<
+      Options<Http>,
+      "autopilot" | "directory" | "http" | "insecure" | "listen" | "mapTransport" | "tls"
+    > {}
 
 const text = Schema.optional(Schema.String)
 const texts = Schema.optional(Schema.Array(Schema.String))
@@ -92,6 +101,7 @@ export const service = {
   config: Schema.optional(Schema.ObjectKeyword),
   attributes: Schema.optional(Schema.ObjectKeyword),
   directory: Schema.String.annotate({ message: "expected the path of the node's data" }),
+  autopilot: Schema.optional(Schema.Union([Schema.Boolean, Schema.ObjectKeyword])),
   listen: text,
   http: listener({ url: text, groups: texts, allowedHosts: texts }),
   ...security,

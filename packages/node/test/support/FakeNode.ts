@@ -1,5 +1,5 @@
 /** The HTTP server on a node whose status and errors the test selects. Its members are `n1` and `n2`. */
-import { ClusterId, NodeId } from "@effect-raft/core/Identity"
+import { StoreId, ClusterId, NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as RaftNode from "@effect-raft/core/RaftNode"
@@ -84,7 +84,12 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       nodeId,
       status: Effect.map(real.status, (status) => ({
         ...status,
-        ...{ clusterId: ClusterId.make("c".repeat(32)), storeId: "d".repeat(32), nodeId, membership },
+        ...{
+          clusterId: ClusterId.make("c".repeat(32)),
+          storeId: StoreId.make("d".repeat(32)),
+          nodeId,
+          membership
+        },
         ...{ leader: raft.leader, health: raft.health }
       })),
       attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002" } : {}),

@@ -99,7 +99,7 @@ describe("the files", () => {
       const path = NodePath.join(directory, "state.0.db")
       NodeFs.writeFileSync(path, NodeFs.readFileSync(path).fill(0, 10 * 4096, 11 * 4096))
       const files = yield* open(directory)
-      const message = /state\.0\.db is damaged.*add it again with an empty directory/
+      const message = /state\.0\.db is damaged.*start it again with an empty directory/
       if (reader === "a copy") assert.match((yield* Effect.flip(files.export(Effect.void))).message, message)
       else assert.throws(() => files.state.read((sql) => sql.all`SELECT value FROM rows`), message)
       assert.match((yield* Effect.flip(files.failure!)).message, message)

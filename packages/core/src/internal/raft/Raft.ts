@@ -24,9 +24,12 @@
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
+import { fromReason } from "../../RaftError.ts"
 import type { Application } from "./Application.ts"
 import * as AtLeader from "./calls/AtLeader.ts"
 import { isForwardingMessage } from "./calls/Forwarding.ts"
+import { isMember } from "./consensus/MessageCheck.ts"
+import { peersOf } from "./consensus/NodeState.ts"
 import * as TimeSlice from "../util/TimeSlice.ts"
 import * as Applier from "./node/Applier.ts"
 import * as Snapshotter from "./snapshots/Snapshotter.ts"
@@ -37,6 +40,7 @@ import * as Node from "./node/Node.ts"
 import * as Peers from "./node/Peers.ts"
 import * as Snapshots from "./node/Snapshots.ts"
 import type { Supervisor } from "./node/Supervisor.ts"
+import type { AutopilotPort } from "./ports/AutopilotPort.ts"
 
 export interface Options extends Node.Options, Peers.Options {}
 
@@ -57,7 +61,13 @@ export const make = (options: Options, supervisor: Supervisor) =>
       onTaken: node.mailbox.post
     })
     const statusWatch = AtLeader.makeStatusWatch(node.status, node.nowMillis, supervisor.runFork)
-    return { node, applier, peers, calls, snapshotter, statusWatch }
+    const autopilot: AutopilotPort = {
+      hooks: undefined,
+      changeMembership: (change) => Effect.mapError(calls.admin.changeMembership(change), fromReason),
+      connected: () => peersOf(node.state()).filter(peers.reachability.isConnected),
+      send: (to, text) => void peers.send(to, { _tag: "Note", term: node.state().currentTerm, text })
+    }
+    return { node, applier, peers, calls, snapshotter, statusWatch, autopilot }
   }).pipe(Scope.provide(supervisor.scope))
 
 /** Runs the node until its supervisor stops it. `forkOthers` forks the application's own fibers, which end first. */
@@ -92,7 +102,7 @@ export const start = <Reply>(
 
 /** Handles the messages that do not concern the rules. */
 const readInbox = Effect.fnUntraced(function* (
-  { calls: { forwarder }, node, peers }: Raft,
+  { autopilot, calls: { forwarder }, node, peers }: Raft,
   application: Omit<Application, "apply">
 ) {
   while (true) {
@@ -110,6 +120,7 @@ const readInbox = Effect.fnUntraced(function* (
       }
       const { from, message } = event
       node.tracer.onEvent?.(event)
+      if (message._tag === "Note" && isMember(node.state(), from)) autopilot.hooks?.onNote(from, message.text)
       if (application.onMessage?.(from, message) === true) continue
       if (application.proposeForwarded && isForwardingMessage(message))
         forwarder.onMessage(from, message, application.proposeForwarded)

@@ -38,6 +38,6 @@ export const hasSteps = (message: string): boolean => message.includes(listSteps
 
 /** The steps for a node whose own data is wrong. */
 export const replaceNodeSteps = [
-  'Remove the node from the cluster ("effect-raft member remove")',
-  'Move its directory away, start it with the option "join", and add it again with an empty directory ("effect-raft member add")'
+  "Move the node's directory away, and start it again with an empty directory",
+  'Unless the autopilot makes it a voter again, do that with "effect-raft member add"'
 ]

@@ -10,6 +10,7 @@ import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as OpenApi from "effect/http-api/OpenApi"
+import * as Autopilot from "../autopilot/Service.ts"
 import * as ApiError from "../http/ApiError.ts"
 import { Access, CrossSite, Role } from "../http/Rules.ts"
 
@@ -34,6 +35,8 @@ export const Member = Schema.Struct({
   clients: Schema.NullOr(Schema.String),
   /** Why it and this node refuse each other, if they do. */
   refusal: Schema.NullOr(Schema.String),
+  /** For a voter, at the leader: it runs with a different directory than the one that votes, so it counts for no majority. */
+  hasWrongStore: Schema.optionalKey(Schema.Literal(true)),
   /** For a learner, at the leader: about how many bytes it still lacks. */
   missingBytes: Schema.optionalKey(Schema.Natural)
 })
@@ -69,6 +72,8 @@ export const Status = Schema.Struct({
   releases: RaftNode.RaftStatus.fields.releases,
   /** Present if the node runs with an archive. */
   archive: RaftNode.RaftStatus.fields.archive,
+  /** Present if the node runs with the autopilot. */
+  autopilot: Schema.optionalKey(Autopilot.Status),
   members: Schema.Array(Member),
   /** On the leader: whether each other member is reachable, and how far it has come. Empty on all other nodes. */
   peers: RaftNode.RaftStatus.fields.peers
@@ -110,8 +115,21 @@ const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: 
   .annotate(Role, "anyone")
 
 const readyz = HttpApiEndpoint.get("readyz", "/readyz", { success: ProbeOk, error: ProbeFailed })
-  .annotate(OpenApi.Summary, "Whether this node is healthy and has applied everything that is committed")
+  .annotate(
+    OpenApi.Summary,
+    "Whether this node is healthy, has applied everything that is committed, and is not stopping"
+  )
   .annotate(Role, "anyone")
+
+const okToStop = HttpApiEndpoint.get("okToStop", "/ok-to-stop", {
+  success: Autopilot.StopVerdict,
+  error: ApiError.OperationRefused
+})
+  .annotate(
+    OpenApi.Summary,
+    "Whether the other voters would remain a working majority without this node. Needs the autopilot"
+  )
+  .annotate(Access, "open")
 
 const metrics = HttpApiEndpoint.get("metrics", "/metrics", {
   success: Schema.String.pipe(
@@ -278,7 +296,7 @@ const follow = HttpApiEndpoint.post("follow", "/call/changes", {
 }).annotate(OpenApi.Summary, "Follow a query. The events end when this node stops or is out of date")
 
 /**
- * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`. The others need the role `operator`, and only the
+ * `GET /status`, `/health`, `/livez`, `/readyz`, `/ok-to-stop`, `/metrics` and `/backup`. The others need the role `operator`, and only the
  * leader accepts them: `GET /machines`; `POST /membership`, `/leadership`, `/machines/remove`,
  * `/machines/retry-migration` and `/schedule/{cancel,retry,pause,resume}`. Any node accepts an operator's
  * `GET /schedule` and `/schedule/item`, and `POST /call` and `/call/changes`. A node without state machines refuses
@@ -288,7 +306,7 @@ const follow = HttpApiEndpoint.post("follow", "/call/changes", {
  * @since 0.1.0
  */
 export const api = HttpApi.make("effect-raft-admin").add(
-  HttpApiGroup.make("node").add(status, health, livez, readyz, metrics, backup),
+  HttpApiGroup.make("node").add(status, health, livez, readyz, okToStop, metrics, backup),
   HttpApiGroup.make("operator")
     .add(
       changeMembership,

@@ -7,12 +7,14 @@ import { JsonCall, Membership } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Pull from "effect/Pull"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import { type AnyNode, hasMachines, isCaughtUp } from "../AnyNode.ts"
+import { Autopilot, type Status as AutopilotStatus } from "../autopilot/Service.ts"
 import * as ApiError from "../http/ApiError.ts"
 import * as Api from "./Api.ts"
 import * as Backups from "./Backups.ts"
@@ -40,6 +42,14 @@ const noMachines = Effect.fail<typeof ApiError.OperationRefused.Type>({
   reason: "NoMachines"
 })
 
+const noAutopilot = Effect.fail<typeof ApiError.OperationRefused.Type>({
+  error: "OperationRefused",
+  message:
+    "This node runs without the autopilot, through which it would ask its peers. See docs/guides/operate/autopilot.md",
+  outcome: "none",
+  reason: "NoAutopilot"
+})
+
 const layerNode = ({ node, scrape, url }: Options) =>
   HttpApiBuilder.group(
     Api.api,
@@ -51,6 +61,9 @@ const layerNode = ({ node, scrape, url }: Options) =>
         Effect.annotateLogs({ fiber: "health" }),
         Effect.forkScoped
       )
+      const autopilot = Option.getOrUndefined(yield* Effect.serviceOption(Autopilot))
+      const piloting: Effect.Effect<AutopilotStatus | undefined> = autopilot?.status ?? Effect.undefined
+      const staying = Effect.filterOrFail(piloting, (pilot) => pilot?.isStopping !== true)
       const backup = hasMachines(node) ? Backups.make(node).take : noMachines
       const status: Effect.Effect<NodeStatus & Partial<RaftNode.RaftStatus>> = node.status
       const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
@@ -60,18 +73,22 @@ const layerNode = ({ node, scrape, url }: Options) =>
         backup: () => backup,
         // The schema drops the other fields of the node's status.
         status: () =>
-          Effect.map(status, (current) => ({
+          Effect.zipWith(status, piloting, (current, pilot) => ({
             ...current,
+            ...(pilot && { autopilot: pilot }),
             machines: current.machines?.map(redactMachine) ?? [],
             members: toMembers(node, url(), current)
           })),
         health: () =>
-          Effect.flatMap(status, (current) =>
-            failure === undefined ? serving(current) : unhealthy(current.leader, failure.message)
-          ),
+          Effect.flatMap(Effect.zip(status, piloting), ([current, pilot]) => {
+            const problem =
+              failure?.message ?? (pilot?.isStopping === true ? "the node is stopping" : undefined)
+            return problem === undefined ? serving(current) : unhealthy(current.leader, problem)
+          }),
         livez: () => probe(running),
         readyz: () =>
-          probe(Effect.all([running, Effect.filterOrFail(isCaughtUp(node), (is) => is), healthy])),
+          probe(Effect.all([running, staying, Effect.filterOrFail(isCaughtUp(node), (is) => is), healthy])),
+        okToStop: () => autopilot?.okToStop ?? noAutopilot,
         metrics: () => Effect.andThen(scrape, PrometheusMetrics.format())
       })
     })
@@ -158,8 +175,8 @@ const layerOperator = ({ node, url }: Options) => {
   return HttpApiBuilder.group(Api.api, "operator", (handlers) =>
     handlers.handleAll({
       changeMembership: ({ payload }) =>
-        Effect.zipWith(node.changeMembership(payload), node.status, (membership, { refusals }) => ({
-          members: toMembers(node, url(), { membership, refusals })
+        Effect.zipWith(node.changeMembership(payload), node.status, (membership, { peers, refusals }) => ({
+          members: toMembers(node, url(), { membership, peers, refusals })
         })).pipe(Effect.mapError(toFailure)),
       transferLeadership: ({ payload }) =>
         Effect.mapBoth(node.transferLeadership(payload), {

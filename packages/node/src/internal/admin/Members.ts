@@ -16,12 +16,16 @@ import type { Member } from "./Api.ts"
 export const toMembers = (
   node: Raft.Administration,
   url: string,
-  { membership, refusals }: Pick<Raft.NodeStatus, "membership" | "refusals">
+  { membership, peers, refusals }: Pick<Raft.NodeStatus, "membership" | "peers" | "refusals">
 ): ReadonlyArray<Member> => {
   const sets = Membership.votingSets(membership)
   return Membership.allMembers(membership).map(({ address, id }) => {
     const votes = sets.map((set) => set.some((voter) => voter.id === id))
     const missingBytes = votes.includes(true) ? undefined : node.missingBytesOf(id)
+    const storeId = peers.find(({ nodeId }) => nodeId === id)?.storeId ?? null
+    const hasWrongStore = sets
+      .flat()
+      .some((voter) => voter.id === id && storeId !== null && voter.storeId !== storeId)
     return {
       id,
       address,
@@ -35,6 +39,7 @@ export const toMembers = (
       http: urlOf(node, url, id),
       clients: hasMachines(node) ? (node.clientAddressOf(id) ?? null) : null,
       refusal: refusals.find(({ nodeId }) => nodeId === id)?.reason ?? null,
+      ...(hasWrongStore && { hasWrongStore }),
       ...(missingBytes !== undefined && { missingBytes })
     }
   })

@@ -74,7 +74,7 @@ export interface ClusterControl<E = never> {
    * run when the node is dead, and nothing waits for them.
    */
   readonly kill: (nodeId: string, fate?: Fate) => Effect.Effect<void>
-  /** Like `kill`, and the disk is empty at the next `start`. */
+  /** Like `kill`, and the disk is empty at the next `start`. The node then catches up, but counts for no majority until it is promoted again. */
   readonly wipe: (nodeId: string) => Effect.Effect<void>
 
   /**

@@ -26,6 +26,7 @@ const Plain = Schema.Union([
   RaftMessage.ForwardProposal,
   RaftMessage.ForwardAbandoned,
   RaftMessage.ForwardReply,
+  RaftMessage.Note,
   RaftMessage.RequestCheck,
   RaftMessage.RequestMigration,
   RaftMessage.StateDigest

@@ -308,9 +308,9 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       }
     }
 
-    const notifyPeersFound = (peer: MemoryTransport.MemoryPeer) => {
+    const notifyPeersFound = (peer: MemoryTransport.MemoryPeer, others = reachable(peer)) => {
       postponeConnections()
-      for (const other of reachable(peer)) {
+      for (const other of others) {
         if (!MemoryTransport.connect(peer, other) || options.notifyLost === false) continue
         peer.handler.onPeerFound?.(other.nodeId)
         other.handler.onPeerFound?.(peer.nodeId)
@@ -322,6 +322,11 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       opened: (peer) => {
         open.add(peer)
         notifyPeersFound(peer)
+      },
+      // As over TCP, a new member is dialled at once, and not only for the first message to it.
+      peersChanged: (peer) => {
+        const added = reachable(peer).filter((other) => !peer.connected.has(other))
+        if (added.length > 0) notifyPeersFound(peer, added)
       },
       closed: (peer) => {
         open.delete(peer)

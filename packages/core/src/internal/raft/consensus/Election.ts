@@ -296,18 +296,9 @@ export const onRequestVote = (
   const voted = granted
     ? grantVote({ ...checked, votedForStoreId: candidateStoreId }, from, context)
     : checked
-  StableStorage.sendWhenTermAndVoteAreDurable(
-    voted,
-    from,
-    {
-      _tag: "RequestVoteReply",
-      term: voted.currentTerm,
-      candidateStoreId,
-      voterStoreId: state.storeId,
-      granted
-    },
-    context.emit
-  )
+  const stores = { candidateStoreId, voterStoreId: state.storeId }
+  const reply = { _tag: "RequestVoteReply", term: voted.currentTerm, ...stores, granted } as const
+  StableStorage.sendWhenTermAndVoteAreDurable(voted, from, reply, context.emit)
   return granted ? voted : campaignIfLearnerWithNewerLog(voted, message, context)
 }
 

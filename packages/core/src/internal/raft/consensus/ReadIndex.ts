@@ -150,7 +150,7 @@ const answerConfirmed = (state: NodeState, emit: Emit): NodeState => {
 }
 
 /** The newest round that a quorum has confirmed. The leader and the requesting follower always count as confirming. */
-export const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId): number =>
+const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId): number =>
   Quorum.reachedByMajority(state, (voter) =>
     voter === state.self || voter === asker
       ? Number.POSITIVE_INFINITY

@@ -207,6 +207,7 @@ const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context
     case "ForwardProposal":
     case "ForwardAbandoned":
     case "ForwardReply":
+    case "Note":
     case "RequestCheck":
     case "RequestMigration":
     case "StateDigest":

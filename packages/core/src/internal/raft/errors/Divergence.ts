@@ -23,7 +23,7 @@ export const describeCause = (v8: V8Difference | undefined): string =>
 const majoritySteps = [
   "Leave those nodes running as they are: their state is the cluster's, even if an edited handler has made it, and a rollback of one can end the quorum",
   "Start this node with their binary and version of Node.js",
-  "If it already ran with those, or if it stops again, its saved state is wrong or damaged: remove it from the cluster and add it again with an empty directory"
+  "If it already ran with those, or if it stops again, its saved state is wrong or damaged: rebuild it on an empty directory (docs/guides/operate/repair.md)"
 ]
 
 /**

@@ -6,12 +6,13 @@ import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import { fromReason, type RaftError } from "../../../RaftError.ts"
+import { fromReason, MembershipRejected, type RaftError } from "../../../RaftError.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { Membership, MembershipChange } from "../model/Membership.ts"
 import type { AnnouncedStatus, NodeStatus } from "../model/NodeStatus.ts"
 import * as Node from "../node/Node.ts"
+import type { AutopilotPort } from "../ports/AutopilotPort.ts"
 import type { Raft } from "../Raft.ts"
 import * as LogSummary from "../trace/LogSummary.ts"
 import { validate } from "./Arguments.ts"
@@ -73,6 +74,9 @@ export interface Administration<Status = NodeStatus> {
 
   /** @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with. */
   readonly "~logging": Context.Context<never>
+
+  /** @internal For `Autopilot`. */
+  readonly "~autopilot": AutopilotPort
 }
 
 const pickLogging = Context.pick(
@@ -84,7 +88,7 @@ const pickLogging = Context.pick(
 )
 
 export const make = (
-  { calls, node, peers }: Raft,
+  { autopilot, calls, node, peers }: Raft,
   { appliedIndex, snapshotBytes }: { appliedIndex: () => LogIndex.LogIndex; snapshotBytes: () => number },
   attributes: Readonly<Record<string, string>>,
   context: Context.Context<never>
@@ -135,13 +139,20 @@ export const make = (
     log: Effect.sync(() => LogSummary.of(state())),
     changeMembership: (change) =>
       Effect.flatMapEager(validate("changeMembership", { change }), (valid) =>
-        Effect.mapError(calls.admin.changeMembership(valid.change), fromReason)
+        Effect.suspend(() => {
+          const { membership, role } = state()
+          const detail = role._tag === "Leader" ? autopilot.hooks?.veto(valid.change, membership) : undefined
+          return detail === undefined
+            ? autopilot.changeMembership(valid.change)
+            : Effect.fail(fromReason(new MembershipRejected({ rejection: { _tag: "Vetoed", detail } })))
+        })
       ),
     transferLeadership: (options) =>
       Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
         Effect.mapError(calls.admin.transferLeadership(valid.options?.to ?? null), fromReason)
       ),
     failure,
-    "~logging": pickLogging(context)
+    "~logging": pickLogging(context),
+    "~autopilot": autopilot
   }
 }

@@ -278,7 +278,9 @@ export const MembershipRejection = Schema.TaggedUnion({
   /** The new voter gets no entries, because it and the leader reject each other's connections. Waiting does not help. */
   LearnerRejected: { nodeId: NodeId.NodeId, detail: Schema.String },
   /** The leader is only in contact with the new voters in `reachable`, which are not a majority. */
-  QuorumUnreachable: { voters: Schema.Array(NodeId.NodeId), reachable: Schema.Array(NodeId.NodeId) }
+  QuorumUnreachable: { voters: Schema.Array(NodeId.NodeId), reachable: Schema.Array(NodeId.NodeId) },
+  /** The autopilot would undo the change. */
+  Vetoed: { detail: Schema.String }
 })
 export type MembershipRejection = typeof MembershipRejection.Type
 
@@ -316,7 +318,8 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
   LearnerRejected: ({ nodeId, detail }) =>
     `${nodeId} cannot become a voter, because it gets no data: ${detail}`,
   QuorumUnreachable: ({ voters, reachable }) =>
-    `of the voters ${voters.join(", ")}, the leader can reach only ${reachable.length === 0 ? "none" : reachable.join(", ")}: nothing could be committed`
+    `of the voters ${voters.join(", ")}, the leader can reach only ${reachable.length === 0 ? "none" : reachable.join(", ")}: nothing could be committed`,
+  Vetoed: ({ detail }) => detail
 })
 
 /**

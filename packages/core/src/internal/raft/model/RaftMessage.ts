@@ -5,7 +5,7 @@
  *
  * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term makes the
  * receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that protects a leader (unless
- * it belongs to a leadership transfer), and in the messages that do not concern the rules (`ForwardProposal`, `ForwardReply`, `RequestCheck`, `RequestMigration`, `StateDigest`). A reply only counts if
+ * it belongs to a leadership transfer), and in the messages that do not concern the rules (see {@link concernsRules}). A reply only counts if
  * the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/tutorials/from-go-to-effect.md). Here the
  * exceptions are `ForwardReply`, and a granted `PreVoteReply`, for which `requestedTerm` is compared.
  * Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and
@@ -287,6 +287,9 @@ export const StateDigest = Schema.TaggedStruct("StateDigest", {
 })
 export type StateDigest = typeof StateDigest.Type
 
+/** What the autopilots of two members tell each other. The core does not read it. */
+export const Note = Schema.TaggedStruct("Note", { term: Term, text: Schema.String })
+
 /**
  * Every message between peers.
  *
@@ -313,7 +316,8 @@ export const RaftMessage = Schema.Union([
   ForwardReply,
   RequestCheck,
   RequestMigration,
-  StateDigest
+  StateDigest,
+  Note
 ])
 export type RaftMessage = typeof RaftMessage.Type
 
@@ -330,5 +334,6 @@ export const concernsRules = ({ _tag }: RaftMessage): boolean =>
   _tag !== "ForwardReply" &&
   _tag !== "ForwardAbandoned" &&
   _tag !== "StateDigest" &&
+  _tag !== "Note" &&
   _tag !== "RequestCheck" &&
   _tag !== "RequestMigration"

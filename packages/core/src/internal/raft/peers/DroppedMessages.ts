@@ -43,13 +43,10 @@ const describeDrop = ({ reason, from, message }: MessageDropped): string => {
         "start it with an empty data directory and add it"
       )
     case "TermTooFarAhead":
-      return (
-        `${dropped}: its term is too far ahead to be valid. Stop ${from}, remove it from the cluster, and add it again ` +
-        "with an empty data directory"
-      )
+      return `${dropped}: its term is too far ahead to be valid. Stop ${from}, and rebuild it on an empty directory`
     case "Impossible":
       if (message === "PreVote" || message === "RequestVote")
-        return `${dropped}: it contradicts itself. The data of ${from} is damaged: remove ${from} from the cluster, and add it again with an empty data directory`
+        return `${dropped}: it contradicts itself. The data of ${from} is damaged: rebuild it on an empty directory`
       return (
         `${dropped}: it contradicts the state of this node. The data of ${from} or of this node is damaged, or belongs to ` +
         "another cluster: compare the two before you empty one of them"

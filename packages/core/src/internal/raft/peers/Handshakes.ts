@@ -312,7 +312,8 @@ const reportMissing = Effect.fnUntraced(function* (options: Options, known: Hand
   while (true) {
     yield* Effect.sleep(reportMillis)
     const missing = missingBootstrapMembers(options, known)
-    const text = missing.length === 0 ? "" : describeMissing(missing, known.refusals.reasonOf)
+    const toJoin = known.metCluster.isOpen() ? (known.creationObstacle ?? "") : ""
+    const text = missing.length === 0 ? toJoin : describeMissing(missing, known.refusals.reasonOf)
     if (text !== reported && text !== "") yield* Effect.logWarning(ErrorText.escape(text))
     reported = text
   }

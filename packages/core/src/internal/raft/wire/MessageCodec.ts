@@ -70,7 +70,8 @@ const rare = schemaCodec(
     Message.RequestCheck,
     Message.StateDigest,
     Message.RequestMigration,
-    Message.ForwardAbandoned
+    Message.ForwardAbandoned,
+    Message.Note
   ])
 )
 

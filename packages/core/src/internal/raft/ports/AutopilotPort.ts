@@ -1,0 +1,22 @@
+import type * as Effect from "effect/Effect"
+import type { RaftError } from "../../../RaftError.ts"
+import type { Membership, MembershipChange } from "../model/Membership.ts"
+import type { NodeId } from "../model/NodeId.ts"
+
+/** What the autopilot of `@effect-raft/node` needs of a node, besides its status. */
+export interface AutopilotPort {
+  /** Set while an autopilot runs. */
+  hooks: AutopilotHooks | undefined
+  /** Like the node's `changeMembership`, but without the veto. */
+  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
+  /** The members to which the node has a connection now. */
+  readonly connected: () => ReadonlyArray<NodeId>
+  /** Sends a note to the autopilot of a peer. It may be lost. */
+  readonly send: (to: NodeId, text: string) => void
+}
+
+export interface AutopilotHooks {
+  /** Why the leader refuses an operator's change, if it does. */
+  readonly veto: (change: MembershipChange, membership: Membership) => string | undefined
+  readonly onNote: (from: NodeId, text: string) => void
+}

@@ -1,0 +1,83 @@
+/**
+ * The autopilot: the cluster looks after its members, where nobody is there to run `effect-raft member`.
+ *
+ * * A voter that comes back with a different directory, empty or old, is made a voter again.
+ * * With a {@link MemberSource}, the leader adds and removes members until they are the declared ones.
+ * * With `maxStopDelay`, a node that the majority needs delays its stop.
+ *
+ * Turn it on with the option `autopilot` of `NodeRaft.layer` or `NodeRaft.layerService`. {@link layer} is for a node that
+ * you assemble yourself, and for test clusters. It never touches data. The guide "Let the cluster look after itself" explains it.
+ *
+ * @since 0.1.0
+ */
+import type { Administration } from "@effect-raft/core/Raft"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type { Options as KubernetesOptions } from "./internal/autopilot/Kubernetes.ts"
+import * as Pilot from "./internal/autopilot/Pilot.ts"
+import { Autopilot, MemberSource, type Options } from "./internal/autopilot/Service.ts"
+
+export type { Options as KubernetesOptions } from "./internal/autopilot/Kubernetes.ts"
+export {
+  Autopilot,
+  MemberSource,
+  type Options,
+  SourceUnavailable,
+  Status,
+  StopVerdict
+} from "./internal/autopilot/Service.ts"
+
+/**
+ * Runs the autopilot on a node until the layer is released. `node` is the service of that node: `RaftNode`, or `Raft`. Give every
+ * member the same options. It needs nothing but the node and the `Clock`, so it runs in a test cluster under `TestClock`.
+ *
+ * Fails with `InvalidOptions` for a wrong option, or if the node already has an autopilot.
+ *
+ * @example
+ * ```ts
+ * import { Effect, Layer } from "effect"
+ * import { RaftNode } from "@effect-raft/core/RaftNode"
+ * import { Autopilot } from "@effect-raft/node"
+ *
+ * const declared = { n1: "memory:n1", n2: "memory:n2", n3: "memory:n3" }
+ * const source = Layer.succeed(Autopilot.MemberSource, { read: Effect.sync(() => declared) })
+ * const app = Autopilot.layer(RaftNode, { source })
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = <Node>(
+  node: Effect.Effect<Administration, never, Node>,
+  options: Options = {}
+): Layer.Layer<Autopilot, InvalidOptions, Node> =>
+  Layer.effect(
+    Autopilot,
+    Effect.flatMap(node, (own) => Pilot.start(own, options))
+  )
+
+/**
+ * Declares the pods of a StatefulSet as the members: `NAME-0` to `NAME-(replicas - 1)`, so each node's id must be the name of its
+ * pod. It reads the StatefulSet's `scale` from the API server, with the pod's service account, which needs only the right to `get`
+ * that. Fails with `InvalidOptions` outside a pod, and if the pod has no token.
+ *
+ * @example
+ * ```ts
+ * import { Autopilot } from "@effect-raft/node"
+ *
+ * const autopilot = { source: Autopilot.layerKubernetes({ statefulSet: "shop", port: 7001 }), maxStopDelay: "4 minutes" }
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerKubernetes = (options: KubernetesOptions): Layer.Layer<MemberSource, InvalidOptions> =>
+  Layer.effect(
+    MemberSource,
+    // Loaded on demand, with Effect's HTTP client.
+    Effect.flatMap(
+      Effect.promise(() => import("./internal/autopilot/Kubernetes.ts")),
+      ({ make }) => make(options)
+    )
+  )

@@ -1,0 +1,123 @@
+/** Reads the number of a StatefulSet's replicas from the API server of Kubernetes, as a pod does with its service account. */
+import * as Fs from "node:fs/promises"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { decodeOption } from "@effect-raft/core/unstable"
+import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
+import * as Config from "effect/Config"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as HttpClient from "effect/http/HttpClient"
+import * as HttpClientResponse from "effect/http/HttpClientResponse"
+import { MemberSource, SourceUnavailable } from "./Service.ts"
+
+/**
+ * The StatefulSet whose pods are the members. It is in the namespace of this pod, and its ordinals begin with 0.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** Its name. */
+  readonly statefulSet: string
+  /** The port at which each pod listens for its peers. */
+  readonly port: number
+  /** The headless Service that gives the pods their names, so that a peer is at `POD.SERVICE:PORT`. Default: the name of the StatefulSet. */
+  readonly service?: string | undefined
+  /** Where the files `token`, `ca.crt` and `namespace` are. Default: where Kubernetes mounts them. */
+  readonly accountDirectory?: string | undefined
+}
+
+const Name = Schema.String.check(
+  Schema.isPattern(/^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/, {
+    expected: "a name of lowercase letters, digits, dashes and dots"
+  })
+)
+
+const Settings = Schema.Struct({
+  statefulSet: Name,
+  port: Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 65_535 })),
+  service: Schema.optional(Name),
+  accountDirectory: Schema.optional(Schema.String)
+})
+
+/** The API server leaves out a count of 0. The limit keeps a typo from filling the membership with learners. */
+const Scale = Schema.Struct({
+  spec: Schema.Struct({
+    replicas: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 50 })))
+  })
+})
+
+const serverUrl = Config.map(
+  Config.all([Config.String("KUBERNETES_SERVICE_HOST"), Config.String("KUBERNETES_SERVICE_PORT")]),
+  ([host, port]) => `https://${host.includes(":") ? `[${host}]` : host}:${port}`
+)
+
+export const make = Effect.fnUntraced(function* (options: Options) {
+  const settings = yield* decodeOption("autopilot.source", Settings, options)
+  const { accountDirectory = "/var/run/secrets/kubernetes.io/serviceaccount", port, statefulSet } = settings
+  const invalid = (detail: string) => new InvalidOptions({ option: "autopilot.source", detail })
+  const readAccount = (name: string) =>
+    Effect.tryPromise({
+      try: () => Fs.readFile(`${accountDirectory}/${name}`, "utf8"),
+      catch: (cause) =>
+        new SourceUnavailable({
+          message: `${String(cause)}. The pod needs the token of its service account (automountServiceAccountToken)`
+        })
+    })
+
+  const server = yield* Effect.mapError(serverUrl, () =>
+    invalid(
+      "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set; expected to run in a pod of Kubernetes"
+    )
+  )
+  const [namespace, ca] = yield* Effect.mapError(
+    Effect.all([readAccount("namespace"), readAccount("ca.crt")]),
+    ({ message }) => invalid(message)
+  )
+  const client = Context.get(
+    yield* Layer.build(
+      Layer.provide(
+        NodeHttpClient.layerNodeHttpNoAgent,
+        NodeHttpClient.layerAgentOptions({ ca, keepAlive: true })
+      )
+    ),
+    HttpClient.HttpClient
+  )
+  const url = `${server}/apis/apps/v1/namespaces/${namespace.trim()}/statefulsets/${statefulSet}/scale`
+
+  const read = Effect.gen(function* () {
+    // Kubernetes replaces the token regularly.
+    const token = yield* readAccount("token")
+    const response = yield* client.get(url, { headers: { authorization: `Bearer ${token.trim()}` } })
+    if (response.status !== 200) {
+      // Reading the body frees the connection.
+      yield* response.text
+      const cure = cures[response.status] ?? ""
+      return yield* new SourceUnavailable({ message: `${url} answers with ${response.status}${cure}` })
+    }
+    const { spec } = yield* HttpClientResponse.schemaBodyJson(Scale)(response)
+    const pods = Array.from({ length: spec.replicas ?? 0 }, (_, ordinal) => `${statefulSet}-${ordinal}`)
+    return Object.fromEntries(pods.map((pod) => [pod, `${pod}.${settings.service ?? statefulSet}:${port}`]))
+  }).pipe(
+    Effect.mapError((error) =>
+      error._tag === "SourceUnavailable" ? error : new SourceUnavailable({ message: describe(error) })
+    ),
+    // A span each second would drown an application's traces.
+    Effect.withTracerEnabled(false)
+  )
+  return MemberSource.of({ read })
+})
+
+const cures: Readonly<Record<number, string>> = {
+  403: ". The pod's service account needs the right to get statefulsets/scale",
+  404: ". Check the name of the StatefulSet"
+}
+
+/** The client's own message does not say what has gone wrong, such as a refused connection or certificate. */
+const describe = (error: Error): string => {
+  let root: unknown = error
+  while (root instanceof Error && root.cause instanceof Error) root = root.cause
+  return root === error ? error.message : `${error.message}: ${(root as Error).message}`
+}

@@ -1,0 +1,88 @@
+/** Starts the fibers of a node's autopilot: one reads the source, one changes the members, and one answers nodes that want to stop. */
+import type { Administration } from "@effect-raft/core/Raft"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toMillis } from "@effect-raft/core/unstable"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as DelayedStop from "./DelayedStop.ts"
+import * as Metrics from "./Metrics.ts"
+import * as Reconciler from "./Reconciler.ts"
+import { Autopilot, MemberSource, type Options } from "./Service.ts"
+import * as Source from "./Source.ts"
+import * as Steps from "./Steps.ts"
+
+const optionNames: ReadonlyArray<keyof Options> = ["source", "maxStopDelay"]
+
+const validate = Effect.fnUntraced(function* (options: Options) {
+  const unknown = Object.keys(options).find((name) => !optionNames.some((known) => known === name))
+  const invalid = (option: string, detail: string) =>
+    new InvalidOptions({ option: `autopilot.${option}`, detail })
+  if (unknown !== undefined)
+    return yield* invalid(unknown, `unknown option; expected one of: ${optionNames.join(", ")}`)
+  if (options.source !== undefined && !Layer.isLayer(options.source))
+    return yield* invalid(
+      "source",
+      "expected a Layer of Autopilot.MemberSource, such as Autopilot.layerKubernetes(…)"
+    )
+  return options.maxStopDelay === undefined
+    ? 0
+    : yield* toMillis("autopilot.maxStopDelay", options.maxStopDelay)
+})
+
+export const start = Effect.fnUntraced(function* (node: Administration, options: Options) {
+  const maxDelayMillis = yield* validate(options)
+  const metrics = yield* Metrics.make(node)
+  const source =
+    options.source === undefined
+      ? Source.none
+      : Source.make(Context.get(yield* Layer.build(options.source), MemberSource), metrics)
+  const reconciler = yield* Reconciler.make(node, source.declared, metrics)
+  const stop = yield* DelayedStop.make(node, source, maxDelayMillis)
+
+  const port = node["~autopilot"]
+  if (port.hooks !== undefined)
+    return yield* new InvalidOptions({
+      option: "autopilot",
+      detail: "this node already has one; expected only one"
+    })
+  port.hooks = {
+    onNote: stop.receive,
+    veto: (change, membership) => Steps.veto({ membership }, source.declared(), change)
+  }
+  yield* Effect.addFinalizer(() => Effect.sync(() => void (port.hooks = undefined)))
+
+  const readSource = Effect.forever(
+    Effect.andThen(source.refresh, Effect.sleep(Duration.times(node.config.electionTimeout, 2)))
+  )
+  for (const run of [...(source === Source.none ? [] : [readSource]), reconciler.run, stop.run])
+    yield* run.pipe(
+      Effect.tapDefect((defect) =>
+        Effect.logError("The autopilot has stopped working. Restart the node", defect)
+      ),
+      Effect.annotateLogs({ fiber: "autopilot", nodeId: node.nodeId }),
+      Effect.forkScoped
+    )
+
+  const describeActivity = (): string | undefined => {
+    const [waitingFor, problem] = [stop.waitingFor(), source.problem()]
+    if (waitingFor !== undefined) return `it delays the node's stop, because ${waitingFor}`
+    return (
+      reconciler.activity() ??
+      (problem && `it adds and removes nobody, because it cannot read the declared members: ${problem}`)
+    )
+  }
+  return Autopilot.of({
+    status: Effect.sync(() => {
+      const declared = source.declared()
+      return {
+        activity: describeActivity() ?? null,
+        declared: declared === undefined ? null : Array.from(declared.keys()),
+        isStopping: stop.isStopping()
+      }
+    }),
+    okToStop: stop.okToStop,
+    prepareStop: stop.prepareStop
+  })
+})

@@ -1,0 +1,99 @@
+/** The services, options and status of the autopilot. */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import * as Context from "effect/Context"
+import type * as Duration from "effect/Duration"
+import type * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+
+/**
+ * A {@link MemberSource} has no answer. Until it has one, the autopilot adds and removes nobody.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class SourceUnavailable extends Schema.TaggedError<SourceUnavailable>()("SourceUnavailable", {
+  message: Schema.String
+}) {}
+
+/**
+ * Says which nodes the cluster is meant to have. **All nodes must read the same source**, and not each its own copy of a list:
+ * during a rollout, two leaders with different lists would undo each other's work.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class MemberSource extends Context.Service<
+  MemberSource,
+  {
+    /**
+     * The declared members by node id, each with the address at which its peers reach it. Every node runs it once in two election
+     * timeouts, and gives up after five seconds. Without any member, the cluster is taken to be shutting down, and keeps its members.
+     */
+    readonly read: Effect.Effect<Readonly<Record<string, string>>, SourceUnavailable>
+  }
+>()("@effect-raft/node/Autopilot/MemberSource") {}
+
+/**
+ * What the autopilot does besides making a node with a different directory a voter again.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** Declares the members, such as `Autopilot.layerKubernetes`. Default: none, and an operator adds and removes members. */
+  readonly source?: Layer.Layer<MemberSource, InvalidOptions> | undefined
+  /**
+   * For how long, from the signal on, a node may put off its stop while the majority needs it. Make it about 30 seconds shorter than the
+   * time after which the process is killed. Default: none, and a node stops at once.
+   */
+  readonly maxStopDelay?: Duration.Input | undefined
+}
+
+/**
+ * What the autopilot of a node is doing.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const Status = Schema.Struct({
+  /** What it is doing or waiting for, as a phrase; `null` if all is as it should be. Only the leader changes the members. */
+  activity: Schema.NullOr(Schema.String),
+  /** The ids of the declared members; `null` without a source, or while that has no answer. */
+  declared: Schema.NullOr(Schema.Array(Schema.String)),
+  /** Whether the node was asked to stop. It is then no longer ready. */
+  isStopping: Schema.Boolean
+})
+export type Status = typeof Status.Type
+
+/**
+ * Whether a node can stop now, and why or why not.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const StopVerdict = Schema.Struct({ isOk: Schema.Boolean, reason: Schema.String })
+export type StopVerdict = typeof StopVerdict.Type
+
+/**
+ * The autopilot of the node in this process. `NodeRaft.launch` and the admin API use it if it is there.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class Autopilot extends Context.Service<
+  Autopilot,
+  {
+    readonly status: Effect.Effect<Status>
+    /**
+     * Asks the other members whether they would remain a working majority without this node. It reserves nothing, so two nodes can
+     * both be told that they can stop. It takes at most an election timeout.
+     */
+    readonly okToStop: Effect.Effect<StopVerdict>
+    /**
+     * Announces that this node will stop, runs `drain`, hands over the leadership, and waits until the cluster can do without the
+     * node, or until `maxStopDelay` has passed. Close the node afterwards. `NodeRaft.launch` calls it when it is interrupted.
+     */
+    readonly prepareStop: (drain?: Effect.Effect<void>) => Effect.Effect<void>
+  }
+>()("@effect-raft/node/Autopilot") {}

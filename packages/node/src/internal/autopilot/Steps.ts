@@ -1,0 +1,126 @@
+/**
+ * The rules by which a leader makes the members match the declared ones. They are pure. Each step is one that an operator could take,
+ * and the core decides whether it is safe now (thesis, chapter 4), so a wrong step can cost availability, but no data.
+ */
+import type { MembershipChange } from "@effect-raft/core/Membership"
+import type { NodeStatus } from "@effect-raft/core/Raft"
+import { Membership, Quorum } from "@effect-raft/core/unstable"
+
+/** The declared members with their addresses; `undefined` without a source, or while that has no answer. */
+export type Declared = ReadonlyMap<string, string> | undefined
+
+/** What the rules need of the leader's status. */
+export type View = Pick<NodeStatus, "membership" | "nodeId" | "peers">
+
+export type Step =
+  | {
+      readonly kind: "rebuild" | "add" | "remove"
+      readonly nodeId: string
+      readonly change: MembershipChange
+    }
+  | { readonly kind: "handOver"; readonly nodeId: string }
+
+/** The steps that are due, the most urgent first. The leader takes the first that the core accepts, and then looks again. */
+export const findSteps = (view: View, given: Declared): ReadonlyArray<Step> => {
+  const declared = toFollow(view, given)
+  const rebuilds = findRebuilds(view).filter(({ nodeId }) => declared?.has(nodeId) ?? true)
+  return declared === undefined
+    ? rebuilds
+    : [...rebuilds, ...findAdditions(view, declared), ...findRemovals(view, declared)]
+}
+
+/**
+ * The declared members, unless none of them is a voter. A count of 0 means that the cluster is being stopped, and a list of strangers
+ * most likely comes from a wrong name. Following either would take the cluster apart.
+ */
+export const toFollow = ({ membership }: Pick<View, "membership">, declared: Declared): Declared =>
+  membership.voters.some(({ id }) => declared?.has(id)) ? declared : undefined
+
+/** Silence removes nobody: only a different store that answers shows that the voter's own is gone. */
+const findRebuilds = ({ membership, peers }: View): ReadonlyArray<Step> =>
+  peers.flatMap(({ isReachable, nodeId, storeId: current }) => {
+    const storeId = Membership.findVoter(membership, nodeId)?.storeId
+    return isReachable && storeId !== undefined && current !== storeId
+      ? [{ kind: "rebuild", nodeId, change: { _tag: "Demote", nodeId, autoPromote: true, storeId } }]
+      : []
+  })
+
+/** A node is added before it runs, because nobody dials a node that is no member. */
+const findAdditions = ({ membership }: View, declared: ReadonlyMap<string, string>): ReadonlyArray<Step> =>
+  Array.from(declared).flatMap(([nodeId, address]) =>
+    Membership.isMember(membership, nodeId)
+      ? []
+      : [{ kind: "add", nodeId, change: { _tag: "AddLearner", nodeId, address, autoPromote: true } }]
+  )
+
+const findRemovals = (view: View, declared: ReadonlyMap<string, string>): ReadonlyArray<Step> => {
+  const { membership, nodeId: leader, peers } = view
+  const isCounted = (peer: (typeof peers)[number]) =>
+    peer.isReachable && Membership.findVoter(membership, peer.nodeId)?.storeId === peer.storeId
+  // A working voter stays for its successor, so that the cluster is not smaller than declared in between.
+  const awaitsSuccessor =
+    membership.voters.length <= declared.size &&
+    membership.learners.some(({ autoPromote, id }) => autoPromote === true && declared.has(id))
+  const surplus = peers.filter(({ nodeId }) => !declared.has(nodeId))
+  const removals = [
+    ...surplus.filter((peer) => !isCounted(peer)),
+    ...(awaitsSuccessor ? [] : surplus.filter(isCounted).toReversed())
+  ].map(({ nodeId }): Step => ({ kind: "remove", nodeId, change: { _tag: "Remove", nodeId } }))
+  if (declared.has(leader)) return removals
+  const [successor] = peers
+    .filter((peer) => declared.has(peer.nodeId) && isCounted(peer))
+    .toSorted((one, other) => other.appliedIndex - one.appliedIndex)
+  return successor === undefined ? removals : [{ kind: "handOver", nodeId: successor.nodeId }, ...removals]
+}
+
+export const describe = ({ kind, nodeId }: Step): string =>
+  ({
+    rebuild: `make ${nodeId} a learner until it has caught up, because it has come with a different directory`,
+    add: `add ${nodeId}, which is declared`,
+    remove: `remove ${nodeId}, which is not declared`,
+    handOver: `transfer the leadership to ${nodeId}, because this node is not declared`
+  })[kind]
+
+/** Why an operator's change is refused: the autopilot would undo it. A demotion stands, because the autopilot promotes nobody. */
+export const veto = (
+  view: Pick<View, "membership">,
+  given: Declared,
+  change: MembershipChange
+): string | undefined => {
+  const declared = toFollow(view, given)
+  if (declared === undefined) return undefined
+  const cure = "Change the declared members instead, for example the replicas of the StatefulSet"
+  if (change._tag === "AddLearner" && !declared.has(change.nodeId))
+    return `${change.nodeId} is not declared, so the autopilot would remove it again. ${cure}`
+  const removed =
+    change._tag === "Remove"
+      ? [change.nodeId]
+      : change._tag === "ReplaceVoters"
+        ? view.membership.voters.map(({ id }) => id).filter((id) => !change.voters.includes(id))
+        : []
+  const staying = removed.find((id) => declared.has(id))
+  return staying === undefined
+    ? undefined
+    : `${staying} is declared, so the autopilot would add it again. ${cure}. To rebuild the node, just empty its directory`
+}
+
+/** Why the members are not as declared although no step is due; `undefined` if they are. */
+export const describeObstacle = (status: NodeStatus, declared: Declared): string | undefined => {
+  const { health, membership, peers, role } = status
+  const voters = membership.voters.map(({ id }) => id)
+  if (declared !== undefined && status.clusterId !== null) {
+    if (declared.size === 0) return "no member is declared, so it adds and removes nobody"
+    if (toFollow(status, declared) === undefined)
+      return `it adds and removes nobody, because none of the voters ${voters.join(", ")} is declared, but ${Array.from(declared.keys()).join(", ")}. Check the names`
+    const left = voters.filter((id) => declared.has(id)).length
+    if (health.state === "NoLeader" && left < Quorum.majority(voters.length))
+      return `only ${left} of the ${voters.length} voters are declared, which cannot elect a leader to remove the others. Go back to ${voters.length} members, and shrink from there`
+  }
+  const awaited = membership.learners
+    .filter(({ autoPromote }) => autoPromote === true)
+    .map(
+      ({ id }) =>
+        `${id} to ${peers.some((peer) => peer.nodeId === id && peer.isReachable) ? "catch up" : "connect"}`
+    )
+  return role === "Leader" && awaited.length > 0 ? `it waits for ${awaited.join(" and ")}` : undefined
+}

@@ -1,0 +1,122 @@
+/**
+ * The rules by which a node decides that the cluster can do without it. They are pure.
+ *
+ * Two nodes that are stopped together must not each count on the other. So their notices are ordered as in Ricart and Agrawala's mutual
+ * exclusion (1981): a notice has a ticket above all that its node has seen, and ties go by the node id. A node counts only on voters that
+ * have seen its notice and have no earlier one. Then the last in that order that goes leaves a majority of which nobody has gone.
+ */
+import { StoreId } from "@effect-raft/core/Identity"
+import type { NodeStatus } from "@effect-raft/core/Raft"
+import { Membership, Quorum } from "@effect-raft/core/unstable"
+import * as Schema from "effect/Schema"
+import type { StopVerdict } from "./Service.ts"
+import { type Declared, toFollow } from "./Steps.ts"
+
+/** The place of a node's notice in the order; `null` if it is not stopping. */
+export const Ticket = Schema.NullOr(Schema.Natural)
+export type Ticket = typeof Ticket.Type
+
+/** The ticket of a node that waits for nobody, and on which nobody may count. */
+export const leaving = 0
+
+/** What a member says about itself when it has seen a notice. */
+export const Answer = Schema.Struct({
+  storeId: StoreId,
+  ticket: Ticket,
+  /** Whether it has caught up with a leader. */
+  isReady: Schema.Boolean,
+  connected: Schema.Array(Schema.String)
+})
+export type Answer = typeof Answer.Type
+
+export interface Situation {
+  readonly status: Pick<NodeStatus, "health" | "membership" | "nodeId" | "storeId">
+  readonly ticket: Ticket
+  readonly declared: Declared
+  /** The members to which this node is connected, and the answers of those that have answered in time. */
+  readonly connected: ReadonlyArray<string>
+  readonly answers: ReadonlyMap<string, Answer>
+}
+
+const ok = (reason: string): StopVerdict => ({ isOk: true, reason })
+
+/** Whether a node that was asked to stop goes now. It does not wait where waiting cannot help. */
+export const decide = (situation: Situation): StopVerdict => {
+  const { answers, connected, declared, status } = situation
+  const { health, membership, nodeId } = status
+  if (!isVoter(situation)) return judge(situation)
+  if (health.state === "NoLeader") return ok("it has had no leader for several election timeouts")
+  if (health.state === "DiskStalled") return ok("its disk has stalled, so it is of no use to a majority")
+  if (connected.length > 0 && connected.every((peer) => isStopping(answers.get(peer))))
+    return ok("all nodes that it can reach are stopping too")
+  if (toFollow(status, declared)?.has(nodeId) === false)
+    return { isOk: false, reason: "it is no longer declared, and the leader has not removed it yet" }
+  // During a rebuild, one of the voters is a learner.
+  const meant =
+    declared?.size ??
+    membership.voters.length + membership.learners.filter(({ autoPromote }) => autoPromote).length
+  return meant < 3
+    ? ok("the cluster is meant to have fewer than three voters, so it needs each")
+    : judge(situation)
+}
+
+/** Whether the voters that stay are a majority of every voting set, have caught up, and are connected to each other. */
+export const judge = (situation: Situation): StopVerdict => {
+  if (!isVoter(situation)) return ok("it is not a voter")
+  const { answers, status } = situation
+  const others = Membership.sortedVoterIds(status.membership).filter((id) => id !== status.nodeId)
+  const staying = others.filter((id) => findObstacle(situation, id) === undefined)
+  const isMajority = (ids: ReadonlyArray<string>) =>
+    Quorum.isWon(status.membership, new Map(ids.map((id) => [id, true])))
+  /** Whether some of the `candidates` make `chosen` a majority in which each is connected to each, as an election may need. */
+  const canComplete = (chosen: ReadonlyArray<string>, candidates: ReadonlyArray<string>): boolean =>
+    isMajority(chosen) ||
+    (isMajority([...chosen, ...candidates]) &&
+      candidates.some((next, at) =>
+        canComplete(
+          [...chosen, next],
+          candidates.slice(at + 1).filter((id) => areConnected(answers, next, id))
+        )
+      ))
+  if (canComplete([], staying)) return ok(`a majority stays: ${staying.join(", ")}`)
+  const obstacles = others.flatMap((id) => findObstacle(situation, id) ?? [])
+  if (isMajority(staying)) obstacles.push(`${staying.join(", ")} are not all connected to each other`)
+  return {
+    isOk: false,
+    reason: `the other voters would be no majority without it${obstacles.map((text) => `; ${text}`).join("")}`
+  }
+}
+
+/** The voter that should lead instead of this node: one that stays for good, and reaches all that answer this node. */
+export const findSuccessor = (situation: Situation): string | undefined => {
+  const { answers, declared, status } = situation
+  return Membership.sortedVoterIds(status.membership).find(
+    (id) =>
+      findObstacle(situation, id) === undefined &&
+      !isStopping(answers.get(id)) &&
+      toFollow(status, declared)?.has(id) !== false &&
+      Array.from(answers.keys()).every((peer) => peer === id || areConnected(answers, id, peer))
+  )
+}
+
+/** Why this node cannot count on a voter. */
+const findObstacle = ({ answers, connected, status, ticket }: Situation, id: string): string | undefined => {
+  const answer = answers.get(id)
+  if (answer === undefined) return connected.includes(id) ? `${id} does not answer` : `${id} is not connected`
+  if (answer.storeId !== Membership.findVoter(status.membership, id)?.storeId)
+    return `${id} has a different directory`
+  const isEarlier =
+    answer.ticket !== null &&
+    (ticket === null || answer.ticket < ticket || (answer.ticket === ticket && id < status.nodeId))
+  if (isEarlier) return `${id} is stopping`
+  return answer.isReady ? undefined : `${id} is not ready`
+}
+
+/** Both must say so, because one end may not have noticed yet that a connection is gone. */
+const areConnected = (answers: Situation["answers"], one: string, other: string): boolean =>
+  answers.get(one)!.connected.includes(other) && answers.get(other)!.connected.includes(one)
+
+const isVoter = ({ status: { membership, nodeId, storeId } }: Situation): boolean =>
+  Membership.findVoter(membership, nodeId)?.storeId === storeId
+
+const isStopping = (answer: Answer | undefined): boolean => answer !== undefined && answer.ticket !== null

@@ -1,0 +1,76 @@
+/** Bugs in the autopilot: in the steps that change the members, and in the delay of a stop. */
+import type { Bug } from "./Bug.ts"
+
+const source = "docs/decisions/autopilot.md"
+const simulated = { package: "node", machine: "Autopilot" } as const
+
+export const autopilotBugs: ReadonlyArray<Bug> = [
+  {
+    ...simulated,
+    name: "autopilot: a node with a different store stays a learner",
+    claim: `it becomes a voter again when it has caught up (${source})`,
+    file: "autopilot/Steps.ts",
+    find: "nodeId, autoPromote: true, storeId }",
+    replace: "nodeId, storeId }"
+  },
+  {
+    ...simulated,
+    name: "autopilot: a leader that is not declared keeps the leadership",
+    claim: `it hands over, so that its successor removes it (${source})`,
+    file: "autopilot/Steps.ts",
+    find: "if (declared.has(leader)) return removals",
+    replace: "if (declared.has(leader) || removals.length >= 0) return removals"
+  },
+  {
+    package: "node",
+    name: "autopilot: a count of 0 removes members",
+    claim: `a cluster that is being stopped keeps its members (${source})`,
+    file: "autopilot/Steps.ts",
+    find: "membership.voters.some(({ id }) => declared?.has(id)) ? declared : undefined",
+    replace: "declared",
+    unseen: "the members are as declared again in the end",
+    test: "node/test/autopilot/members",
+    title: "declares nobody"
+  },
+  {
+    package: "node",
+    name: "autopilot: a step that must wait holds up the others",
+    claim: `the leader takes the first step that the core accepts (${source})`,
+    file: "autopilot/Reconciler.ts",
+    find: "Steps.findSteps(status, declared())",
+    replace: "Steps.findSteps(status, declared()).slice(0, 1)",
+    unseen: "the other steps are only taken later",
+    test: "node/test/autopilot/members",
+    title: "again and again"
+  },
+  {
+    ...simulated,
+    name: "autopilot: a node counts on one that has announced its stop earlier",
+    claim: `two nodes that are stopped together must not each count on the other (${source})`,
+    file: "autopilot/StopRules.ts",
+    find: "if (isEarlier) return `${id} is stopping`",
+    replace: ""
+  },
+  {
+    package: "node",
+    name: "autopilot: notices are ordered by node id alone",
+    claim: `a notice comes after those that its node has answered (${source})`,
+    file: "autopilot/DelayedStop.ts",
+    find: "ticket ??= highestTicket + 1",
+    replace: "ticket ??= 1",
+    unseen: "the second signal must come between an answer and the stop that follows it",
+    test: "node/test/autopilot/stop",
+    title: "has just answered"
+  },
+  {
+    package: "node",
+    name: "autopilot: a node goes although the others cannot reach each other",
+    claim: `the voters that stay must be able to elect a leader (${source})`,
+    file: "autopilot/StopRules.ts",
+    find: ".filter((id) => areConnected(answers, next, id))",
+    replace: "",
+    unseen: "a partition may cost writes anyway",
+    test: "node/test/autopilot/stop",
+    title: "reach each other"
+  }
+]
