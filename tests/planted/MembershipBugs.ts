@@ -105,6 +105,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "stores: a leader keeps the progress of a store that was replaced",
+    seed: 23,
     claim: "progress belongs to a store (docs/decisions/cluster-identity.md)",
     file: "raft/consensus/Reconfiguration.ts",
     find: "? withProgress(next, [peer], context)",

@@ -98,7 +98,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Election.ts",
     find: 'if (role._tag !== "PreCandidate" || message.requestedTerm',
     replace:
-      'if (role._tag === "Candidate") return countVote(state, from, message.granted, context)\n' +
+      'if (role._tag === "Candidate") return countVote(state, { id: from, storeId: state.stores.get(from)! }, message.granted, context)\n' +
       '  if (role._tag !== "PreCandidate" || message.requestedTerm'
   },
   {
