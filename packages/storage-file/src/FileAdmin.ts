@@ -8,6 +8,7 @@ import type { LogIndex } from "@effect-raft/core/LogEntry"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Inspect from "./internal/admin/Inspect.ts"
+import * as Install from "./internal/admin/Install.ts"
 import * as MoveAside from "./internal/admin/MoveAside.ts"
 import * as Recover from "./internal/admin/Recover.ts"
 import * as Restore from "./internal/admin/Restore.ts"
@@ -71,6 +72,16 @@ export const restore = <E, R>(
   options: Restore.RestoreOptions<E, R>
 ): Effect.Effect<LogIndex, StorageError | Restore.DirectoryNotEmpty | Restore.ContinueAfterInvalid | E, R> =>
   Effect.provide(Restore.restore(options), NodeLogFileSystem.layer)
+
+/**
+ * Replaces the store of a stopped node that has no cluster by the one that {@link restore} has created in `from`, on the same file
+ * system. Returns false, and changes nothing, if the node has a cluster. After a crash, call it again with the same arguments.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const install = (directory: string, from: string): Effect.Effect<boolean, StorageError> =>
+  Effect.provide(Install.install(directory, from), NodeLogFileSystem.layer)
 
 /**
  * Renames the directory of a stopped node to `DIRECTORY.1`, and returns that path. Earlier copies become `.2` and `.3`, and

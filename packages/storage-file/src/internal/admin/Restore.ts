@@ -141,7 +141,7 @@ const expectEmpty = Effect.fnUntraced(function* (directory: LogDirectory) {
 })
 
 /** `store.restoring` is durable before anything else is written. */
-const begin = Effect.fnUntraced(function* (directory: LogDirectory) {
+export const begin = Effect.fnUntraced(function* (directory: LogDirectory) {
   const mark = yield* directory.create(StoreDirectory.restoringFileName, 0)
   yield* Effect.ensuring(mark.sync, mark.close)
   yield* directory.sync

@@ -29,7 +29,7 @@ import { ioFailed } from "./FileErrors.ts"
 import { ownerFileName } from "./LogFileSystem.ts"
 
 /** The file that is locked. */
-const lockFileName = "store.lock"
+export const lockFileName = "store.lock"
 
 /** How SQLite's messages begin. Deno's errors have no `errcode`. */
 const busy = "database is locked"

@@ -1,0 +1,80 @@
+/** A restored store replaces that of a node without a cluster, completely or not at all. */
+import { ClusterId } from "@effect-raft/core/Identity"
+import { ofVoters } from "@effect-raft/core/Membership"
+import { newStore } from "@effect-raft/core/unstable"
+import { snapshotOf } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { expect, it } from "@effect/vitest"
+import { Effect, Exit, Stream } from "effect"
+import * as FileAdmin from "../../src/FileAdmin.ts"
+import * as Install from "../../src/internal/admin/Install.ts"
+import { LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
+import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
+import { owner, temporaryDirectory, withStore } from "../support/Stores.ts"
+
+const snapshot = snapshotOf(42, { sizeBytes: 1_300, term: 7 })
+const membership = ofVoters({ n1: "127.0.0.1:7001" })
+
+const setUp = Effect.fnUntraced(function* (hasCluster: boolean) {
+  const directory = yield* temporaryDirectory
+  const from = `${directory}/.restored`
+  const cluster = hasCluster ? { id: ClusterId.make("c".repeat(32)), isCreated: false, membership } : null
+  const identity = { ...(yield* newStore), cluster }
+  yield* withStore(NodeLogFileSystem.layer, (store) => store.saveIdentity(identity), { directory })
+  const meta = { ...snapshot.meta, membership }
+  yield* FileAdmin.restore({ directory: from, owner, meta, contents: Stream.succeed(snapshot.bytes) })
+  const open = withStore(
+    NodeLogFileSystem.layer,
+    ({ recovered }) =>
+      Effect.succeed({
+        isEarlier: recovered.identity?.storeId === identity.storeId,
+        hasSnapshot: recovered.snapshot !== undefined
+      }),
+    { directory }
+  )
+  return { directory, from, open }
+})
+
+/** Real files whose process ends before its nth removal or fsync of a directory. */
+const crashingAt = (n: number) =>
+  Effect.updateService(LogFileSystem, (files) => {
+    const step = Effect.suspend(() => (n-- === 0 ? Effect.die("crash") : Effect.void))
+    return {
+      ...files,
+      openDirectory: (path) =>
+        Effect.map(files.openDirectory(path), (opened) => ({
+          ...opened,
+          sync: Effect.andThen(step, opened.sync),
+          remove: (name) => Effect.andThen(step, opened.remove(name))
+        }))
+    }
+  })
+
+it.effect(
+  "after a crash at any step no node starts on a mixture, and a second call completes the store",
+  () =>
+    Effect.gen(function* () {
+      const whole = { isEarlier: false, hasSnapshot: true }
+      for (let step = 0; ; step++) {
+        const { directory, from, open } = yield* setUp(false)
+        const install = Effect.provide(
+          crashingAt(step)(Install.install(directory, from)),
+          NodeLogFileSystem.layer
+        )
+        const exit = yield* Effect.exit(install)
+        expect([whole, "NotAStore"]).toContainEqual(
+          yield* Effect.catch(open, ({ reason }) => Effect.succeed(reason._tag))
+        )
+        expect(yield* FileAdmin.install(directory, from)).toBe(true)
+        expect(yield* open).toEqual(whole)
+        if (Exit.isSuccess(exit)) return expect(step).toBeGreaterThan(10)
+      }
+    })
+)
+
+it.effect("a store that has a cluster stays as it is", () =>
+  Effect.gen(function* () {
+    const { directory, from, open } = yield* setUp(true)
+    expect(yield* FileAdmin.install(directory, from)).toBe(false)
+    expect(yield* open).toEqual({ isEarlier: true, hasSnapshot: false })
+  })
+)
