@@ -350,6 +350,9 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
+      '@effect-raft/storage-file':
+        specifier: workspace:*
+        version: link:../storage-file
     devDependencies:
       '@aws-sdk/client-s3':
         specifier: 'catalog:'

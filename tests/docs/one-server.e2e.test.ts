@@ -31,9 +31,10 @@ Command.scenario("the template starts on one server, and grows to three without 
     yield* awaitReady(1)
     const status = page.next()
     expect((yield* paste(status)).output).toMatch(/n1 +voter +Leader .*Healthy/)
-    yield* Command.until(
+    const awaitArchived = Command.until(
       Effect.map(paste(status), ({ output }) => output.includes("all writes are archived"))
     )
+    yield* awaitArchived
     const admin = (commands: string) => paste(status.replace("admin status\n", commands))
 
     const hold = yield* Http.logInToShop(web(1))
@@ -42,8 +43,15 @@ Command.scenario("the template starts on one server, and grows to three without 
       expect(yield* hold(`seat ${seats++}`)).toBe("204 ")
     })
     yield* holdNext
-    writeSettings(settings.replace(/.*"members".*\n/, blockOf("json")))
+    yield* awaitArchived
     yield* Shell.kill(first.started)
+    NodeFs.rmSync(`${directory}/data`, { recursive: true })
+    const [history] = NodeFs.readdirSync(`${directory}/archive`).filter((name) => name.includes("_default_"))
+    writeSettings(`RESTORE=${history}\n${settings}`)
+    const restored = yield* paste(start)
+    yield* awaitReady(1)
+    yield* holdNext
+    yield* Shell.kill(restored.started)
     const restarted = yield* paste(start)
     yield* awaitReady(1)
 

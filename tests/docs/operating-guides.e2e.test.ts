@@ -5,7 +5,6 @@ import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import { scenario } from "../support/Command.ts"
 import * as ArchivedShop from "../support/fixtures/archive/ArchivedShop.ts"
 import * as Shell from "../support/Shell.ts"
@@ -77,7 +76,7 @@ const bringRowsBackAndDevelop = Effect.gen(function* () {
     directory: `${directory}/n1`,
     http
   }
-  const archive = Archive.layer({ url: `file:${directory}/archive` })
+  const archive = Archive.make({ url: `file:${directory}/archive` })
   const write = (statement: string) => paste(`effect-raft sql --write "${statement}"`)
   const expectAllRows = Effect.gen(function* () {
     const total = yield* paste('effect-raft sql --json "SELECT sum(price + paid) AS total FROM orders"')
@@ -93,7 +92,7 @@ const bringRowsBackAndDevelop = Effect.gen(function* () {
     yield* write("DELETE FROM orders WHERE seat LIKE 'A%'")
     yield* write("INSERT INTO orders VALUES ('C1', 8, '')")
     yield* ArchivedShop.awaitArchived([url(1)])
-  }).pipe(Effect.provide(Layer.provide(archive, NodeRaft.layer(Shop, options))))
+  }).pipe(Effect.provide(NodeRaft.layer(Shop, { ...options, archive })))
 
   yield* Effect.gen(function* () {
     yield* untilReady(1)

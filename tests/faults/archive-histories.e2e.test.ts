@@ -21,8 +21,8 @@ it.live("a recovered and a restored cluster each begin a history, and leave the 
     /** Visits twice, before and after the first backup. Returns the name of the new history. */
     const archive = Effect.fnUntraced(function* (directory: string) {
       const before = yield* list
-      const archivedVisit = Effect.provide(visit, Archive.layer({ url }))
-      for (let life = 0; life < 2; life++) yield* Effect.provide(archivedVisit, App.layer(directory))
+      const node = Archive.make({ url }).layer(App.layer(directory))
+      for (let life = 0; life < 2; life++) yield* Effect.provide(visit, node)
       const after = yield* list
       expect(after.slice(0, -1)).toEqual(before)
       return after.at(-1)!.name

@@ -10,22 +10,23 @@ import * as Layer from "effect/Layer"
 import * as StoreContract from "../../packages/archive/test/support/StoreContract.ts"
 import * as Command from "../support/Command.ts"
 import * as Examples from "../support/Examples.ts"
+import * as Serving from "../support/Serving.ts"
 import * as Shell from "../support/Shell.ts"
 import * as ArchivedShop from "../support/fixtures/archive/ArchivedShop.ts"
 import { Shop } from "../support/fixtures/rollout/Shop.ts"
 import * as S3 from "./S3.ts"
 
-/** A bucket keeps the contract of a store, and a wrong key stops `serve` without being printed. */
+/** A bucket keeps the contract of a store, and with a wrong key `serve` creates no cluster, and does not print the key. */
 const checkStore = Effect.fnUntraced(function* (toUrl: (prefix: string) => string) {
   for (const [at, [, check]] of StoreContract.cases.entries())
     yield* check(yield* ObjectStore.open(toUrl(`case-${at}`)))
 
-  const { paste } = yield* Shell.open()
-  const { output } = yield* paste(
-    `AWS_SECRET_ACCESS_KEY=wrong-secret effect-raft serve ${Shell.singleNode} --archive '${toUrl("kv")}' 2>&1 || echo "exit $?"`
-  )
-  expect(output).toMatch(/SignatureDoesNotMatch[^]*exit 1/)
-  expect(output).not.toMatch(/wrong-secret|test-id/)
+  const [place] = yield* Serving.places(1)
+  const { stderr } = yield* Serving.serveWith(place!, ["--archive", toUrl("kv")], {
+    env: { AWS_SECRET_ACCESS_KEY: "wrong-secret" }
+  })
+  yield* Command.until(Effect.sync(() => /creates no cluster.*SignatureDoesNotMatch/.test(stderr())))
+  expect(stderr()).not.toMatch(/wrong-secret|test-id/)
 }, Effect.scoped)
 
 Command.scenario(

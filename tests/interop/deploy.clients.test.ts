@@ -159,10 +159,7 @@ Command.scenario(
           yield* previous.awaitStatus(503)
           expect(yield* previous.healthCheck).toBe(1)
           expect(yield* previous.ended).toBe(0)
-          const next = yield* machines[at]!.up(
-            "v2",
-            options.replace(/"members".*/, /"join".*?,/.exec(guide)![0])
-          )
+          const next = yield* machines[at]!.up("v2", options)
           yield* next.awaitStatus(200)
           expect(yield* next.healthCheck).toBe(0)
         }

@@ -37,5 +37,60 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     unseen,
     test: "archive/test/reading/export.slow",
     title: "an overlapping segment"
+  },
+  {
+    name: "empty nodes take an archive that they cannot read for an empty one",
+    claim: "a node creates a cluster only if it has seen that the archive has no history (the module Guard)",
+    package: "archive",
+    file: "creation/Guard.ts",
+    find: "if (obstacle === undefined) return",
+    replace: "if (obstacle === undefined || obstacle.cause !== undefined) return",
+    unseen,
+    test: "archive/test/creation/guard",
+    title: "wait while the archive fails"
+  },
+  {
+    name: "empty nodes create a cluster beside a history that has no backup yet",
+    claim: "a node creates a cluster only if it has seen that the archive has no history (the module Guard)",
+    package: "archive",
+    file: "creation/Guard.ts",
+    find: "objects.length === 0 && restore === undefined",
+    replace: '!objects.some(({ key }) => key.endsWith(".backup")) && restore === undefined',
+    unseen,
+    test: "archive/test/creation/guard",
+    title: "has only a marker"
+  },
+  {
+    name: "a spent restore is used again",
+    claim: "a history is restored only once (docs/guides/operate/restore.md)",
+    package: "archive",
+    file: "creation/Guard.ts",
+    find: "if (isContinued(history, objects))",
+    replace: "if (false)",
+    unseen,
+    test: "archive/test/creation/guard",
+    title: "when it is spent"
+  },
+  {
+    name: "a restored node starts before the archive has recorded the restore",
+    claim: "the setting is spent before the first write is acknowledged (the module Restorer)",
+    package: "archive",
+    file: "creation/Restorer.ts",
+    find: 'yield* Problems.make().retry("record the restore", mark, maxMarkerBackoffMillis)',
+    replace: "yield* Effect.ignore(mark)",
+    unseen,
+    test: "archive/test/creation/restore",
+    title: "dies before it has written the marker"
+  },
+  {
+    name: "a restored node is ready while it is the only voter",
+    claim: "it is not ready until the other members are voters (the module Restorer)",
+    package: "archive",
+    file: "creation/Start.ts",
+    find: "lacksVoters || creationObstacle !== null",
+    replace: "creationObstacle !== null",
+    unseen,
+    test: "archive/test/creation/restore",
+    title: "only the lowest member restores"
   }
 ]

@@ -37,8 +37,10 @@ spec:
           image: effect-raft
           args:
             - serve
-            # The folder `create` replaces this line by the bootstrap members.
-            - --join
+            # One for each pod. The archive keeps pods that have lost their volumes from creating an empty cluster.
+            - --member=effect-raft-0=effect-raft-0.effect-raft:7001
+            - --member=effect-raft-1=effect-raft-1.effect-raft:7001
+            - --member=effect-raft-2=effect-raft-2.effect-raft:7001
             - --node-id=$(POD)
             # Not the volume itself, which can contain lost+found.
             - --directory=/data/$(POD)

@@ -24,21 +24,25 @@ const options = Config.mapEffect(Config.String("RAFT_OPTIONS").pipe(Config.withD
 // A call must outlast an election.
 const timeouts = { electionTimeout: "2 seconds", requestTimeout: "6 seconds" } as const
 
+// After the loss of all data, the nodes wait and log the value for RESTORE.
+const archive = Config.all({
+  url: Config.String("ARCHIVE").pipe(Config.withDefault(undefined)),
+  retention: Config.Duration("ARCHIVE_RETENTION").pipe(Config.withDefault(undefined)),
+  restore: Config.String("RESTORE").pipe(Config.withDefault(undefined))
+}).pipe(
+  // With RESTORE alone, the node fails for lack of a URL, and does not create an empty cluster.
+  Config.map(({ url, ...rest }) =>
+    (url ?? rest.restore) === undefined ? undefined : Archive.make({ url: url ?? "", ...rest })
+  )
+)
+
 const node = NodeRaft.layerConfig(
   Shop,
-  Config.map(options, (json) => ({
+  Config.map(Config.all({ json: options, archive }), ({ archive, json }) => ({
     ...json,
+    archive,
     config: { ...timeouts, ...json.config }
   }))
 )
 
-const archive = Layer.unwrap(
-  Effect.gen(function* () {
-    const url = yield* Config.String("ARCHIVE").pipe(Config.withDefault(undefined))
-    const retention = yield* Config.Duration("ARCHIVE_RETENTION").pipe(Config.withDefault(undefined))
-    return url === undefined ? Layer.empty : Archive.layer({ url, retention })
-  })
-)
-
-// The archive stops after the application, so that it gets the last writes.
-NodeRuntime.runMain(NodeRaft.launch(App.pipe(Layer.provide(archive), Layer.provideMerge(node))))
+NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(App, node)))

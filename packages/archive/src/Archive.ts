@@ -4,7 +4,7 @@
  * @since 0.1.0
  */
 export type { Settings } from "./internal/archiver/Archiver.ts"
-export { layer, type Options } from "./internal/archiver/Layer.ts"
+export { type Archive, make, type Options } from "./internal/archiver/Layer.ts"
 export { ArchiveError } from "./internal/reading/ArchiveError.ts"
 export { exportBackup as export, type Exported, type ExportOptions } from "./internal/reading/Export.ts"
 export { log, type LogLine } from "./internal/reading/Log.ts"

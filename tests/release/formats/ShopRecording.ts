@@ -53,16 +53,19 @@ export const record = Effect.fnUntraced(function* (directory: string) {
   const backupFile = path.join(directory, "shop.backup")
   const databaseFile = path.join(data, "state.0.db")
   const withNode = (config: RaftConfig.RaftConfig, shop = App.Shop) =>
-    Layer.merge(
-      Archive.layer({ url: `file:${directory}/archive` }),
-      shop.layerJobs({
+    shop
+      .layerJobs({
         Pay: () => Effect.fail(new StateMachine.PermanentFailure({ message: "the card was declined" })),
         Mail: () => Effect.void
       })
-    ).pipe(
-      Layer.provideMerge(App.layer(data, { consistencyCheckInterval: "20 millis", ...config }, shop)),
-      (layer) => Effect.provide(layer)
-    )
+      .pipe(
+        Layer.provideMerge(
+          Archive.make({ url: `file:${directory}/archive` }).layer(
+            App.layer(data, { consistencyCheckInterval: "20 millis", ...config }, shop)
+          )
+        ),
+        (layer) => Effect.provide(layer)
+      )
   const archived = App.waitUntil(
     RaftNode.use((node) => node.status),
     ({ archive }) => archive?.lagMillis === 0

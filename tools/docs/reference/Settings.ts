@@ -145,7 +145,7 @@ const web: ReadonlyArray<Group> = [
 const backups: ReadonlyArray<Group> = [
   [
     "Archive",
-    "The options of `Archive.layer`",
+    "The options of `Archive.make`",
     ["archive/src/internal/archiver/Layer.ts", "Options"],
     ["archive/src/internal/archiver/Archiver.ts", "Settings"]
   ],

@@ -3,6 +3,8 @@
  *
  * * `HISTORY/backups/INDEX-TIME-HASH.backup`
  * * `HISTORY/segments/FIRST-LAST-FIRST_TIME-LAST_TIME-PREVIOUS_HASH-LAST_HASH_AHEAD.segment`
+ * * `HISTORY/nodes/node-NODE.marker`
+ * * `HISTORY/continued.marker`
  *
  * Times are the timestamps of those entries, in whole milliseconds since the epoch. Numbers are padded, so keys sort by index.
  * The hashes chain the objects: each has that of its last entry, and a segment also that of the entry before its first.
@@ -31,6 +33,15 @@ export const toHistory = (cluster: {
   readonly groupId: string
   readonly clusterId: string
 }): string => `${cluster.clusterName}_${cluster.groupId}_${cluster.clusterId}`.replace(/^\.|[^\w.-]/g, "-")
+
+type Group = Omit<Parameters<typeof toHistory>[0], "clusterId">
+
+/** How the histories of all clusters with this name and group begin, and also those of the group `GROUP_x`. */
+export const toHistoryPrefix = (group: Group): string => toHistory({ ...group, clusterId: "" })
+
+/** Whether a key with that prefix is in a history of this very group. */
+export const isOfGroup = (key: string, group: Group): boolean =>
+  /^[\da-f]{32}\//.test(key.slice(toHistoryPrefix(group).length))
 
 const join = (...numbers: ReadonlyArray<number>): string =>
   numbers.map((number) => String(Math.floor(number)).padStart(16, "0")).join("-")
@@ -79,3 +90,8 @@ export const parse = (
 /** Each node writes a marker, by which the others see that they share its store. */
 export const toMarkerKey = (history: string, nodeId: string): string =>
   `${history}/nodes/node-${nodeId}.marker`
+
+/** Records that the setting `restore` has continued a history. The retention never deletes it. */
+export const toContinuedKey = (history: string): string => `${history}/continued.marker`
+
+export const isContinuedKey = (key: string): boolean => key.endsWith(toContinuedKey(""))

@@ -1,6 +1,5 @@
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { Drains } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"
 import { describe, expect, it } from "@effect/vitest"
 import { Clock, Context, Effect, Exit, Fiber, Layer, Logger, Metric, Scope, Stream } from "effect"
@@ -156,20 +155,18 @@ describe("the archiver", () => {
     })
   )
 
-  it.effect("acknowledges no write during the last upload of a launched node", () =>
+  it.effect("acknowledges no write during the last upload", () =>
     Effect.gen(function* () {
       const store = yield* ObjectStore.makeMemory
       const cluster = yield* RaftTest.make(Chain, { size: 1, app: Layer.empty })
       const services = cluster.app(yield* cluster.awaitLeader())
       yield* cluster.disk("n1").setWriteLatency(7)
-      const [drains, scope] = [new Set<Effect.Effect<void>>(), yield* Scope.make()]
+      const scope = yield* Scope.make()
       const slow = layer(intercept(store, (request) => Effect.delay(request, 50)))
-      yield* cluster.drive(
-        Effect.provideContext(Layer.buildWithScope(slow, scope), Context.add(services, Drains, drains))
-      )
+      yield* cluster.drive(Effect.provideContext(Layer.buildWithScope(slow, scope), services))
       const writer = yield* Effect.forkChild(Effect.forever(Context.get(services, Chain).Add({ value: 1 })))
       yield* cluster.advance("1 second")
-      yield* cluster.drive(Effect.andThen(Effect.all(drains), Scope.close(scope, Exit.void)))
+      yield* cluster.drive(Scope.close(scope, Exit.void))
       expect((yield* Archive.list(store))[0]!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
       expect(yield* cluster.drive(Effect.flip(Fiber.join(writer)))).toMatchObject({
         reason: { _tag: "ShuttingDown" }
@@ -182,10 +179,9 @@ describe("the archiver", () => {
       const cluster = yield* RaftTest.make(Chain, { app: Layer.empty })
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const drains = new Set<Effect.Effect<void>>()
-      yield* Effect.suspend(() => Effect.all(drains)).pipe(
+      yield* Effect.void.pipe(
         Effect.provide(layer(yield* ObjectStore.makeMemory)),
-        Effect.provideContext(Context.add(cluster.app(follower), Drains, drains))
+        Effect.provideContext(cluster.app(follower))
       )
       const write = Context.get(cluster.app(follower), Chain).Add({ value: 1 })
       yield* cluster.drive(write)
@@ -305,24 +301,5 @@ describe("the archiver", () => {
         expect.stringContaining("cannot see the archive of the leader n1")
       ])
     }).pipe(silent)
-  )
-
-  it.effect("does not create a cluster with a store that fails, or with a wrong setting", () =>
-    Effect.gen(function* () {
-      const denied = new ObjectStore.ObjectStoreError({ reason: "Misconfigured", message: "denied" })
-      const store = intercept(yield* ObjectStore.makeMemory, () => Effect.fail(denied))
-      expect(yield* Effect.flip(RaftTest.make(Chain, { size: 1, app: layer(store) }))).toBe(denied)
-      const gone = layer(intercept(store, () => unavailable))
-      expect(yield* Effect.flip(RaftTest.make(Chain, { size: 1, app: gone }))).toMatchObject({
-        reason: "Unavailable"
-      })
-      expect(yield* Effect.flip(start({ retention: 0 }))).toMatchObject({ option: "retention" })
-      const refusal = (options: Archive.Options) =>
-        Effect.flip(RaftTest.make(Chain, { size: 1, app: Archive.layer(options) }))
-      expect(yield* refusal({ url: "ftp://host" })).toMatchObject({ option: "url" })
-      expect(yield* refusal({ url: "file:x", retain: 1 } as Archive.Options)).toMatchObject({
-        option: "retain"
-      })
-    })
   )
 })

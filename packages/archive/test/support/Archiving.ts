@@ -30,7 +30,10 @@ export const layerDigest = Layer.succeed(Digest.Digest, {
 })
 
 export const layer = (store: ObjectStore.Service, settings: Archiver.Settings = {}) =>
-  Layer.provide(Layer.effectDiscard(Archiver.start(store, settings)), layerDigest)
+  Layer.provide(
+    Layer.effectDiscard(Archiver.start(store, settings, { isNewCluster: () => true })),
+    layerDigest
+  )
 
 /** Collects the messages of an effect in `lines` instead of printing them. */
 export const logTo = (lines: Array<string>) =>

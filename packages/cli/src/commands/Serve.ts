@@ -98,13 +98,22 @@ const flags = {
     Flag.withMetavar("URL"),
     Flag.withDescription(
       "Archive every write, so that any point in time can be restored (docs/guides/operate/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
-        "nodes share. Give all nodes the same URL; none by default"
+        "nodes share. Empty nodes then create no cluster while the archive has a history of one. Give all nodes the same URL; none by default"
     ),
     Flag.optional
   ),
   archiveRetentionDays: Flags.intBetween("archive-retention", 1, 3650).pipe(
     Flag.withMetavar("DAYS"),
     Flag.withDescription("How far back --archive can restore; 7 by default"),
+    Flag.optional
+  ),
+  restore: Flag.String("restore").pipe(
+    Flag.withMetavar("HISTORY[@TIME]"),
+    Flag.withDescription(
+      "If all bootstrap members are empty, restore this history of --archive: its latest state, or that at a time such as " +
+        "2026-03-01T14:30:00Z or at an index. The waiting nodes log the name. A history is restored only once, so the flag can stay " +
+        "(docs/guides/operate/restore.md)"
+    ),
     Flag.optional
   ),
   members: Flags.membersIfAny.pipe(
@@ -280,10 +289,13 @@ const validateAutopilot = (
 const isDeclaredLater = (input: Pick<Node.NodeOptions, "members" | "nodeId" | "statefulSet">): boolean =>
   Option.isSome(input.statefulSet) && !Object.hasOwn(input.members, input.nodeId)
 
-const validateArchive = (input: Pick<Node.NodeOptions, "archive" | "archiveRetentionDays">) =>
-  Option.isNone(input.archive) && Option.isSome(input.archiveRetentionDays)
+const validateArchive = (input: Pick<Node.NodeOptions, "archive" | "archiveRetentionDays" | "restore">) => {
+  if (Option.isSome(input.archive)) return undefined
+  if (Option.isSome(input.restore)) return "--restore needs --archive, the URL of the archive"
+  return Option.isSome(input.archiveRetentionDays)
     ? "--archive-retention needs --archive, the URL of the archive"
     : undefined
+}
 
 const validatePorts = (input: {
   readonly http: Host.HostPort

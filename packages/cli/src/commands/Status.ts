@@ -276,7 +276,9 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
 }
 
 /** No leader contacts a node that is not a member, which would look like a fault of the network. */
-const describeProblem = ({ autopilot, health, members, nodeId }: Admin.Status): string => {
+const describeProblem = ({ autopilot, creationObstacle, health, members, nodeId }: Admin.Status): string => {
+  if (creationObstacle !== null && members.length > 0)
+    return `it has no data, and creates no cluster, because ${creationObstacle}`
   if (health.state !== "NoLeader" || members.some(({ id }) => id === nodeId)) return describeHealth(health)
   if (autopilot?.declared?.includes(nodeId) === true)
     return "it waits for the autopilot of the leader to add it"

@@ -54,6 +54,8 @@ export interface NodeOptions {
   /** The URL of the archive. */
   readonly archive: Option.Option<string>
   readonly archiveRetentionDays: Option.Option<number>
+  /** The history of the archive to restore if all bootstrap members are empty. */
+  readonly restore: Option.Option<string>
   /** The node waits to be added to a cluster, and `members` is empty. */
   readonly join: boolean
   /** The first members of the cluster, with their addresses for each other. */
@@ -115,13 +117,13 @@ const mebibyte = 1024 * 1024
 const makeLayer = (options: NodeOptions) => {
   const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
   const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: resetRootPassword })
-  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), layerArchive(options), reset).pipe(
+  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), reset).pipe(
     Layer.provide([Kv.layerWith({ quotaBytes }), options.gate?.counts ?? Layer.empty]),
-    Layer.provideMerge(nodeOf(options))
+    Layer.provideMerge(Layer.unwrap(Effect.map(loadArchive(options), (archive) => nodeOf(options, archive))))
   )
 }
 
-const nodeOf = (options: NodeOptions) =>
+const nodeOf = (options: NodeOptions, archive: NodeRaft.Options["archive"]) =>
   NodeRaft.layer(KvMachine.withHistory(options.historyMebibytes * mebibyte), {
     clusterName: options.clusterName,
     nodeId: options.nodeId,
@@ -129,6 +131,7 @@ const nodeOf = (options: NodeOptions) =>
     preferredLeader: Option.getOrUndefined(options.preferredLeader),
     autopilot: options.autopilot && toAutopilot(options),
     directory: options.directory,
+    archive,
     listen: Host.formatHostPort(options.listen),
     clients: Option.getOrElse(clientsOf(options), () => defaultClients(options)),
     http: {
@@ -192,13 +195,14 @@ const layerEtcd = (options: NodeOptions) =>
   })
 
 /** A node without an archive does not load its code. */
-const layerArchive = ({ archive, archiveRetentionDays }: NodeOptions) => {
-  if (Option.isNone(archive)) return Layer.empty
+const loadArchive = ({ archive, archiveRetentionDays, restore }: NodeOptions) => {
+  if (Option.isNone(archive)) return Effect.undefined
   const options = {
     url: archive.value,
-    retention: Option.getOrUndefined(Option.map(archiveRetentionDays, Duration.days))
+    retention: Option.getOrUndefined(Option.map(archiveRetentionDays, Duration.days)),
+    restore: Option.getOrUndefined(restore)
   }
-  return Layer.unwrap(Effect.promise(async () => (await import("./NodeArchive.ts")).layer(options)))
+  return Effect.promise(async () => (await import("./NodeArchive.ts")).make(options))
 }
 
 /** Without `members`, a node advertises the address at which it listens, if that is a single one. */

@@ -47,6 +47,7 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
   life: { _tag: "Running", process },
   status: {
     clusterId: null,
+    creationObstacle: null,
     peers: [],
     machines: [],
     clusterName: "c",

@@ -5,7 +5,7 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as JsonCall from "@effect-raft/core/internal/service/http/JsonCall"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { expect, it } from "@effect/vitest"
-import { Effect, FileSystem, Layer, Schedule } from "effect"
+import { Effect, FileSystem, Schedule } from "effect"
 import * as App from "../../../../tests/support/fixtures/ArchivedApp.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 
@@ -89,7 +89,7 @@ it.live("the log shows an operator's statement and a gap in plain words", () =>
     })
     const { name } = yield* archiveStatement.pipe(
       Effect.repeat({ until: ({ segments }) => segments >= 3 }),
-      Effect.provide(Layer.provideMerge(Archive.layer({ url }), App.layer(`${root}/n1`)))
+      Effect.provide(Archive.make({ url }).layer(App.layer(`${root}/n1`)))
     )
     const segments = `${root}/archive/${name}/segments`
     yield* fs.remove(`${segments}/${(yield* fs.readDirectory(segments)).toSorted()[1]}`)

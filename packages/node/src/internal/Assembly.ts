@@ -14,6 +14,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Autopilot from "../Autopilot.ts"
 import type { AnyNode } from "./AnyNode.ts"
+import * as Archived from "./Archived.ts"
 import * as ClientMemory from "./ClientMemory.ts"
 import type { Options, ServiceOptions } from "./Options.ts"
 import * as V8Heap from "./V8Heap.ts"
@@ -24,15 +25,20 @@ const mebibyte = 1024 * 1024
 /** A node with state machines. `peers` replaces TCP. */
 export const withMachines = (
   machines: StateMachine.Machines,
-  { clients, ...options }: Options,
+  { archive, clients, ...options }: Options,
   peers?: Layer.Layer<RaftTransport>
 ): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError> =>
-  assemble(
-    RaftNode.RaftNode,
-    (own): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError, RaftStorage | RaftTransport> =>
-      Layer.provide(StateMachine.layer(machines, own), [V8Heap.layer, layerClients(clients, options)]),
-    options,
-    peers
+  Archived.layer(machines, { ...options, archive }, (wrap) =>
+    assemble(
+      RaftNode.RaftNode,
+      (own): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError, RaftStorage | RaftTransport> =>
+        Layer.provide(wrap(StateMachine.layer(machines, own)), [
+          V8Heap.layer,
+          layerClients(clients, options)
+        ]),
+      options,
+      peers
+    )
   )
 
 /** A node under a service of the user's own. */

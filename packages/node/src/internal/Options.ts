@@ -14,6 +14,7 @@ import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import type * as NodeHttp from "../NodeHttp.ts"
+import type { Archive } from "./Archived.ts"
 import type { Options as AutopilotOptions } from "./autopilot/Service.ts"
 
 /**
@@ -45,6 +46,11 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
    * With a source, `members` are only those that create the cluster, and a node that is not one of them joins. Default: false.
    */
   readonly autopilot?: boolean | AutopilotOptions | undefined
+  /**
+   * `Archive.make({ url })` of `@effect-raft/archive`. It archives every write, keeps nodes that have lost their data from creating
+   * an empty cluster, and can restore that data. Default: none.
+   */
+  readonly archive?: Archive | undefined
 }
 
 /**
@@ -113,7 +119,12 @@ export const node = {
   release: checkedLater,
   exactlyOnce: checkedLater,
   acceptHistory: checkedLater,
-  clients: listener({ address: text })
+  clients: listener({ address: text }),
+  archive: Schema.optional(
+    Schema.declare(Predicate.hasProperty("~layerOnFiles"), {
+      expected: "the result of Archive.make({ url })"
+    })
+  )
 } satisfies Record<keyof Options, unknown>
 
 export const rejectUnknown = (known: ReadonlyArray<string>, options: object) => {

@@ -49,6 +49,7 @@ describe("the node", () => {
               }
             }
           ],
+          creationObstacle: null,
           groupId: "default",
           members
         })

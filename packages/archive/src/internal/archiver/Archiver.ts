@@ -4,7 +4,7 @@
 import * as Leadership from "@effect-raft/core/Leadership"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { type ArchiveStatus, RaftNode } from "@effect-raft/core/RaftNode"
-import { Drains, toBytes, toMillis, decodeOption } from "@effect-raft/core/unstable"
+import { toBytes, toMillis, decodeOption } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -49,7 +49,7 @@ const markerDelayMillis = 5_000
 const maxMarkerBackoffMillis = 30_000
 const maxProbeBackoffMillis = 10_000
 
-const validateSettings = (settings: Settings) =>
+export const validateSettings = (settings: Settings) =>
   Effect.all({
     retentionMillis: toMillis("retention", settings.retention ?? "7 days"),
     intervalMillis: toMillis("interval", settings.interval ?? 750),
@@ -62,11 +62,15 @@ const validateSettings = (settings: Settings) =>
     bufferBytes: toBytes("bufferSize", settings.bufferSize, 32 * mebibyte)
   })
 
-/** Tries the kinds of requests that a leader needs. */
-const probe = (requests: Requests.Requests, key: string) =>
-  Effect.all([requests.put(key, new Uint8Array(1)), requests.list(key), requests.delete(key)])
+/** What the node's start has shown. */
+export interface Origin {
+  /** Whether this node has created the cluster, beside an archive without a history. */
+  readonly isNewCluster: () => boolean
+  /** The history that the setting `restore` names. */
+  readonly restoreHistory?: string | undefined
+}
 
-export const start = Effect.fnUntraced(function* (store: Service, given: Settings) {
+export const start = Effect.fnUntraced(function* (store: Service, given: Settings, origin: Origin) {
   const settings = yield* validateSettings(given)
   const node = yield* RaftNode
   const source = node["~archive"]
@@ -92,17 +96,25 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     onOutvoted: tail.onOutvoted,
     status: () => ({ lagMillis: findLagMillis(), problem: problems.describe() })
   })
-  const probeStore = probe(requests, `probe-${node.nodeId}`)
-  // Whoever creates a cluster is there to correct its settings. Later, an expired key must not turn a restart into an outage.
-  if (source.isNewCluster) yield* probeStore
-  else yield* Effect.forkScoped(problems.retry("use the archive", probeStore, maxProbeBackoffMillis))
+  // An expired key must not turn a restart into an outage. Only the creation of a cluster waits for the store (see Guard).
+  yield* Effect.forkScoped(
+    problems.retry("use the archive", requests.probe(node.nodeId), maxProbeBackoffMillis)
+  )
 
   /** A node that knows a leader belongs to a cluster. */
   const readHistory = Effect.map(node.status, (status) =>
     Keys.toHistory({ ...status, clusterId: status.clusterId! })
   )
   const resume = Effect.flatMap(readHistory, (history) =>
-    Uploader.resume({ node, history, tail, requests, problems, settings })
+    Uploader.resume({
+      node,
+      history,
+      tail,
+      requests,
+      problems,
+      settings,
+      isNewCluster: origin.isNewCluster()
+    })
   )
 
   const lead = Effect.gen(function* () {
@@ -116,6 +128,10 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   /** Each node writes a marker, and looks for that of its leader, which is missing if they have different stores. */
   const checkShared = Effect.fnUntraced(function* (leader: string) {
     const history = yield* readHistory
+    if (origin.restoreHistory?.split("~")[0] === history)
+      yield* Effect.logWarning(
+        `restore names ${history}, the history of this running cluster. Remove the setting: if all nodes ever started empty, they would restore without asking anybody`
+      )
     const toKey = (nodeId: string) => Keys.toMarkerKey(history, nodeId)
     yield* problems.retry(
       "write to the archive",
@@ -140,10 +156,6 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     Stream.runDrain
   )
 
-  // This layer can also close while its node runs on. Only `NodeRaft.launch` tells that the node stops too.
-  let isNodeStopping = false
-  const drains = yield* Drains
-  drains?.add(Effect.sync(() => void (isNodeStopping = true)))
   /** The read passes through the mailbox, behind the proposals that are not in the log yet. */
   const awaitLastWrites = node.catchUp.pipe(
     Effect.andThen(source.awaitApplied),
@@ -151,12 +163,12 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     Effect.catch(() => Effect.logInfo("The next leader will archive the writes that are not committed yet"))
   )
   const finish = Effect.gen(function* () {
-    // The node's ports stay open for a while, and even a follower may still be elected. Nobody would archive its writes.
-    if (isNodeStopping) source.refuseProposals()
+    // The node stops next. Its ports stay open for a while, and even a follower may still be elected. Nobody would archive its writes.
+    source.refuseProposals()
     const { role } = yield* node.status
     const hasJustLed = source.logMillis() - (term?.endedMillis ?? -Infinity) < handoverMillis
     if (role === "Shutdown" || (role !== "Leader" && !hasJustLed)) return
-    if (isNodeStopping) yield* awaitLastWrites
+    yield* awaitLastWrites
     yield* ((hasJustLed ? term?.uploader : undefined) ?? (yield* resume)).finish
   })
   // Finalizers run in reverse order, so this one runs when the fibers have ended.

@@ -1,10 +1,15 @@
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { RaftNode } from "@effect-raft/core/RaftNode"
-import { decodeOption } from "@effect-raft/core/unstable"
+import type { StorageError } from "@effect-raft/core/RaftStorage"
+import { CreationGuard, decodeOption } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as ObjectStore from "../../ObjectStore.ts"
+import * as Guard from "../creation/Guard.ts"
+import type { Place } from "../creation/Restorer.ts"
+import * as RestoreSetting from "../creation/RestoreSetting.ts"
+import * as Start from "../creation/Start.ts"
 import * as Archiver from "./Archiver.ts"
 
 /**
@@ -16,10 +21,34 @@ import * as Archiver from "./Archiver.ts"
 export interface Options extends Archiver.Settings {
   /** `s3://BUCKET/PREFIX`, or `file:DIRECTORY` with a directory that all nodes share. See `ObjectStore.open`. */
   readonly url: string
+  /**
+   * The history to restore if all bootstrap members are empty: `HISTORY` for its latest state, `HISTORY@TIME` or `HISTORY@INDEX`.
+   * A history is restored only once, so the setting can stay. Default: none.
+   */
+  readonly restore?: string | undefined
+}
+
+/**
+ * The archive of a node: the option `archive` of `NodeRaft.layer`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Archive {
+  /** For a node that you assemble from its ports, such as one in memory: that node, with this archive. It cannot `restore`. */
+  readonly layer: <A, E, R>(
+    node: Layer.Layer<A | RaftNode, E, R>
+  ) => Layer.Layer<A | RaftNode, E | InvalidOptions, R>
+  /** `NodeRaft.layer` calls it. */
+  readonly "~layerOnFiles": <E>(
+    makeNode: Start.MakeNode<E>,
+    place: Place
+  ) => Layer.Layer<RaftNode, E | InvalidOptions | StorageError>
 }
 
 const optionNames: ReadonlyArray<keyof Options> = [
   "url",
+  "restore",
   "retention",
   "interval",
   "backupAfterSegments",
@@ -28,40 +57,93 @@ const optionNames: ReadonlyArray<keyof Options> = [
 ]
 
 /**
- * Archives the cluster while this node leads it: a backup from time to time, and every committed entry. Add it to every node.
+ * An archive for `NodeRaft.layer`. Give it to every node. The leader uploads a backup from time to time, and every committed entry.
  *
- * Fails with `InvalidOptions` if the URL is malformed, or if the store fails at the first start of a new cluster. After that, a
- * store that fails holds up no start and no write, and delays a stop by about five seconds. The log and `archive` in the node's
- * status report it.
+ * Nodes that are all empty create a cluster only if the archive has no history of a cluster with their name and group. Otherwise,
+ * and while they cannot use the archive, they wait, and `creationObstacle` in their status says why. With `restore` they
+ * continue a history. The layer of the lowest bootstrap member is then built only when that node has a cluster.
+ *
+ * The node's layer fails with `InvalidOptions` if an option is malformed. Once the cluster exists, a store that fails holds up no
+ * start and no write, and delays a stop by about five seconds. The log and `archive` in the node's status report it.
  *
  * @example
  * ```ts
  * import * as Archive from "@effect-raft/archive/Archive"
- * import type { RaftNode } from "@effect-raft/core/RaftNode"
- * import { Layer } from "effect"
+ * import { KvMachine } from "@effect-raft/kv/KvMachine"
+ * import * as NodeRaft from "@effect-raft/node/NodeRaft"
  *
- * declare const node: Layer.Layer<RaftNode>
- * const archived = Layer.provideMerge(Archive.layer({ url: "s3://backups/shop", retention: "30 days" }), node)
+ * const node = NodeRaft.layer(KvMachine, {
+ *   nodeId: "n1",
+ *   members: { n1: "127.0.0.1:7001" },
+ *   directory: "data/n1",
+ *   archive: Archive.make({ url: "s3://backups/shop", retention: "30 days" })
+ * })
  * ```
  *
- * @category layers
+ * @category constructors
  * @since 0.1.0
  */
-export const layer = (options: Options): Layer.Layer<never, InvalidOptions, RaftNode> =>
-  Layer.effectDiscard(
-    Effect.gen(function* () {
-      const unknown = Object.keys(options).find((name) => !optionNames.some((known) => known === name))
-      if (unknown !== undefined)
-        return yield* new InvalidOptions({
-          option: unknown,
-          detail: `unknown option; expected one of: ${optionNames.join(", ")}`
-        })
-      const store = yield* ObjectStore.open(yield* decodeOption("url", Schema.String, options.url))
-      yield* Archiver.start(store, options)
-    }).pipe(
-      Effect.catchTag(
-        "ObjectStoreError",
-        ({ message }) => new InvalidOptions({ option: "url", detail: message })
-      )
+export const make = (options: Options): Archive => {
+  const opened = Effect.gen(function* () {
+    const unknown = Object.keys(options).find((name) => !optionNames.some((known) => known === name))
+    if (unknown !== undefined)
+      return yield* new InvalidOptions({
+        option: unknown,
+        detail: `unknown option; expected one of: ${optionNames.join(", ")}`
+      })
+    const store = yield* Effect.mapError(
+      ObjectStore.open(yield* decodeOption("url", Schema.String, options.url)),
+      ({ message }) => new InvalidOptions({ option: "url", detail: message })
     )
-  )
+    return makeOn(store, options)
+  })
+  return {
+    layer: (node) => Layer.unwrap(Effect.map(opened, (archive) => archive.layer(node))),
+    "~layerOnFiles": (makeNode, place) =>
+      Layer.unwrap(Effect.map(opened, (archive) => archive["~layerOnFiles"](makeNode, place)))
+  }
+}
+
+/** An archive in a store that is open already. Tests pass one in memory. */
+export const makeOn = (store: ObjectStore.Service, options: Omit<Options, "url">): Archive => {
+  /** Validates the options before the node starts, which may wait for long. */
+  const prepare = Effect.gen(function* () {
+    yield* Archiver.validateSettings(options)
+    const text = yield* decodeOption("restore", Schema.UndefinedOr(Schema.String), options.restore)
+    const setting = text === undefined ? undefined : yield* RestoreSetting.parse(text)
+    let isNewCluster = false
+    return {
+      setting,
+      build: <A, E, R>(node: Layer.Layer<A, E, R>, restore?: Guard.Restore) =>
+        Effect.provideService(Layer.build(Layer.fresh(node)), CreationGuard, (owner, report) =>
+          Effect.map(Guard.make(store, restore)(owner, report), () => void (isNewCluster = true))
+        ),
+      startArchiver: Archiver.start(store, options, {
+        isNewCluster: () => isNewCluster,
+        restoreHistory: setting?.history
+      })
+    }
+  })
+  return {
+    layer: (node) =>
+      Layer.effectContext(
+        Effect.gen(function* () {
+          const { build, setting, startArchiver } = yield* prepare
+          if (setting !== undefined) {
+            const detail = "a restore needs the node's directory; pass the archive to NodeRaft.layer"
+            return yield* new InvalidOptions({ option: "restore", detail })
+          }
+          const context = yield* build(node)
+          return yield* Effect.as(Effect.provideContext(startArchiver, context), context)
+        })
+      ),
+    "~layerOnFiles": (makeNode, place) =>
+      Layer.effectContext(
+        Effect.gen(function* () {
+          const { build, setting, startArchiver } = yield* prepare
+          const context = yield* Start.start({ build, makeNode, place, setting, store })
+          return yield* Effect.as(Effect.provideContext(startArchiver, context), context)
+        })
+      )
+  }
+}

@@ -26,12 +26,20 @@ export const make = (store: Service) => {
           })
         )
     })
+  const put = (key: string, bytes: Uint8Array) => within(requestMillis, store.put(key, Stream.succeed(bytes)))
+  const remove = (key: string) => within(requestMillis, store.delete(key))
+  const list = (prefix: string) => within(requestMillis, store.list(prefix))
   return {
     within,
-    put: (key: string, bytes: Uint8Array) => within(requestMillis, store.put(key, Stream.succeed(bytes))),
+    put,
+    delete: remove,
+    list,
+    /** Tries the kinds of requests that a leader needs. */
+    probe: (nodeId: string) => {
+      const key = `probe-${nodeId}`
+      return Effect.all([put(key, new Uint8Array(1)), list(key), remove(key)])
+    },
     readSegment: (object: SegmentObject) => within(requestMillis, Reader.readSegment(store, object)),
-    delete: (key: string) => within(requestMillis, store.delete(key)),
-    list: (prefix: string) => within(requestMillis, store.list(prefix)),
     listRange: (prefix: string, range: Parameters<Service["list"]>[1]) =>
       within(longRequestMillis, store.list(prefix, range)),
     /** May take any time while the store keeps taking bytes. Returns their number. */

@@ -20,6 +20,7 @@ import * as Retention from "./Retention.ts"
 
 export interface Parts extends Inspection.Parts {
   readonly problems: Problems
+  readonly isNewCluster: boolean
   readonly settings: Retention.Limits & { readonly intervalMillis: number }
 }
 
@@ -60,7 +61,7 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   )
 
   const { backups, chain, last } = yield* Inspection.inspectLatest(parts)
-  if (last === undefined && !node["~archive"].isNewCluster)
+  if (last === undefined && !parts.isNewCluster)
     yield* Effect.logWarning(
       "The archive has no backup of this cluster, so it begins now. That is expected after a restore, a recovery or a change of the URL. Otherwise check its URL and that its share is mounted"
     )

@@ -52,6 +52,8 @@ export const Status = Schema.Struct({
   clusterName: Schema.String,
   /** The cluster's random id; `null` while the node belongs to no cluster. */
   clusterId: Schema.NullOr(Schema.String),
+  /** Why the node creates no cluster although all bootstrap members are empty, such as an archive with a history. */
+  creationObstacle: Schema.NullOr(Schema.String),
   groupId: Schema.String,
   nodeId: Schema.String,
   /** The random id of the node's data. A node that has lost its directory has a different one. */

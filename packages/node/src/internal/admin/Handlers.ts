@@ -103,6 +103,7 @@ const unhealthy = (leader: string | null, reason: string): Effect.Effect<never, 
   Effect.fail({ status: "unavailable", leader, reason })
 
 const serving = ({
+  creationObstacle,
   health,
   leader,
   membership,
@@ -110,22 +111,24 @@ const serving = ({
   nodeId,
   refusals
 }: NodeStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
-  missingBootstrapMembers.length > 0
-    ? unhealthy(
-        leader,
-        `the cluster is created when all bootstrap members have answered; missing: ${missingBootstrapMembers.join(", ")}` +
-          reasonsOf(refusals)
-      )
-    : leader === null && health.state !== "DiskStalled"
+  creationObstacle !== null
+    ? unhealthy(null, `the node has no data, and creates no cluster, because ${creationObstacle}`)
+    : missingBootstrapMembers.length > 0
       ? unhealthy(
-          null,
-          "the node knows no leader" +
-            (Membership.isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
+          leader,
+          `the cluster is created when all bootstrap members have answered; missing: ${missingBootstrapMembers.join(", ")}` +
             reasonsOf(refusals)
         )
-      : leader === null || !RaftNode.isServing(health)
-        ? unhealthy(leader, RaftNode.describeHealth(health))
-        : Effect.succeed({ status: "ok", leader })
+      : leader === null && health.state !== "DiskStalled"
+        ? unhealthy(
+            null,
+            "the node knows no leader" +
+              (Membership.isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
+              reasonsOf(refusals)
+          )
+        : leader === null || !RaftNode.isServing(health)
+          ? unhealthy(leader, RaftNode.describeHealth(health))
+          : Effect.succeed({ status: "ok", leader })
 
 const reasonsOf = (refusals: NodeStatus["refusals"]): string =>
   refusals.map(({ reason }) => `; ${reason}`).join("")

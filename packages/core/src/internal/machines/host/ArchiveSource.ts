@@ -21,8 +21,6 @@ export interface ArchiveSource {
   readonly snapshot: () => SnapshotMeta | undefined
   /** The index of the last applied change of the machines or migration, or 0. Earlier entries may need an earlier release. */
   readonly lastChangeIndex: () => number
-  /** Whether this node has started as a bootstrap member without data. */
-  readonly isNewCluster: boolean
   /** From now on the node refuses proposals whenever it leads. Only for a node that is about to stop. */
   readonly refuseProposals: () => void
   /** Waits until the entries that are in the log now are applied. */
@@ -61,7 +59,6 @@ export const make = (node: Host, context: Context.Context<never>): ArchiveSource
       node.replicas.lastChangeIndex(),
       ...node.replicas.all.map(({ migrationIndex }) => migrationIndex() ?? 0)
     ),
-  isNewCluster: node.recovered.history === "None",
   refuseProposals: node.refuseProposals,
   awaitApplied: Effect.suspend(() => node.applier.appliedBeyond(node.state().log.lastIndex - 1)),
   logMillis: () =>

@@ -1,0 +1,116 @@
+/**
+ * Restores a history on the lowest bootstrap member, as the only voter of a new cluster whose learners are the other members.
+ *
+ * The slow part runs inside the guard, so the empty node answers its probes meanwhile. It writes a complete store into a hidden
+ * folder of the node's directory, which a store ignores:
+ *
+ * 1. `stage` writes `.restoring/HISTORY`, and renames the folder to `.restored`. A node that dies earlier begins again.
+ * 2. The node is closed. From here on, every start does the remaining steps, whatever its settings are.
+ * 3. `finish` moves the store into place, and writes the marker that spends the setting.
+ * 4. Only then does the node start on that store. So no write is acknowledged before the setting is spent.
+ * 5. `.restored` is removed when the others are voters. Until then the node is not ready.
+ */
+import * as Fs from "node:fs/promises"
+import { join } from "node:path"
+import * as Backup from "@effect-raft/core/Backup"
+import * as Membership from "@effect-raft/core/Membership"
+import { messageOf } from "@effect-raft/core/RaftError"
+import { IoFailed, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Digest from "effect/crypto/Digest"
+import * as Problems from "../archiver/Problems.ts"
+import * as Requests from "../archiver/Requests.ts"
+import { exportBackup } from "../reading/Export.ts"
+import * as Reader from "../reading/Reader.ts"
+import type { Service } from "../stores/Service.ts"
+import * as RestoreSetting from "./RestoreSetting.ts"
+
+/** What a restore must know about its node. */
+export interface Place {
+  readonly nodeId: string
+  readonly members?: Readonly<Record<string, string>> | undefined
+  readonly directory: string
+  readonly machines: ReadonlyArray<{ readonly key: string }>
+}
+
+const maxMarkerBackoffMillis = 10_000
+
+/** If each member restored for itself, each would have a different cluster. */
+export const isRestorer = ({ members = {}, nodeId }: Place): boolean =>
+  Object.keys(members).toSorted()[0] === nodeId
+
+const attempt = <A>(operation: string, location: string, call: () => Promise<A>) =>
+  Effect.tryPromise({
+    try: call,
+    catch: (cause) =>
+      new StorageError({ reason: new IoFailed({ operation, location, detail: messageOf(cause) }) })
+  }).pipe(Effect.uninterruptible)
+
+const remove = (path: string) => attempt("remove", path, () => Fs.rm(path, { recursive: true, force: true }))
+
+/** A new, empty folder until the Scope closes. An earlier process may have left one. */
+const makeScratch = (path: string) =>
+  Effect.acquireRelease(Effect.as(Effect.andThen(remove(path), FileAdmin.makeDirectory(path)), path), () =>
+    Effect.catch(remove(path), ({ message }) => Effect.logWarning(message))
+  )
+
+export const make = (store: Service, place: Place) => {
+  const { directory, machines, members = {}, nodeId } = place
+  const restored = join(directory, ".restored")
+
+  const stage = Effect.fnUntraced(
+    function* ({ at, history }: RestoreSetting.RestoreSetting, owner: StoreOwner) {
+      const replay = yield* makeScratch(join(directory, ".replay"))
+      const restoring = yield* makeScratch(join(directory, ".restoring"))
+      const { bytes } = yield* exportBackup(store, { at, history, machines, directory: replay })
+      const { contents, header } = yield* Backup.open(bytes)
+      // The group "b_c" of the cluster "a" has the same prefix as the group "c" of "a_b".
+      if (header.clusterName !== owner.clusterName)
+        return yield* Reader.invalid(`${history} is a history of the cluster ${header.clusterName}`)
+      const { voters } = Membership.ofVoters(members)
+      const membership: Membership.Membership = {
+        _tag: "Simple",
+        voters: voters.filter(({ id }) => id === nodeId),
+        learners: voters.filter(({ id }) => id !== nodeId).map((each) => ({ ...each, autoPromote: true }))
+      }
+      yield* FileAdmin.restore({
+        directory: join(restoring, history),
+        owner,
+        meta: { ...header.snapshot, membership },
+        contents,
+        continueAfter: Math.ceil((yield* Clock.currentTimeMillis) / 1000)
+      }).pipe(
+        Effect.catchTag(["ContinueAfterInvalid", "DirectoryNotEmpty"], ({ message }) =>
+          Reader.invalid(message)
+        )
+      )
+      yield* remove(restored)
+      yield* attempt("rename", restoring, () => Fs.rename(restoring, restored))
+      yield* FileAdmin.syncDirectory(directory)
+    },
+    Effect.scoped,
+    Effect.provide(Digest.layerWebCrypto)
+  )
+
+  /** Returns whether the directory has a restore whose other members may not be voters yet. */
+  const finish = Effect.gen(function* () {
+    // If the directory cannot be read, the node's store says so.
+    const [history] = yield* Effect.orElseSucceed(
+      attempt("list", restored, () => Fs.readdir(restored)),
+      () => []
+    )
+    if (history === undefined) return false
+    if (yield* FileAdmin.install(directory, join(restored, history))) {
+      const mark = Requests.make(store).put(RestoreSetting.toMarkerKey(history), new Uint8Array(1))
+      yield* Problems.make().retry("record the restore", mark, maxMarkerBackoffMillis)
+      yield* Effect.logInfo(
+        `Restored ${history}. This node is ready when the other members have become voters`
+      )
+    }
+    return true
+  })
+
+  return { stage, finish, forget: remove(restored) }
+}
