@@ -22,6 +22,17 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     replace: "if (declared.has(leader) || removals.length >= 0) return removals"
   },
   {
+    ...simulated,
+    package: "archive",
+    name: "autopilot: nodes that have all lost their disks create a cluster beside its archive",
+    claim:
+      "empty nodes create a cluster only if the archive has no history (docs/decisions/backups-and-lost-data.md)",
+    file: "creation/Guard.ts",
+    find: "if (objects.length === 0 && restore === undefined)",
+    replace: "if (restore === undefined)",
+    seed: 2
+  },
+  {
     package: "node",
     name: "autopilot: a count of 0 removes members",
     claim: `a cluster that is being stopped keeps its members (${source})`,

@@ -42,6 +42,7 @@ spec:
             - --member=effect-raft-1=effect-raft-1.effect-raft:7001
             - --member=effect-raft-2=effect-raft-2.effect-raft:7001
             - --node-id=$(POD)
+            - --autopilot
             # Not the volume itself, which can contain lost+found.
             - --directory=/data/$(POD)
             - --listen=0.0.0.0:7001

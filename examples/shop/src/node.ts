@@ -1,5 +1,6 @@
 /** One node of a cluster. `npm run cluster` starts three, and gives each its options as JSON in RAFT_OPTIONS. */
 import * as Archive from "@effect-raft/archive/Archive"
+import * as Autopilot from "@effect-raft/node/Autopilot"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Config from "effect/Config"
@@ -9,10 +10,21 @@ import * as Layer from "effect/Layer"
 import { App } from "./App.ts"
 import { Shop } from "./Shop.ts"
 
+/** JSON cannot hold a layer, so it has the options of `Autopilot.layerKubernetes` in place of a source of members. */
+interface Options extends Omit<NodeRaft.Options<string>, "autopilot"> {
+  readonly http: string
+  readonly autopilot?: false | (Autopilot.Options & { readonly kubernetes?: Autopilot.KubernetesOptions })
+}
+
+const toAutopilot = ({ kubernetes, ...rest }: Exclude<Options["autopilot"], false> = {}) => ({
+  ...rest,
+  source: kubernetes && Autopilot.layerKubernetes(kubernetes)
+})
+
 // The node validates its options. The parser's error has the line of a missing comma.
 const options = Config.mapEffect(Config.String("RAFT_OPTIONS").pipe(Config.withDefault("")), (text) =>
   Effect.try({
-    try: () => JSON.parse(text) as NodeRaft.Options & { readonly http: string },
+    try: () => JSON.parse(text) as Options,
     catch: (error) => {
       const message = `Set RAFT_OPTIONS to the node's options as JSON, as in deploy.md (${String(error)})`
       return new Config.ConfigError(new ConfigProvider.SourceError({ message }))
@@ -41,6 +53,8 @@ const node = NodeRaft.layerConfig(
   Config.map(Config.all({ json: options, archive }), ({ archive, json }) => ({
     ...json,
     archive,
+    // A node that has lost its directory becomes a voter again by itself.
+    autopilot: json.autopilot !== false && toAutopilot(json.autopilot),
     config: { ...timeouts, ...json.config }
   }))
 )

@@ -3,10 +3,15 @@
  * back, the declared count moves or cannot be read, and nodes are stopped as Kubernetes does it. The simulator checks that nothing
  * acknowledged is lost, and that there is no second cluster. This module checks that the members end up as declared.
  *
- * A quarter of the runs are calm: they have only stops and changes of the count, which must never cost the majority.
+ * A quarter of the runs are calm: they have only stops and changes of the count, which must never cost the majority. In another
+ * quarter the nodes have an archive, and lose all their disks at once. They must then create no cluster.
  */
+import { hash } from "node:crypto"
+import * as ObjectStore from "@effect-raft/archive/ObjectStore"
+import * as Archiver from "@effect-raft/archive/internal/archiver/Archiver"
+import * as Guard from "@effect-raft/archive/internal/creation/Guard"
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { Membership, Quorum } from "@effect-raft/core/unstable"
+import { CreationGuard, Membership, Quorum } from "@effect-raft/core/unstable"
 import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { makeRng, type Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
@@ -14,19 +19,22 @@ import type { Plan, ScheduledFault } from "@effect-raft/testing/internal/simulat
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Digest from "effect/crypto/Digest"
 import { append, Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import * as Autopilot from "../../src/Autopilot.ts"
 
 const nodeIds = ["n1", "n2", "n3", "n4", "n5", "n6", "n7"]
 const durationMillis = 12_000
 
+const hasDisaster = (seed: number): boolean => seed % 4 === 2
 const isCalm = (seed: number): boolean => seed % 4 === 0
 
 /** What the runs have come across, beside the simulator's counters. */
-export const seen = { counts: 0, unreadable: 0, stops: 0, delayedStops: 0, recovered: 0 }
+export const seen = { counts: 0, unreadable: 0, stops: 0, delayedStops: 0, disasters: 0, recovered: 0 }
 
 const drawPlan = (seed: number, rng: Rng): Plan => {
   const size = isCalm(seed) ? rng.oneOf([3, 5]) : rng.oneOf([1, 3, 3, 3, 5])
@@ -91,6 +99,9 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
   const maxStopDelay = isCalm(seed) ? "60 seconds" : "3 seconds"
   const app = Layer.provide(Layer.effectDiscard(process), Autopilot.layer(RaftNode, { source, maxStopDelay }))
 
+  const archive = Effect.runSync(ObjectStore.makeMemory)
+  const archiver = Layer.effectDiscard(Archiver.start(archive, {}, { isNewCluster: () => false }))
+
   const alongside = Effect.fnUntraced(function* (cluster: Nodes) {
     /** A start that a fault has failed is repeated by the kubelet. */
     const start = (nodeId: string) =>
@@ -146,6 +157,19 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
         rng.within([1_000, durationMillis - 4_000])
       )
     )
+    /** Half of the time the disks come back, as if they had not been mounted. */
+    const disaster = Effect.gen(function* () {
+      if ((yield* archive.list("test_")).length === 0) return
+      const disks = nodeIds.map(cluster.ownerOf)
+      const mountAll = (owners: typeof disks) =>
+        Effect.forEach(owners, (owner) =>
+          Effect.map(cluster.kill(owner.nodeId), () => cluster.isUp(owner.nodeId) || cluster.mount(owner))
+        ).pipe(Effect.andThen(Effect.forEach(nodeIds, start)))
+      seen.disasters += 1
+      yield* mountAll(disks.map((owner) => ({ ...owner, clusterName: "after-the-disaster" })))
+      if (rng.happens(0.5)) yield* Effect.andThen(Effect.sleep(2_000), mountAll(disks))
+    })
+    if (hasDisaster(seed)) events.push(Effect.delay(disaster, rng.within([2_000, durationMillis - 4_000])))
     // In the end all nodes run, so that each configuration that may be in effect has its stores.
     const kubernetes = yield* Effect.all(events, { concurrency: "unbounded" }).pipe(
       Effect.andThen(Effect.forEach(nodeIds, start)),
@@ -173,10 +197,15 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
   })
 
   const workload = RaftTest.workload(Journal, { next: ({ client, count }) => append(`${client}.${count}`) })
-  return Simulation.runApplication(
-    { machines: [Journal], workloads: [workload], app },
-    plan,
-    options,
-    alongside
-  )
+  const application = { machines: [Journal], workloads: [workload], app }
+  if (!hasDisaster(seed)) return Simulation.runApplication(application, plan, options, alongside)
+  const context = Context.make(CreationGuard, Guard.make(archive))
+  const archived = { ...application, app: Layer.provide(app, Layer.provide(archiver, layerDigest)) }
+  return Simulation.runApplication(archived, plan, { ...options, context }, alongside)
 }
+
+/** A simulation cannot wait for the promises of WebCrypto. */
+const layerDigest = Layer.succeed(Digest.Digest, {
+  digest: (_, data) => Effect.sync(() => hash("sha256", data, "buffer")),
+  digestHex: (_, data) => Effect.sync(() => hash("sha256", data))
+})
