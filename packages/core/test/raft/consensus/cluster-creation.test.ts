@@ -212,6 +212,14 @@ describe("a cluster", () => {
     )
   })
 
+  it("is not created by members that have its id, if one has met another cluster since", () => {
+    const cluster = { id, isCreated: false, membership: withStores }
+    const creation = { self: n1, identity: { ...identity, cluster }, membership, hasMetCluster: true }
+    assert.isUndefined(
+      ClusterCreation.next({ ...creation, introductions: introductionsOfOthers({ cluster }) })
+    )
+  })
+
   it("is not created by empty members of which one has met a cluster", () => {
     const introductions = introductionsOfOthers()
     assert.isUndefined(

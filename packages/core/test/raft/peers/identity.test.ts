@@ -12,7 +12,7 @@ import type * as RaftOptions from "../../../src/internal/service/layers/RaftOpti
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import * as ClusterIdentity from "../../../src/internal/raft/model/ClusterIdentity.ts"
 import type { MembershipChange } from "../../../src/internal/raft/model/Membership.ts"
-import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
+import { NodeId, StoreId } from "../../../src/internal/raft/model/NodeId.ts"
 import type { SnapshotMeta } from "../../../src/internal/raft/model/Snapshot.ts"
 import * as LocalNode from "../../../src/internal/service/layers/LocalNode.ts"
 import { RaftTransport } from "../../../src/RaftTransport.ts"
@@ -131,6 +131,29 @@ optionsTest(
       assert.deepStrictEqual(cluster.leaders(), [])
       assert.include((yield* statusOf(cluster, n2)).creationObstacle, "recover a member that has it")
       assert.isAtLeast(cluster.state(n1).log.lastIndex, lastIndex)
+    })
+)
+
+optionsTest(
+  "a member that has begun to create a second cluster gives it up when it meets the leader of the first",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      yield* cluster.at().Append({ text: "kept" })
+      const { clusterId, membership } = yield* statusOf(cluster, n1)
+      yield* cluster.wipe(n3)
+      const begun = { id: ClusterIdentity.ClusterId.make("b".repeat(32)), isCreated: false, membership }
+      const store = cluster.disk.storage.open(cluster.ownerOf(n3))
+      yield* Effect.scoped(
+        Effect.flatMap(store, ({ saveIdentity }) =>
+          saveIdentity({ storeId: StoreId.make("c".repeat(32)), cluster: begun })
+        )
+      )
+      yield* cluster.start(n3)
+      yield* cluster.advance("10 seconds")
+      const joined = yield* statusOf(cluster, n3)
+      assert.deepStrictEqual([joined.clusterId, joined.health.state], [clusterId, "WrongStore"])
+      assert.strictEqual(joined.commitIndex, (yield* statusOf(cluster, n1)).commitIndex)
     })
 )
 

@@ -42,9 +42,12 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): Refusal | und
   if (one.introduction.cluster === null) return toMember(one, other)
   if (other.introduction.cluster === null) return toMember(other, one)
   if (one.introduction.cluster.id === other.introduction.cluster.id) return undefined
+  // A node has neither voted nor stored entries before its cluster is created, so it can still join another one.
+  if (one.introduction.cluster.isCreated !== other.introduction.cluster.isCreated)
+    return one.introduction.cluster.isCreated ? toMember(other, one) : toMember(one, other)
   const clusters = `node ${one.nodeId} belongs to cluster ${one.introduction.cluster.id}, node ${other.nodeId} to cluster ${other.introduction.cluster.id}`
   return refuse(
-    one.introduction.cluster.isCreated || other.introduction.cluster.isCreated
+    one.introduction.cluster.isCreated
       ? `${clusters}. Check the addresses of the members. To move a node to another cluster, start it with join on an empty directory`
       : `${clusters}, and neither cluster is created yet, because a directory was replaced meanwhile. Nothing was written: empty the directories of all members and start them again`
   )
@@ -154,8 +157,8 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
     return isLeader
       ? undefined
       : refuseForNow(
-          `node ${nodeId} has no data, and can only join through the leader of cluster ${id}. ` +
-            "If a majority of the members has lost its data, there will be none: recover a member that has it (effect-raft recover)"
+          `node ${nodeId} can only join through the leader of cluster ${id}. ` +
+            "If a majority of the members has lost its data, there will be none: recover a member that has it (effect-raft recover). If all have lost it since, restart this node"
         )
   return introduction.bootstrapMembers.length === 0
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
@@ -202,19 +205,13 @@ export const next = (creation: Creation): StoredCluster | undefined => {
   const { introductions, identity, membership, self } = creation
   const { cluster, storeId } = identity
   if (cluster?.isCreated === true) return undefined
-  const peers = Array.from(introductions.values())
-  if (cluster !== null) {
-    const isCreated = peers.some((peer) => peer.cluster?.id === cluster.id && peer.cluster.isCreated)
-    return isCreated || missingBootstrapMembers(creation).length === 0
-      ? { ...cluster, isCreated: true }
-      : undefined
-  }
-  // `toMember` has refused all members of created clusters but a leader that this node may join.
-  const joined = peers.find((peer) => peer.cluster?.isCreated === true)?.cluster
+  // `checkPeer` has refused all members of created clusters but those of its own, and a leader that this node may join.
+  const joined = Array.from(introductions.values()).find((peer) => peer.cluster?.isCreated === true)?.cluster
   if (joined) return joined
   // Otherwise members that have lost their data could create a second cluster, beside the members that have it.
   if (creation.hasMetCluster) return undefined
   if (membership.voters.length === 0 || missingBootstrapMembers(creation).length > 0) return undefined
+  if (cluster !== null) return { ...cluster, isCreated: true }
   const voters = membership.voters.map((voter) => ({
     ...voter,
     storeId: voter.id === self ? storeId : introductions.get(voter.id)!.storeId
@@ -229,9 +226,9 @@ export const onClusterCreated = (state: NodeState, cluster: StoredCluster): Node
   isClusterNew: !hasJoined({ storeId: state.storeId, cluster }) && state.currentTerm === 0
 })
 
-/** The state of a node that belongs to this cluster. */
+/** The state of a node that belongs to this created cluster. */
 export const withCluster = (state: NodeState, cluster: StoredCluster): NodeState => {
   const configurations = Configurations.beginWith(state.configurations, cluster.membership)
   const { membership } = Configurations.latest(configurations)
-  return { ...state, hasCluster: cluster.isCreated, configurations, membership }
+  return { ...state, hasCluster: true, configurations, membership }
 }

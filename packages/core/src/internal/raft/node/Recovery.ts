@@ -132,7 +132,7 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   if (!isSameIdentity(store.recovered.identity, identity)) yield* store.saveIdentity(identity)
   const actions: Array<Action> = []
   const emit = (action: Action) => void actions.push(action)
-  const found = identity.cluster ? ClusterCreation.withCluster(initial, identity.cluster) : initial
+  const found = identity.cluster?.isCreated ? ClusterCreation.withCluster(initial, identity.cluster) : initial
   const reconciled = Snapshotting.reconcile(found, emit)
   const isClusterNew = store.isVolatile === true && store.recovered.identity === undefined && found.hasCluster
   const state = FirstElection.atStart({ ...reconciled, isClusterNew }, readings)

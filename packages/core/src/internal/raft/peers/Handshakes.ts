@@ -162,13 +162,13 @@ export const make = (options: Options): Handshakes => {
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
     acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
-    isConnected: (peer) => known.introductions.has(peer) && !known.disconnected.has(peer),
+    isConnected: (peer) => isConnected(known, peer),
     hasCluster: (peer) => known.introductions.get(peer)?.cluster?.isCreated === true,
     refusals: known.refusals.all,
     identity: () => known.identity,
     clusterId: () => known.identity.cluster?.id ?? null,
     missingBootstrapMembers: () => missingBootstrapMembers(options, known),
-    creationObstacle: () => (known.identity.cluster === null ? known.creationObstacle : null),
+    creationObstacle: () => (known.identity.cluster?.isCreated === true ? null : known.creationObstacle),
     run: (endpoint) =>
       Effect.raceFirst(createCluster(options, known, endpoint), reportMissing(options, known)).pipe(
         Effect.when(Effect.sync(() => known.identity.cluster?.isCreated !== true)),
@@ -313,7 +313,7 @@ const reportMissing = Effect.fnUntraced(function* (options: Options, known: Hand
     yield* Effect.sleep(reportMillis)
     const missing = missingBootstrapMembers(options, known)
     const toJoin = known.metCluster.isOpen() ? (known.creationObstacle ?? "") : ""
-    const text = missing.length === 0 ? toJoin : describeMissing(missing, known.refusals.reasonOf)
+    const text = missing.length === 0 ? toJoin : describeMissing(missing, known)
     if (text !== reported && text !== "") yield* Effect.logWarning(ErrorText.escape(text))
     reported = text
   }
@@ -335,12 +335,15 @@ const isMember = ({ commitIndex, configurations }: NodeState, peer: NodeId): boo
     Membership.isMember(membership, peer)
   )
 
-const describeMissing = (
-  missing: ReadonlyArray<NodeId>,
-  refusalFrom: (peer: NodeId) => string | undefined
-): string =>
-  "The cluster is created when all bootstrap members have answered; missing: " +
-  missing.map((nodeId) => `${nodeId} (${refusalFrom(nodeId) ?? "not connected"})`).join(", ")
+const describeMissing = (missing: ReadonlyArray<NodeId>, known: HandshakeState): string => {
+  const waits = "it creates no cluster. If it waits for a restore, empty this node's directory"
+  const describe = (peer: NodeId) =>
+    `${peer} (${known.refusals.reasonOf(peer) ?? (isConnected(known, peer) ? waits : "not connected")})`
+  return `The cluster is created when all bootstrap members have answered; missing: ${missing.map(describe).join(", ")}`
+}
+
+const isConnected = ({ disconnected, introductions }: HandshakeState, peer: NodeId): boolean =>
+  introductions.has(peer) && !disconnected.has(peer)
 
 /** Names the backup that a node was restored from, with the index: one backup can be restored to different indexes. */
 const describeOrigin = (snapshot: SnapshotMeta | undefined): string | null => {

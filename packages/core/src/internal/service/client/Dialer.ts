@@ -67,7 +67,7 @@ export const make = (settings: Settings) => {
   const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
     // It may create another cluster while the connection is open.
     if (handshake.clusterId === null) {
-      const detail = `node ${handshake.nodeId} belongs to no cluster yet. Start all bootstrap members, or add it to a cluster`
+      const detail = `node ${handshake.nodeId} belongs to no cluster yet. Its log and its status say what it waits for`
       return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
     }
     const clusterId = MutableRef.updateAndGet(settings.clusterId, (id) => id ?? handshake.clusterId)
