@@ -116,13 +116,13 @@ describe("the setting restore", () => {
     })
   )
 
-  it.effect("does nothing when it is spent, and the nodes offer only the later history", () =>
+  it.effect("does nothing when it is spent, and the nodes offer the later history first", () =>
     Effect.gen(function* () {
       const keys = [toBackupKey(first), Keys.toContinuedKey(first)]
       const { reason, restores } = yield* restoring(first, ...keys, toBackupKey(second))
       expect(restores).toBe(0)
       expect(reason).toMatch(new RegExp(`^restore is spent.* on all nodes to ${second} \\([^)]+\\)\\. `))
-      expect((yield* restoring(first, ...keys)).reason).toContain(`archive: ${first}/continued.marker`)
+      expect(reason).toContain(`archive: ${first}/continued.marker`)
       expect((yield* restoring(`${first}~2`, ...keys)).reason).toContain("restore is spent")
     })
   )

@@ -89,6 +89,7 @@ test("the setting is spent before the restored node starts, and a restart does n
       return yield* Effect.andThen(chain.Add({ value: 3 }), chain.state())
     }).pipe(Effect.scoped)
     expect(yield* (yield* given.start("new", { restore })).chain.state()).toEqual(written)
+    expect(given.log.filter((line) => line.includes("has not restored"))).toEqual([])
   }))
 
 test("a node that dies before it has written the marker finishes its restore, even without the setting", (given) =>
@@ -122,12 +123,14 @@ test("a node that dies after it has written the marker does not lose its restore
     )
   }))
 
-test("a node with data ignores the setting, and warns if it names the node's own history", (given) =>
+test("a node with data ignores the setting, and warns that it is not spent", (given) =>
   Effect.gen(function* () {
     const { chain } = yield* given.start("lost", { restore: `${given.history}@${given.states[0]!.index}` })
     expect(yield* chain.state()).toEqual(given.states[1])
     yield* until(
-      Effect.sync(() => given.log.some((line) => line.includes("the history of this running cluster")))
+      Effect.sync(() =>
+        given.log.some((line) => line.includes("which this running cluster has not restored"))
+      )
     )
     expect(yield* given.isSpent).toBe(false)
   }))

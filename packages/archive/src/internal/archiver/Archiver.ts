@@ -12,6 +12,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ObjectStoreError, type Service } from "../../ObjectStore.ts"
+import * as RestoreSetting from "../creation/RestoreSetting.ts"
 import * as Keys from "../Keys.ts"
 import * as Problems from "./Problems.ts"
 import * as Requests from "./Requests.ts"
@@ -125,19 +126,24 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     return yield* current.uploader.run
   })
 
+  const warnUnlessSpent = Effect.fnUntraced(function* (history: string) {
+    const markers = requests.list(RestoreSetting.toMarkerKey(history))
+    if ((yield* problems.retry("read the archive", markers, maxMarkerBackoffMillis)).length === 0)
+      yield* Effect.logWarning(
+        `restore names ${history}, which this running cluster has not restored. Remove the setting: if all nodes ever started empty, they would restore that history without asking anybody`
+      )
+  })
+
   /** Each node writes a marker, and looks for that of its leader, which is missing if they have different stores. */
   const checkShared = Effect.fnUntraced(function* (leader: string) {
     const history = yield* readHistory
-    if (origin.restoreHistory?.split("~")[0] === history)
-      yield* Effect.logWarning(
-        `restore names ${history}, the history of this running cluster. Remove the setting: if all nodes ever started empty, they would restore without asking anybody`
-      )
     const toKey = (nodeId: string) => Keys.toMarkerKey(history, nodeId)
     yield* problems.retry(
       "write to the archive",
       requests.put(toKey(node.nodeId), new Uint8Array(1)),
       Uploader.maxBackoffMillis
     )
+    if (origin.restoreHistory !== undefined) yield* warnUnlessSpent(origin.restoreHistory)
     if (leader === node.nodeId) return
     yield* Effect.sleep(markerDelayMillis)
     const message = `The archive ${store.url} lacks ${toKey(leader)}. Give all nodes the same archive; a directory must be one that they share`

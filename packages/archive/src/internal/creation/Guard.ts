@@ -115,10 +115,12 @@ const advise = (histories: ReadonlyArray<Reader.HistoryInfo>, objects: ReadonlyA
     })
   const continued = objects.map(({ key }) => key).filter(Keys.isContinuedKey)
   const restoring =
-    choices.length > 0
-      ? `If the data is lost, set restore (--restore, RESTORE) on all nodes to ${choices.join(" or ")}. `
-      : continued.length > 0
-        ? `To restore a history once more, delete its marker from the archive: ${continued.join(" or ")}. `
-        : "The archive has nothing to restore; check its URL. "
+    (choices.length === 0
+      ? ""
+      : `If the data is lost, set restore (--restore, RESTORE) on all nodes to ${choices.join(" or ")}. `) +
+      (continued.length === 0
+        ? ""
+        : `To restore a history once more, delete its marker from the archive: ${continued.join(" or ")}. `) ||
+    "The archive has nothing to restore; check its URL. "
   return `If the nodes had data, check that their volumes are mounted. ${restoring}To start an empty cluster instead, give the archive a new prefix, and do not set restore`
 }
