@@ -3,7 +3,7 @@ import { assert, describe, it } from "vitest"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as ClusterRuns from "./support/ClusterRuns.ts"
 
-const seeds = scaled(2, 2)
+const seeds = scaled(4, 4)
 
 describe("under faults", () => {
   it(`a singleton runs once, a question has one answer, and a workflow ends, with seeds 1 to ${seeds}`, () => {

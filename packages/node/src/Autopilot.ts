@@ -66,7 +66,10 @@ export const layer = <Node>(
  * ```ts
  * import { Autopilot } from "@effect-raft/node"
  *
- * const autopilot = { source: Autopilot.layerKubernetes({ statefulSet: "shop", port: 7001 }), maxStopDelay: "4 minutes" }
+ * const autopilot: Autopilot.Options = {
+ *   source: Autopilot.layerKubernetes({ statefulSet: "shop", port: 7001 }),
+ *   maxStopDelay: "4 minutes"
+ * }
  * ```
  *
  * @category layers

@@ -143,7 +143,7 @@ const flags = {
   ),
   maxStopDelayMillis: Flags.millisAtLeast("max-stop-delay", 1).pipe(
     Flag.withDescription(
-      "With --autopilot: how long after SIGTERM the node goes on while the majority needs it. A second signal ends the wait. None by default"
+      "With --autopilot: how long after SIGTERM the node keeps running while the majority needs it. A second signal ends the wait. None by default"
     ),
     Flag.optional
   ),

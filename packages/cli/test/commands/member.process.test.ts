@@ -191,7 +191,7 @@ describe("effect-raft member", () => {
         const { code, errorLines } = yield* InProcess.run(["member", ...args, "--endpoint", places[0]!.url])
         expect([code, errorLines.join()]).toEqual([
           1,
-          expect.stringMatching(/n2 gets no data: node n\d belongs to cluster \w+, node n\d to cluster/)
+          expect.stringMatching(/n2 .*gets no data: node n\d belongs to cluster \w+, node n\d to cluster/)
         ])
       }
     })

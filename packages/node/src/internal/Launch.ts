@@ -37,7 +37,7 @@ export const run = <A, E, R>(
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(logLeadership(node.statusChanges)))
       yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status, autopilot)))
-      // In a fiber of its own, so that a service goes on applying while the node drains and hands over.
+      // In a fiber of its own, so that a service keeps applying while the node drains and hands over.
       const mainFiber = yield* Effect.forkScoped(main)
       const drain = Effect.suspend(() =>
         Effect.all([hasMachines(node) ? node.drainJobs : Effect.void, ...drains], {

@@ -33,7 +33,7 @@ const describeWaiting = ({ nodeId }: NodeStatus, declared: Declared): string => 
       "with its address for other nodes, and with a member as --endpoint"
     )
   return declared.includes(nodeId)
-    ? `${waiting}. The autopilot of the leader will add it`
+    ? `${waiting}. The autopilot adds it if the cluster has a leader`
     : `${waiting}, but it is not among the declared members (${declared.join(", ")})`
 }
 

@@ -103,6 +103,24 @@ describe("with a source", () => {
     })
   )
 
+  it.effect("a new leader does not undo a step because its own answer of the source is older", () =>
+    Effect.gen(function* () {
+      const { atLeader, cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: first(3) })
+      // Each round begins at another point between two reads of the nodes.
+      for (let round = 0; round < 8; round++) {
+        const leader = (yield* atLeader((node) => node.status)).nodeId
+        const others = first(4).filter((id) => id !== leader)
+        for (const id of others) yield* Effect.andThen(cluster.restart(id), cluster.advance(70 * round))
+        yield* Effect.andThen(declare(others), cluster.advance("5 seconds"))
+        assert.strictEqual(yield* members, others.join(" "))
+      }
+      assert.lengthOf(
+        cluster.trace().filter((line) => line.includes("has taken a step: remove")),
+        8
+      )
+    })
+  )
+
   it.effect("a declared node is a learner before it runs, and the status says what is missing", () =>
     Effect.gen(function* () {
       const { activityOf, cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: first(3) })
@@ -208,6 +226,12 @@ describe("with a source", () => {
 it.effect.each([
   { app: Autopilot.layer(RaftNode, { maxStopDelay: "soon" as never }), text: "a positive, finite duration" },
   { app: Autopilot.layer(RaftNode, { source: "kubernetes" as never }), text: "expected a Layer" },
+  {
+    app: Autopilot.layer(RaftNode, {
+      source: Layer.effect(Autopilot.MemberSource, Effect.fail(new Error("no such file")))
+    }),
+    text: "no such file"
+  },
   { app: Autopilot.layer(RaftNode, { stopDelay: 1 } as never), text: "unknown option" },
   { app: Layer.merge(Autopilot.layer(RaftNode), Autopilot.layer(RaftNode)), text: "already has one" }
 ])("a mistake fails the start: $text", ({ app, text }) =>

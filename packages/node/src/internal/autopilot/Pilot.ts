@@ -1,6 +1,7 @@
 /** Starts the fibers of a node's autopilot: one reads the source, one changes the members, and one answers nodes that want to stop. */
 import type { Administration } from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { messageOf } from "@effect-raft/core/RaftError"
 import { toMillis } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -31,14 +32,21 @@ const validate = Effect.fnUntraced(function* (options: Options) {
     : yield* toMillis("autopilot.maxStopDelay", options.maxStopDelay)
 })
 
+const buildSource = (layer: Layer.Layer<MemberSource, unknown>) =>
+  Effect.mapBoth(Layer.build(layer), {
+    onSuccess: Context.get(MemberSource),
+    onFailure: (error) =>
+      error instanceof InvalidOptions
+        ? error
+        : new InvalidOptions({ option: "autopilot.source", detail: messageOf(error) })
+  })
+
 export const start = Effect.fnUntraced(function* (node: Administration, options: Options) {
   const maxDelayMillis = yield* validate(options)
   const metrics = yield* Metrics.make(node)
   const source =
-    options.source === undefined
-      ? Source.none
-      : Source.make(Context.get(yield* Layer.build(options.source), MemberSource), metrics)
-  const reconciler = yield* Reconciler.make(node, source.declared, metrics)
+    options.source === undefined ? Source.none : Source.make(yield* buildSource(options.source), metrics)
+  const reconciler = yield* Reconciler.make(node, source, metrics)
   const stop = yield* DelayedStop.make(node, source, maxDelayMillis)
 
   const port = node["~autopilot"]

@@ -7,6 +7,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import type * as Metrics from "./Metrics.ts"
+import type { Source } from "./Source.ts"
 import * as Steps from "./Steps.ts"
 
 /** In election timeouts: the wait before a step is repeated for one node, which doubles up to the second limit. */
@@ -21,7 +22,7 @@ export interface Reconciler {
 
 export const make = Effect.fnUntraced(function* (
   node: Administration,
-  declared: () => Steps.Declared,
+  { declared, refresh }: Source,
   metrics: Metrics.Metrics
 ): Effect.fn.Return<Reconciler> {
   const clock = yield* Clock.Clock
@@ -85,10 +86,16 @@ export const make = Effect.fnUntraced(function* (
     return false
   })
 
-  const run = Effect.forever(
-    Effect.flatMap(Effect.flatMap(node.status, takeStep), (hasTakenStep) =>
-      hasTakenStep ? Effect.void : Effect.sleep(timeoutMillis)
-    )
-  )
+  const run = Effect.gen(function* () {
+    let ledTerm: number | undefined
+    while (true) {
+      const status = yield* node.status
+      if (status.role === "Leader" && status.term !== ledTerm) {
+        // The previous leader may have acted on a later answer of the source than this node has.
+        ledTerm = status.term
+        yield* refresh
+      } else if (!(yield* takeStep(status))) yield* Effect.sleep(timeoutMillis)
+    }
+  })
   return { activity: () => activity, run }
 })

@@ -1,5 +1,4 @@
 /** The services, options and status of the autopilot. */
-import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
@@ -29,6 +28,7 @@ export class MemberSource extends Context.Service<
     /**
      * The declared members by node id, each with the address at which its peers reach it. Every node runs it once in two election
      * timeouts, and gives up after five seconds. Without any member, the cluster is taken to be shutting down, and keeps its members.
+     * An address is used only to add a member.
      */
     readonly read: Effect.Effect<Readonly<Record<string, string>>, SourceUnavailable>
   }
@@ -41,8 +41,11 @@ export class MemberSource extends Context.Service<
  * @since 0.1.0
  */
 export interface Options {
-  /** Declares the members, such as `Autopilot.layerKubernetes`. Default: none, and an operator adds and removes members. */
-  readonly source?: Layer.Layer<MemberSource, InvalidOptions> | undefined
+  /**
+   * Declares the members, such as `Autopilot.layerKubernetes`. If the layer fails, the start fails with `InvalidOptions` and its message.
+   * Default: none, and an operator adds and removes members.
+   */
+  readonly source?: Layer.Layer<MemberSource, unknown> | undefined
   /**
    * For how long, from the signal on, a node may put off its stop while the majority needs it. Make it about 30 seconds shorter than the
    * time after which the process is killed. Default: none, and a node stops at once.
@@ -76,7 +79,8 @@ export const StopVerdict = Schema.Struct({ isOk: Schema.Boolean, reason: Schema.
 export type StopVerdict = typeof StopVerdict.Type
 
 /**
- * The autopilot of the node in this process. `NodeRaft.launch` and the admin API use it if it is there.
+ * The autopilot of the node in this process. `NodeRaft.launch` and the admin API use it if it is there. The type of `NodeRaft.layer` does not
+ * promise it, because that depends on an option, so get it with `Effect.serviceOption(Autopilot)`.
  *
  * @category services
  * @since 0.1.0

@@ -21,6 +21,7 @@ export const none: Source = { declared: () => undefined, problem: () => undefine
 
 const readTimeout = "5 seconds"
 
+const decodeAddresses = Schema.decodeUnknownEffect(Schema.Record(Schema.String, Schema.String))
 const decodeMembers = Schema.decodeUnknownEffect(Schema.Array(Schema.Tuple([NodeId, Schema.String])))
 
 export const make = ({ read }: MemberSource["Service"], metrics: Metrics.Metrics): Source => {
@@ -28,6 +29,7 @@ export const make = ({ read }: MemberSource["Service"], metrics: Metrics.Metrics
   let problem: string | undefined
 
   const readValid = read.pipe(
+    Effect.flatMap(decodeAddresses),
     Effect.flatMap((members) => decodeMembers(Object.entries(members))),
     Effect.timeoutOrElse({
       duration: readTimeout,

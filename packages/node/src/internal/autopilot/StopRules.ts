@@ -51,9 +51,10 @@ export const decide = (situation: Situation): StopVerdict => {
     return ok("all nodes that it can reach are stopping too")
   if (toFollow(status, declared)?.has(nodeId) === false)
     return { isOk: false, reason: "it is no longer declared, and the leader has not removed it yet" }
+  if (declared?.size === 0) return ok("no member is declared, so the whole cluster is being stopped")
   // During a rebuild, one of the voters is a learner.
   const meant =
-    declared?.size ??
+    toFollow(status, declared)?.size ??
     membership.voters.length + membership.learners.filter(({ autoPromote }) => autoPromote).length
   return meant < 3
     ? ok("the cluster is meant to have fewer than three voters, so it needs each")
@@ -62,7 +63,7 @@ export const decide = (situation: Situation): StopVerdict => {
 
 /** Whether the voters that stay are a majority of every voting set, have caught up, and are connected to each other. */
 export const judge = (situation: Situation): StopVerdict => {
-  if (!isVoter(situation)) return ok("it is not a voter")
+  if (!isVoter(situation)) return ok("it has no vote that counts")
   const { answers, status } = situation
   const others = Membership.sortedVoterIds(status.membership).filter((id) => id !== status.nodeId)
   const staying = others.filter((id) => findObstacle(situation, id) === undefined)
