@@ -72,7 +72,7 @@ describe("a recovered store", () => {
       const recovery = yield* recover(files)
       assert.deepStrictEqual(recovery.previous, previous)
       assert.deepStrictEqual(placesOf(recovery), { lastIndex: 5, lastTerm: 3, index: 6, term: 9000 })
-      yield* withStore(files.layer, ({ recovered: { blocks, hardState } }) =>
+      yield* withStore(files.layer, ({ recovered: { blocks, hardState, identity } }) =>
         Effect.sync(() => {
           assert.deepStrictEqual(hardState, { currentTerm: Term.make(9000), votedFor: null })
           const entries = blocks.flatMap(LogEntry.entries)
@@ -83,10 +83,11 @@ describe("a recovered store", () => {
             [Number(index), Number(term), kind, timestampMillis],
             [6, 9000, "Configuration", nowMillis]
           )
-          assert.deepStrictEqual(
-            Membership.fromPayload(last.payload),
-            Membership.ofVoters({ n1: "127.0.0.1:7001" })
-          )
+          assert.deepStrictEqual<unknown>(Membership.fromPayload(last.payload), {
+            _tag: "Simple",
+            voters: [{ id: "n1", address: "127.0.0.1:7001", storeId: identity?.storeId }],
+            learners: []
+          })
           assert.deepStrictEqual(Membership.recoveryFromPayload(last.payload), {
             atMillis: nowMillis,
             previous,
@@ -115,9 +116,9 @@ describe("a recovered store", () => {
   it.effect("can be recovered again, and keeps both records", () =>
     Effect.gen(function* () {
       const files = yield* survivor()
-      yield* recover(files)
+      const first = yield* recover(files)
       const again = yield* recover(files, { address: "127.0.0.1:8001" })
-      assert.deepStrictEqual(again.previous, Membership.ofVoters({ n1: "127.0.0.1:7001" }))
+      assert.deepStrictEqual(again.previous, first.membership)
       assert.deepStrictEqual(placesOf(again), { lastIndex: 6, lastTerm: 1e6, index: 7, term: 1e6 + 1 })
       assert.strictEqual(again.membership.voters[0]?.address, "127.0.0.1:8001")
     })
@@ -249,7 +250,12 @@ describe("recovery is refused", () => {
   it.effect("without an address if the log has none", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* withStore(files.layer, (store) => store.write(append(block(1, 1, 4))))
+      yield* withStore(files.layer, (store) =>
+        Effect.andThen(
+          Effect.flatMap(ClusterIdentity.newStore, store.saveIdentity),
+          store.write(append(block(1, 1, 4)))
+        )
+      )
       assert.match(yield* refusal(files), /does not have the node's address; give the address/)
       const recovery = yield* recover(files, { address: "127.0.0.1:7001" })
       assert.isUndefined(recovery.previous)

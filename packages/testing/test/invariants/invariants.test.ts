@@ -27,10 +27,10 @@ interface Given {
   readonly snapshot?: SnapshotMeta
 }
 
-const state = (given: Given): NodeState.NodeState => {
+const state = (name: string, given: Given): NodeState.NodeState => {
   const initial = NodeState.initial({
     self: Build.id("n1"),
-    storeId: Build.storeOf(Build.id("n1")),
+    storeId: Build.storeOf(Build.id(name)),
     config: Build.config(),
     membership: Build.membership({ voters: 3 }),
     hardState: {
@@ -82,13 +82,13 @@ class History {
   readonly all = Invariants.make((violation) => void this.violations.push(violation))
 
   starts(name: string, given: Given): this {
-    this.all.makeTracer(Build.id(name)).onStart?.(state(given), 0)
+    this.all.makeTracer(Build.id(name)).onStart?.(state(name, given), 0)
     return this
   }
 
   turns(name: string, before: Given, after: Given, actions: ReadonlyArray<Action> = []): this {
     const tracer = this.all.makeTracer(Build.id(name))
-    const step = { before: state(before), after: state(after), actions }
+    const step = { before: state(name, before), after: state(name, after), actions }
     tracer.onStep?.(step)
     tracer.onTurn?.({ nowMillis: 0, events: [], ...step })
     return this

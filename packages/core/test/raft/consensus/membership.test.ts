@@ -116,7 +116,11 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
     expect(node.members).toBe("n1 n2 n3 | n4")
     acknowledgedBy(node, "n4").heartbeatDue()
     expect(node.members).toBe("n1 n2 n3 n4")
-    expect(node.state.membership.voters.at(-1)).toEqual({ id: "n4", address: "memory:n4" })
+    expect(node.state.membership.voters.at(-1)).toEqual({
+      id: "n4",
+      address: "memory:n4",
+      storeId: expect.any(String) as string
+    })
   })
 
   it("with autoPromote a learner becomes a voter although a learner that was added earlier cannot be reached", () => {

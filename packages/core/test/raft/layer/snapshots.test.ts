@@ -138,16 +138,15 @@ it.effect("a snapshot that cannot be written leaves the node running, and is wri
   })
 )
 
-it.effect("a node that has joined takes snapshots only from the entry on that has added it", () =>
+it.effect("a node that has joined can take a snapshot from before the entry that has added it", () =>
   Effect.gen(function* () {
     const { baseOf, drive, leader, local, readUpTo, restart } = yield* withFourCommands({ spares: 1 })
     yield* drive(local(leader).changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
     assert.deepEqual(yield* readUpTo("n4", 6), ["1", "2 a", "3 b", "4 c", "5 d", "6"])
-    yield* local("n4").snapshot(5, bytes("without members"))
-    assert.strictEqual(yield* baseOf("n4"), 0)
-    yield* local("n4").snapshot(6, bytes("abcd"))
-    assert.strictEqual(yield* baseOf("n4"), 6)
+    yield* local("n4").snapshot(5, bytes("abcd"))
+    assert.strictEqual(yield* baseOf("n4"), 5)
     yield* restart("n4")
-    assert.deepEqual(yield* readUpTo("n4", 6), ["6 snapshot abcd"])
+    assert.deepEqual(yield* readUpTo("n4", 6), ["5 snapshot abcd", "6"])
+    assert.lengthOf((yield* local("n4").status).membership.voters, 3)
   })
 )
