@@ -13,7 +13,7 @@ it.effect("the commit of few entries waits for a second, and that of many for 10
       onMisuse: (what) => assert.fail(what)
     })
     const { add, cluster, leader, proposeAll } = yield* start({}, { size: 1, states })
-    const directory = states.directory(`state:${leader}`)
+    const directory = states.directory(`state:test/${leader}`)
     const commitsWithin = Effect.fnUntraced(function* (millis: number) {
       const before = directory.commits.at(-1)
       yield* cluster.advance(millis)
