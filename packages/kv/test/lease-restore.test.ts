@@ -1,5 +1,6 @@
 /** Leases in a cluster that was restored: from a backup of the store, or from an import. */
 import * as Backup from "@effect-raft/core/Backup"
+import * as Membership from "@effect-raft/core/Membership"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
@@ -41,7 +42,9 @@ const backups = {
 const layerRestored = (bytes: ReadonlyArray<Uint8Array>) =>
   Effect.gen(function* () {
     const { contents, header } = yield* Backup.open(Stream.fromArray(bytes))
-    const { clusterName, groupId, nodeId, snapshot: meta } = header
+    const { clusterName, groupId, nodeId, snapshot } = header
+    const members = { [nodeId]: `memory:${nodeId}` }
+    const meta = { ...snapshot, membership: Membership.ofVoters(members) }
     const store = yield* (yield* RaftStorage.RaftStorage).open({ clusterName, groupId, nodeId })
     const writer = yield* store.snapshots.writer({ meta, purpose: "Receive" })
     yield* Effect.andThen(Stream.runForEach(contents, writer.write), writer.commit)
@@ -51,7 +54,6 @@ const layerRestored = (bytes: ReadonlyArray<Uint8Array>) =>
       blocks: []
     })
     yield* store.saveIdentity(yield* newStore)
-    const members = { [nodeId]: `memory:${nodeId}` }
     return Layer.provide(Kv.layer, KvMachine.layer({ clusterName, groupId, nodeId, members }))
   }).pipe(
     Effect.scoped,

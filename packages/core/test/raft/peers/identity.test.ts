@@ -142,17 +142,22 @@ optionsTest(
       yield* cluster.at().Append({ text: "kept" })
       const { clusterId, membership } = yield* statusOf(cluster, n1)
       yield* cluster.wipe(n3)
-      const begun = { id: ClusterIdentity.ClusterId.make("b".repeat(32)), isCreated: false, membership }
+      const storeId = StoreId.make("d".repeat(32))
+      const voters = membership.voters.map((voter) => ({ ...voter, storeId }))
+      const begun = {
+        id: ClusterIdentity.ClusterId.make("b".repeat(32)),
+        isCreated: false,
+        membership: { ...membership, voters }
+      }
       const store = cluster.disk.storage.open(cluster.ownerOf(n3))
       yield* Effect.scoped(
-        Effect.flatMap(store, ({ saveIdentity }) =>
-          saveIdentity({ storeId: StoreId.make("c".repeat(32)), cluster: begun })
-        )
+        Effect.flatMap(store, ({ saveIdentity }) => saveIdentity({ storeId, cluster: begun }))
       )
       yield* cluster.start(n3)
       yield* cluster.advance("10 seconds")
       const joined = yield* statusOf(cluster, n3)
       assert.deepStrictEqual([joined.clusterId, joined.health.state], [clusterId, "WrongStore"])
+      assert.deepStrictEqual(joined.membership, membership)
       assert.strictEqual(joined.commitIndex, (yield* statusOf(cluster, n1)).commitIndex)
     })
 )

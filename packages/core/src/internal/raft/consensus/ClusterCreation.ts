@@ -222,7 +222,11 @@ export const next = (creation: Creation): StoredCluster | undefined => {
 
 /** The node has become part of a cluster. */
 export const onClusterCreated = (state: NodeState, cluster: StoredCluster): NodeState => ({
-  ...withCluster(state, cluster),
+  ...state,
+  hasCluster: true,
+  // Its log is still empty, and the members that it had so far may be those of a cluster that it has given up.
+  configurations: Configurations.beginning({ ...state.configurations.first, membership: cluster.membership }),
+  membership: cluster.membership,
   isClusterNew: !hasJoined({ storeId: state.storeId, cluster }) && state.currentTerm === 0
 })
 
