@@ -104,7 +104,10 @@ describe("the setting restore", () => {
   const restoring = Effect.fnUntraced(function* (history: string, ...keys: ReadonlyArray<string>) {
     let restores = 0
     const run = () => Effect.sync(() => void (restores += 1))
-    const seen = yield* observe(yield* makeStore(...keys), { history, at: "latest", run })
+    const seen = yield* observe(yield* makeStore(...keys), {
+      read: Effect.succeed({ history, at: "latest" }),
+      run
+    })
     expect(seen.mayCreate).toBe(false)
     return { restores, reason: seen.reason }
   })
@@ -144,7 +147,9 @@ describe("the setting restore", () => {
   it.effect("makes the other members wait for the first one", () =>
     Effect.gen(function* () {
       expect(
-        yield* observe(yield* makeStore(toBackupKey(first)), { history: first, at: "latest" })
+        yield* observe(yield* makeStore(toBackupKey(first)), {
+          read: Effect.succeed({ history: first, at: "latest" })
+        })
       ).toMatchObject({
         mayCreate: false,
         reason: `it waits for the first bootstrap member to restore ${first}`
@@ -157,7 +162,9 @@ describe("the setting restore", () => {
       const store = yield* makeStore(toBackupKey(first))
       const at = { millis: 5000 }
       const error = toUnreachable((yield* listHistories(store))[0]!, at)
-      expect(yield* observe(store, { history: first, at, run: () => Effect.fail(error) })).toMatchObject({
+      expect(
+        yield* observe(store, { read: Effect.succeed({ history: first, at }), run: () => Effect.fail(error) })
+      ).toMatchObject({
         mayCreate: false,
         reason: expect.stringContaining("The nearest time that works is 1970-01-01T00:00:01.000Z") as string
       })

@@ -67,8 +67,7 @@ export const validateSettings = (settings: Settings) =>
 export interface Origin {
   /** Whether this node has created the cluster, beside an archive without a history. */
   readonly isNewCluster: () => boolean
-  /** The history that the setting `restore` names. */
-  readonly restoreHistory?: string | undefined
+  readonly readRestore?: RestoreSetting.Read | undefined
 }
 
 export const start = Effect.fnUntraced(function* (store: Service, given: Settings, origin: Origin) {
@@ -126,7 +125,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     return yield* current.uploader.run
   })
 
-  const warnUnlessSpent = Effect.fnUntraced(function* (history: string) {
+  const warnUnlessSpent = Effect.fnUntraced(function* ({ history }: RestoreSetting.RestoreSetting) {
     const markers = requests.list(RestoreSetting.toMarkerKey(history))
     if ((yield* problems.retry("read the archive", markers, maxMarkerBackoffMillis)).length === 0)
       yield* Effect.logWarning(
@@ -143,7 +142,10 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
       requests.put(toKey(node.nodeId), new Uint8Array(1)),
       Uploader.maxBackoffMillis
     )
-    if (origin.restoreHistory !== undefined) yield* warnUnlessSpent(origin.restoreHistory)
+    const setting = yield* Effect.catch(origin.readRestore ?? Effect.undefined, ({ message }) =>
+      Effect.as(Effect.logWarning(message), undefined)
+    )
+    if (setting !== undefined) yield* warnUnlessSpent(setting)
     if (leader === node.nodeId) return
     yield* Effect.sleep(markerDelayMillis)
     const message = `The archive ${store.url} lacks ${toKey(leader)}. Give all nodes the same archive; a directory must be one that they share`

@@ -23,7 +23,8 @@ export interface Options extends Archiver.Settings {
   readonly url: string
   /**
    * The history to restore if all bootstrap members are empty: `HISTORY` for its latest state, `HISTORY@TIME` or `HISTORY@INDEX`.
-   * A history is restored only once, so the setting can stay. Default: none.
+   * A history is restored only once, so the setting can stay. With `file:PATH`, the value is in that file, which may be empty, and which
+   * nodes read again while they wait. Default: none.
    */
   readonly restore?: string | undefined
 }
@@ -110,17 +111,17 @@ export const makeOn = (store: ObjectStore.Service, options: Omit<Options, "url">
   const prepare = Effect.gen(function* () {
     yield* Archiver.validateSettings(options)
     const text = yield* decodeOption("restore", Schema.UndefinedOr(Schema.String), options.restore)
-    const setting = text === undefined ? undefined : yield* RestoreSetting.parse(text)
+    const read = text === undefined ? undefined : yield* RestoreSetting.open(text)
     let isNewCluster = false
     return {
-      setting,
+      read,
       build: <A, E, R>(node: Layer.Layer<A, E, R>, restore?: Guard.Restore) =>
         Effect.provideService(Layer.build(Layer.fresh(node)), CreationGuard, (owner, report) =>
           Effect.map(Guard.make(store, restore)(owner, report), () => void (isNewCluster = true))
         ),
       startArchiver: Archiver.start(store, options, {
         isNewCluster: () => isNewCluster,
-        restoreHistory: setting?.history
+        readRestore: read
       })
     }
   })
@@ -128,8 +129,8 @@ export const makeOn = (store: ObjectStore.Service, options: Omit<Options, "url">
     layer: (node) =>
       Layer.effectContext(
         Effect.gen(function* () {
-          const { build, setting, startArchiver } = yield* prepare
-          if (setting !== undefined) {
+          const { build, read, startArchiver } = yield* prepare
+          if (read !== undefined) {
             const detail = "a restore needs the node's directory; pass the archive to NodeRaft.layer"
             return yield* new InvalidOptions({ option: "restore", detail })
           }
@@ -140,8 +141,8 @@ export const makeOn = (store: ObjectStore.Service, options: Omit<Options, "url">
     "~layerOnFiles": (makeNode, place) =>
       Layer.effectContext(
         Effect.gen(function* () {
-          const { build, setting, startArchiver } = yield* prepare
-          const context = yield* Start.start({ build, makeNode, place, setting, store })
+          const { build, read, startArchiver } = yield* prepare
+          const context = yield* Start.start({ build, makeNode, place, read, store })
           return yield* Effect.as(Effect.provideContext(startArchiver, context), context)
         })
       )

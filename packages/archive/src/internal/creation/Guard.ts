@@ -4,6 +4,7 @@
  * hide that. With `restore` it never creates an empty cluster: it restores, or waits.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { BackupError } from "@effect-raft/core/Backup"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -17,9 +18,12 @@ import * as RestoreSetting from "./RestoreSetting.ts"
 
 export type RestoreError = ArchiveError | BackupError | ObjectStoreError | StorageError
 
-export interface Restore extends RestoreSetting.RestoreSetting {
+export interface Restore {
+  readonly read: RestoreSetting.Read
   /** Only the lowest bootstrap member has it. When it has succeeded, the node is about to be closed. */
-  readonly run?: ((owner: StoreOwner) => Effect.Effect<void, RestoreError>) | undefined
+  readonly run?:
+    | ((setting: RestoreSetting.RestoreSetting, owner: StoreOwner) => Effect.Effect<void, RestoreError>)
+    | undefined
 }
 
 /** Anybody may read a status, which gets `reason`. So only the log has the `cause`. */
@@ -34,7 +38,7 @@ const pause = { minMillis: 3_000, maxMillis: 300_000, timesDuration: 10 }
 const attemptsPerWarning = 100
 
 /** The value of `CreationGuard` for the nodes of this archive. */
-export const make = (store: Service, restore?: Restore) =>
+export const make = (store: Service, restore: Restore = { read: Effect.undefined }) =>
   Effect.fnUntraced(
     function* (owner: StoreOwner, report: (reason: string) => void) {
       let logged: string | undefined
@@ -60,10 +64,11 @@ export const make = (store: Service, restore?: Restore) =>
 const findObstacle = Effect.fnUntraced(
   function* (
     store: Service,
-    restore: Restore | undefined,
+    { read, run }: Restore,
     owner: StoreOwner,
     report: (reason: string) => void
-  ): Effect.fn.Return<Obstacle | undefined, RestoreError> {
+  ): Effect.fn.Return<Obstacle | undefined, InvalidOptions | RestoreError> {
+    const restore = yield* read
     // A cluster should not begin with an archive that it cannot write to.
     yield* Requests.make(store).probe(owner.nodeId)
     const objects = (yield* store.list(Keys.toHistoryPrefix(owner))).filter(({ key }) =>
@@ -74,7 +79,7 @@ const findObstacle = Effect.fnUntraced(
     const histories = yield* Reader.list({ ...store, list: () => Effect.succeed(objects) })
     const advice = advise(histories, objects)
     if (restore === undefined) return { reason: `the archive has a history of this cluster. ${advice}` }
-    const { history, run } = restore
+    const { history } = restore
     if (isContinued(history, objects))
       return { reason: `restore is spent: the history ${history} was restored before. ${advice}` }
     if (!histories.some(({ name }) => name === history))
@@ -84,19 +89,21 @@ const findObstacle = Effect.fnUntraced(
     if (run === undefined) return { reason: `it waits for the first bootstrap member to restore ${history}` }
     report(`it is restoring ${history}`)
     yield* Effect.logInfo(`Restoring ${history} from the archive`)
-    yield* run(owner)
+    yield* run(restore, owner)
     return yield* Effect.never
   },
-  Effect.catch((error) =>
-    Effect.succeed<Obstacle>(
-      error._tag === "ObjectStoreError"
-        ? { reason: "it cannot use the archive", cause: error.message }
-        : error._tag === "ArchiveError" && error.nearest !== undefined
-          ? { reason: `restore asks for a state that the archive does not have: ${error.message}` }
-          : { reason: "the restore has failed, and will be tried again", cause: error.message }
-    )
-  )
+  Effect.catch((error) => Effect.succeed(toObstacle(error)))
 )
+
+const toObstacle = (error: InvalidOptions | RestoreError): Obstacle => {
+  const cause = error.message
+  if (error._tag === "ObjectStoreError") return { reason: "it cannot use the archive", cause }
+  if (error._tag === "InvalidOptions")
+    return { reason: "the file of the setting restore is not usable", cause }
+  return error._tag === "ArchiveError" && error.nearest !== undefined
+    ? { reason: `restore asks for a state that the archive does not have: ${cause}` }
+    : { reason: "the restore has failed, and will be tried again", cause }
+}
 
 const isContinued = (history: string, objects: ReadonlyArray<ObjectInfo>): boolean => {
   const marker = RestoreSetting.toMarkerKey(history)

@@ -1,7 +1,9 @@
 /**
  * The setting `restore`, and the marker that spends it.
  */
+import * as Fs from "node:fs/promises"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { messageOf } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Keys from "../Keys.ts"
 import { formatTime } from "../reading/ArchiveError.ts"
@@ -29,6 +31,24 @@ export const parse = (text: string): Effect.Effect<RestoreSetting, InvalidOption
     "`effect-raft archive list`, and a time with its zone, such as 2026-03-01T14:30:00Z"
   return Effect.fail(new InvalidOptions({ option: "restore", detail }))
 }
+
+/** Returns the current value of the setting, which is `undefined` while its file is empty. */
+export type Read = Effect.Effect<RestoreSetting | undefined, InvalidOptions>
+
+/**
+ * A value in a file can be given to nodes that run. Kubernetes needs that, because it restarts no further pod of a StatefulSet while
+ * one is not ready, and nodes that wait for a restore never are.
+ */
+export const open = (text: string): Effect.Effect<Read, InvalidOptions> =>
+  text.startsWith("file:")
+    ? Effect.succeed(readFile(text.slice("file:".length)))
+    : Effect.map(parse(text), Effect.succeed)
+
+const readFile = (path: string): Read =>
+  Effect.tryPromise({
+    try: () => Fs.readFile(path, "utf8"),
+    catch: (error) => new InvalidOptions({ option: "restore", detail: messageOf(error) })
+  }).pipe(Effect.flatMap((text) => (text.trim() === "" ? Effect.undefined : parse(text.trim()))))
 
 /** All branches of a fork share one marker. */
 export const toMarkerKey = (history: string): string => Keys.toContinuedKey(history.replace(/~\d+$/, ""))

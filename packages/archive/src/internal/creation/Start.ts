@@ -13,7 +13,7 @@ import * as Stream from "effect/Stream"
 import type { Service } from "../stores/Service.ts"
 import type * as Guard from "./Guard.ts"
 import * as Restorer from "./Restorer.ts"
-import type { RestoreSetting } from "./RestoreSetting.ts"
+import type * as RestoreSetting from "./RestoreSetting.ts"
 
 /** The layer of a node and its admin API. The API and the application get the service that `mapNode` returns. */
 export type MakeNode<E> = (
@@ -22,7 +22,7 @@ export type MakeNode<E> = (
 
 export interface Options<E> {
   readonly store: Service
-  readonly setting: RestoreSetting | undefined
+  readonly read: RestoreSetting.Read | undefined
   readonly place: Restorer.Place
   readonly makeNode: MakeNode<E>
   /** Builds a node with its guard. */
@@ -43,7 +43,7 @@ const awaitStatus = (node: RaftNode["Service"], holds: (status: RaftStatus) => b
 const hasAllVoters = ({ membership }: RaftStatus): boolean =>
   membership.learners.every(({ autoPromote }) => autoPromote !== true)
 
-export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, setting, store }: Options<E>) {
+export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, read, store }: Options<E>) {
   const restorer = Restorer.make(store, place)
   while (true) {
     let lacksVoters = yield* restorer.finish
@@ -57,12 +57,12 @@ export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, s
     }))
     const staged = yield* Deferred.make<true>()
     const run: Guard.Restore["run"] =
-      setting !== undefined && Restorer.isRestorer(place)
-        ? (owner) =>
+      read !== undefined && Restorer.isRestorer(place)
+        ? (setting, owner) =>
             Effect.asVoid(Effect.andThen(restorer.stage(setting, owner), Deferred.succeed(staged, true)))
         : undefined
     const scope = yield* Scope.fork(yield* Effect.scope)
-    const context = yield* Scope.provide(build(layer, setting && { ...setting, run }), scope)
+    const context = yield* Scope.provide(build(layer, read && { read, run }), scope)
     const node = Context.get(context, RaftNode)
 
     // The application keeps the services that it is built with, so it gets no node that a restore may still replace.
