@@ -28,7 +28,7 @@ const gate = [
     exclude: [
       ...configDefaults.exclude,
       "packages/cli/bundle/**",
-      "**/*.{process,smoke,faults,e2e,browser,clients,containers}.test.ts",
+      "**/*.{process,smoke,faults,e2e,browser,clients,containers,kubernetes}.test.ts",
       ...(isShort ? ["**/*.slow.test.ts"] : []),
       ...longExamples
     ]
@@ -49,6 +49,8 @@ const longRun = [
   }),
   // One at a time: each starts several servers.
   project("clients", ["**/*.clients.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
+  // Skipped unless KUBE_CONTEXT names a cluster: tests/kubernetes/README.md.
+  project("kubernetes", ["**/*.kubernetes.test.ts"]),
   // Tests on real files once more, on Linux.
   project(
     "simulated-windows",

@@ -56,9 +56,8 @@ it("each example is in the index, and its README has a command that names it", (
   }
 })
 
-/** `effect-raft` is also the name of an image, a user and a StatefulSet, and `raft` is a function in the guide to Kubernetes. */
-const call =
-  /(?:^ *|^pnpm |(?:--|n1|:ro) +)(?:effect-)?raft ([a-z].*)|(?:^pnpm|src\/main\.ts) ((?:sim|chaos)\b.*)/
+/** `effect-raft` is also the name of an image, a user and a release of the chart. */
+const call = /(?:^ *|^pnpm |(?:--|n1|:ro) +)effect-raft ([a-z].*)|(?:^pnpm|src\/main\.ts) ((?:sim|chaos)\b.*)/
 
 it.effect("the command accepts the arguments in marked blocks", () =>
   Effect.gen(function* () {
@@ -69,7 +68,7 @@ it.effect("the command accepts the arguments in marked blocks", () =>
     const calls = markedLines.flatMap((line) => call.exec(line)?.slice(1).join("") ?? [])
     expect(calls.length).toBeGreaterThan(15)
     for (const line of calls) {
-      const args = line.replaceAll("$POD", "effect-raft-0").replace(/\$now/i, `${Date.now()}000`).split(/ +/)
+      const args = line.replace(/\$now/i, `${Date.now()}000`).split(/ +/)
       const result = yield* Effect.flip(Command.runWith(withoutHandlers, { version: "" })(args))
       expect(result, line).toBe("accepted")
     }

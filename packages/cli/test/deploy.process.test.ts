@@ -68,8 +68,7 @@ describe("the files in deploy", () => {
   scenario("give only flags that the command has", () =>
     Effect.gen(function* () {
       const given = found(
-        // `groups` runs an example, not the command.
-        "{compose.yaml,systemd/*,kubernetes/!(groups)/*}",
+        "{compose.yaml,systemd/*,kubernetes/templates/_node.tpl}",
         /(?<=[\s"[=])(?<!NODE_OPTIONS=)--[a-z-]+/g
       )
       expect(given.size).toBeGreaterThan(10)
@@ -83,8 +82,8 @@ describe("the files in deploy", () => {
     expect([...found(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
   })
 
-  it("run the image of this version, and not whichever is the latest when a pod starts", () => {
-    expect(found("kubernetes/*/*", /(?<=newTag: )[^ ]+/)).toEqual(new Set([manifest.version]))
+  it("give the chart the version of the packages", () => {
+    expect(found("kubernetes/Chart.yaml", /(?<=^version: ).+/g)).toEqual(new Set([manifest.version]))
   })
 
   it("do not let systemd start a node again whose state differs from that of a majority", () => {

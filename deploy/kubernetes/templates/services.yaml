@@ -1,0 +1,29 @@
+{{- $name := quote .Release.Name -}}
+# A name for each pod, such as {{ .Release.Name }}-0.{{ .Release.Name }}, for the other nodes and for native clients.
+apiVersion: v1
+kind: Service
+metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+spec:
+  clusterIP: None
+  # A node must find the others before it can be ready.
+  publishNotReadyAddresses: true
+  selector: { app: {{ $name }} }
+  ports:
+    - { name: peers, port: 7001 }
+    - { name: http, port: 7101 }
+    - { name: clients, port: 7201 }
+{{- if or .Values.store .Values.webPort }}
+---
+# One name for HTTP clients. It leads to any pod that is ready, because each of them answers all requests.
+apiVersion: v1
+kind: Service
+metadata: { name: {{ .Release.Name }}-http, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+spec:
+  selector: { app: {{ $name }} }
+  ports:
+    {{- if .Values.store }}
+    - { name: http, port: 7101 }
+    {{- else }}
+    - { name: web, port: 80, targetPort: web }
+    {{- end }}
+{{- end }}

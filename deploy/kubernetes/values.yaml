@@ -1,0 +1,63 @@
+# The values of the chart, with their defaults. The guide "Deploy to Kubernetes" explains how to use them.
+# The name of the release is the name of the StatefulSet, so the release `shop` has the pods shop-0, shop-1 and shop-2.
+
+# Required. The image, with a tag that never changes or with a digest.
+image: ""
+
+# Required. Where the nodes archive their writes: s3://BUCKET/PREFIX, with a prefix that no other release has. The archive also
+# keeps pods that have lost their volumes from starting an empty cluster.
+archive: ""
+
+# The name of a Secret whose keys become environment variables: AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and your own.
+secret: ""
+
+# The name of the Secret with tls.crt, tls.key and ca.crt. Default: RELEASE-tls, which make-certificate.sh creates.
+tlsSecret: ""
+
+# How many nodes there are, from 3 to 7. Each needs a machine of its own. Three survive the loss of one, and five the loss of two.
+replicas: 3
+
+# Whether the image is that of the key-value store. Otherwise it is an application, which reads RAFT_OPTIONS, ARCHIVE and RESTORE.
+store: false
+
+# For an application: the port of its web server, which must answer /readyz. It is passed as PORT, and the Service RELEASE-http leads
+# there. 0 if it has none.
+webPort: 0
+
+# For an application: further options of NodeRaft.layer. They are merged into RAFT_OPTIONS.
+options: {}
+
+# Further arguments of the image's entry point. For the store, these are flags of `effect-raft serve`.
+args: []
+
+# Further environment variables, as NAME: "value".
+env: {}
+
+# After the loss of all volumes: the history to restore, which the waiting pods log. It restarts no pod, and can stay once it is used.
+restore: ""
+
+# Keeps the pods up with their volumes, but without a node, so that `effect-raft recover` can work on the data.
+maintenance: false
+
+# The memory of each pod, in Mi or Gi. The store sets its quota to what fits: a third of what is left after 512Mi.
+memory: 2Gi
+
+# The CPU that each pod reserves. There is no limit, because a throttled node pauses, and can lose its leadership.
+cpu: 500m
+
+# The volume of each pod. Kubernetes doesn't let you change this after the installation. Default class: that of the cluster.
+storage:
+  size: 10Gi
+  className: ""
+
+# How long a pod may take to stop. It needs that only while another node is down, and gives up 30 seconds before the end.
+gracePeriodSeconds: 300
+
+# Where a node listens. Set "[::]" if the pods use IPv6.
+listenHost: 0.0.0.0
+
+# These are passed on to the pods and to their service account, which can name a role of your cloud in place of AWS_ keys.
+imagePullSecrets: []
+nodeSelector: {}
+tolerations: []
+serviceAccountAnnotations: {}

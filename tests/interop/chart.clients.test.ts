@@ -1,0 +1,69 @@
+/** The Helm chart, as far as it can be tested without a kubelet. tests/kubernetes has the rest. */
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Command from "../support/Command.ts"
+import * as ApiServer from "./ApiServer.ts"
+import * as Programs from "./Programs.ts"
+
+const chart = `${Command.root}/deploy/kubernetes`
+const required = "image=registry.example/shop:1,archive=s3://backups/shop"
+
+const render = (values: string, release = "shop") =>
+  Programs.run("helm", ["template", release, chart, "--set", required, "--set", values])
+
+const variants = [
+  "store=true,args={--archive-retention=30},listenHost=[::]",
+  "webPort=3000,secret=shop,replicas=7,options.config.electionTimeout=3000,env.A=b,cpu=2",
+  `maintenance=true,restore=a_b_${"0".repeat(32)}@2026-03-01T14:30:00+01:00`,
+  "storage.className=ssd,tlsSecret=mine,imagePullSecrets[0].name=registry,nodeSelector.disk=ssd," +
+    "tolerations[0].operator=Exists,serviceAccountAnnotations.role=archiver,gracePeriodSeconds=3600000"
+]
+
+Command.scenario("it passes helm lint and strict validation, and applying it again changes nothing", () =>
+  Effect.gen(function* () {
+    const { kubectl } = yield* ApiServer.start(yield* Programs.startEtcd)
+    yield* Programs.eventually(kubectl("label namespace default pod-security.kubernetes.io/warn=restricted"))
+    for (const [at, values] of variants.entries()) {
+      yield* Programs.run("helm", ["lint", "--strict", chart, "--set", required, "--set", values])
+      const manifests = yield* render(values, `shop${at}`)
+      expect(yield* render(values, `shop${at}`)).toBe(manifests)
+      const apply = "apply --server-side --validate=strict --warnings-as-errors --filename -"
+      expect(yield* kubectl(apply, manifests)).toContain(`statefulset.apps/shop${at}`)
+      expect(yield* kubectl("diff --server-side --filename -", manifests)).toBe("")
+    }
+  })
+)
+
+Command.scenario("neither scaling nor a restore changes the pods", () =>
+  Effect.gen(function* () {
+    const podsOf = (manifests: string) => /^ {2}template:[^]*volumeClaimTemplates/m.exec(manifests)![0]
+    const changed = yield* render(`store=true,replicas=5,restore=a_b_${"0".repeat(32)}`)
+    expect(podsOf(changed)).toBe(podsOf(yield* render("store=true")))
+  })
+)
+
+Command.scenario("a wrong value is refused, with its name and what is expected", () =>
+  Effect.gen(function* () {
+    const mistakes = {
+      "replicas=2": /replicas.*got 2, want 3/,
+      "replica=5": /'replica' not allowed/,
+      "memory=2G": /memory.*Mi\|Gi/,
+      "gracePeriodSeconds=30": /gracePeriodSeconds.*want 60/,
+      "image=": /image is "". Expected NAME:TAG/,
+      "image=registry.example:5000/shop": /Expected NAME:TAG/,
+      "image=shop:latest": /a tag that never changes/,
+      "archive=s3://BUCKET/shop": /the name of your bucket/,
+      "restore=latest": /the name that the waiting pods log/,
+      "webPort=80": /from 1024 on/,
+      "store=true,webPort=3000": /are for an application/,
+      "store=true,memory=512Mi": /three times the size/,
+      "options.join=true": /options.join is set by the chart/,
+      "env.RESTORE=x": /env.RESTORE is set by the chart/
+    }
+    for (const [values, message] of Object.entries(mistakes))
+      expect(yield* Effect.flip(render(values)), values).toMatch(message)
+    expect(yield* Effect.flip(render("store=true", "my.shop"))).toContain(
+      "lowercase letters, digits and dashes"
+    )
+  })
+)
