@@ -40,7 +40,7 @@ export const make = (name: string, kind: "shop" | "store") => {
   )
 
   /** Until exactly these pods are there, updated and ready, and all are voters whose directories count. */
-  const awaitHealthy = Effect.fnUntraced(function* (count = 3) {
+  const awaitHealthy = Effect.fnUntraced(function* (count: number = 3) {
     yield* sh(`kubectl rollout status statefulset/${name} --timeout 5m`)
     const ready = `{range .items[*]}{.metadata.deletionTimestamp}{.status.containerStatuses[0].ready} {end}`
     const allReady = Array.from({ length: count }, () => "true").join()

@@ -81,17 +81,18 @@ describe.skipIf(Namespace.context === undefined)("on the cluster that KUBE_CONTE
       expect(yield* read(2, ".spec.containers[0].image")).toBe(imageOf(1))
     })
 
-    // One rollout shows both, because a cache is a property of the cluster.
-    const hasCache = process.env["KUBE_DNS_IS_CACHED"] !== undefined
-    describe.skipIf(hasCache)("without KUBE_DNS_IS_CACHED", () =>
-      test("is restarted", function* () {
-        yield* underWrites(restart)
-      })
-    )
-    describe.runIf(hasCache)("with KUBE_DNS_IS_CACHED, which says that DNS keeps answers for 30 s", () =>
-      test("is restarted", function* () {
-        yield* underWrites(restart)
-      })
+    test("is restarted", function* () {
+      yield* underWrites(restart)
+    })
+
+    describe.runIf(process.env["KUBE_DNS_IS_CACHED"])(
+      "if KUBE_DNS_IS_CACHED says that DNS keeps answers for 30 s",
+      () => {
+        test("is restarted with the leader last, whose followers have each other's old addresses", function* () {
+          yield* until(`kubectl exec ${name}-0 -- effect-raft transfer --to ${name}-0`)
+          yield* underWrites(restart)
+        })
+      }
     )
 
     test("is restarted while one pod is down for a minute, and the next pod waits for it", function* () {

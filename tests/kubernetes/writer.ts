@@ -84,20 +84,18 @@ const endPause = () => {
   lastMillis = Date.now()
 }
 
-const writeNext = () => {
+const writeNext = async () => {
   if (++writes % 50 === 0) agent = makeAgent()
   const [key, nowMillis] = [`w${writes}`, Date.now()]
-  write(key).then(
-    () => {
-      sentMillis.set(key, nowMillis)
-      counts.acknowledged += 1
-      endPause()
-    },
-    (error: Error) => {
-      counts.failed += 1
-      process.stdout.write(`${new Date().toISOString()} ${key}: ${error.message}\n`)
-    }
-  )
+  try {
+    await write(key)
+    sentMillis.set(key, nowMillis)
+    counts.acknowledged += 1
+    endPause()
+  } catch (error) {
+    counts.failed += 1
+    process.stdout.write(`${new Date().toISOString()} ${key}: ${String(error)}\n`)
+  }
 }
 
 const routes: Record<string, () => Promise<Report | null>> = {
@@ -105,7 +103,7 @@ const routes: Record<string, () => Promise<Report | null>> = {
     if (!isStore && cookie === undefined) await request("PUT", "/session")
     counts = { acknowledged: 0, failed: 0, longestPauseMillis: 0 }
     lastMillis = Date.now()
-    timer ??= setInterval(writeNext, 100)
+    timer ??= setInterval(() => void writeNext(), 100)
     return null
   },
   "/stop": () => {
