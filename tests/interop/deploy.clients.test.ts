@@ -168,7 +168,7 @@ Command.scenario(
       yield* Effect.all([release, ...Effect.replicate(customer, 4)], { concurrency: "unbounded" })
       yield* Console.log(`none of ${seats} requests failed`)
 
-      const { output } = yield* paste(`${page.next()}admin sql "SELECT sum(price) FROM seats"`)
+      const { output } = yield* paste(`${page.next()}effect-raft sql "SELECT sum(price) FROM seats"`)
       expect(output).toMatch(new RegExp(`\\bv2\\b[^]*\\b${seats}\\b[^]*\\b${25 * seats}\\b`))
       expect(output).not.toMatch(/\bv1\b/)
       const exported = yield* paste(`ARCHIVE='${archive}'\n${page.next()}effect-raft inspect shop.backup`)

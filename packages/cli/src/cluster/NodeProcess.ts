@@ -21,6 +21,7 @@ import * as Stream from "effect/Stream"
 import * as Host from "effect/net/Host"
 import * as ChildProcess from "effect/process/ChildProcess"
 import type { ChildProcessHandle, ChildProcessSpawner } from "effect/process/ChildProcessSpawner"
+import * as TlsFlags from "../flags/TlsFlags.ts"
 import type { ClusterPlan, NodePlan } from "./ClusterPlan.ts"
 import * as Ports from "./Ports.ts"
 
@@ -234,7 +235,8 @@ const commandOf = (
       ...flags
     ],
     {
-      env: environmentWith(process.env),
+      // The certificate in the user's environment is for some other cluster.
+      env: { ...environmentWith(process.env), ...TlsFlags.withoutVariables },
       extendEnv: true,
       stdin: Stream.encodeText(
         Stream.map(Stream.interruptWhen(cut, inputClosed), (nodes) => `${JSON.stringify(nodes)}\n`)

@@ -1,15 +1,30 @@
 /**
  * `--tls-cert`, `--tls-key` and `--tls-ca`: the certificates of a node or of a client. Both ends of a connection show a
- * certificate, so each needs all three flags.
+ * certificate, so each needs all three flags. Each flag falls back to a variable.
  */
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
+import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Flag from "effect/cli/Flag"
 import { type CommandFailed, misuse } from "../ExitCode.ts"
 
-const file = (name: string, description: string) =>
-  Flag.File(name).pipe(Flag.withMetavar("FILE"), Flag.withDescription(description), Flag.optional)
+const variables = {
+  "tls-cert": "EFFECT_RAFT_TLS_CERT",
+  "tls-key": "EFFECT_RAFT_TLS_KEY",
+  "tls-ca": "EFFECT_RAFT_TLS_CA"
+}
+
+const file = (name: keyof typeof variables, description: string) =>
+  Flag.File(name).pipe(
+    Flag.withMetavar("FILE"),
+    Flag.withDescription(`${description}. Defaults to ${variables[name]}`),
+    Flag.withFallbackConfig(Config.String(variables[name])),
+    Flag.optional
+  )
+
+/** Removes the variables from the environment of a child that must run without certificates. */
+export const withoutVariables = Object.fromEntries(Object.values(variables).map((name) => [name, undefined]))
 
 /** `owner` is "This node's" or "This client's". */
 export const flags = (owner: string) => ({

@@ -3,6 +3,7 @@ import { describe, expect } from "@effect/vitest"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import type { Files } from "@effect-raft/test-certificates/Authority"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
+import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
 import * as NodeFs from "node:fs"
@@ -29,6 +30,28 @@ const serve = (place: Serving.Place, files: Files) =>
 const errors = ({ errorLines }: Pick<InProcess.Ended, "errorLines">) => errorLines.join("\n")
 
 describe("a cluster with certificates", () => {
+  scenario("a node and a client take their files from variables, unless a flag names another", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const [place] = yield* Serving.places(1)
+      const own = authority.issue(directory, { name: "n1" })
+      const env = {
+        EFFECT_RAFT_ENDPOINT: `https://127.0.0.1:${place!.httpPort}`,
+        EFFECT_RAFT_TLS_CERT: own.certificateFile,
+        EFFECT_RAFT_TLS_KEY: own.keyFile,
+        EFFECT_RAFT_TLS_CA: own.authorityFile
+      }
+      yield* Effect.gen(function* () {
+        yield* InProcess.serve(place!)
+        yield* InProcess.run(["put", "k", "v"])
+        expect((yield* InProcess.run(["get", "k"])).bytes.toString()).toBe("v")
+        const overridden = yield* InProcess.run(["get", "k", "--tls-key", `${directory}/missing.key`])
+        expect(overridden.code).not.toBe(0)
+        expect(errors(overridden)).toContain("missing.key")
+      }).pipe(Effect.provideService(ConfigProvider.ConfigProvider, ConfigProvider.fromEnv({ env })))
+    })
+  )
+
   scenario("serves a client with a certificate through any node", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory

@@ -71,6 +71,22 @@ describe("up", () => {
       })
   )
 
+  scenario("starts its nodes without the certificate that the environment names", () =>
+    Effect.gen(function* () {
+      const { directory, base, urlOf } = yield* newCluster()
+      const env = {
+        EFFECT_RAFT_TLS_CERT: "me.crt",
+        EFFECT_RAFT_TLS_KEY: "me.key",
+        EFFECT_RAFT_TLS_CA: "ca.crt"
+      }
+      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...alone], "", {
+        env
+      })
+      yield* pidOf(up, "n1")
+      expect((yield* Http.requestKey("PUT", urlOf(1), "plain", "text")).status).toBe(200)
+    })
+  )
+
   scenario("replaces the nodes' lines on a terminal, and gives the cursor back after Ctrl-C", () =>
     Effect.gen(function* () {
       const { directory, base } = yield* newCluster()
