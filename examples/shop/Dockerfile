@@ -1,10 +1,13 @@
-# One node of the shop. Run `npm run build` first. The guide deploy.md takes this image to three hosts.
+# One node of the shop. Run `npm install` and `npm run build` first. The guide deploy.md takes this image to three hosts.
 #
 # The version of Node is exact, because Node brings its own SQLite, and even a minor release can change the result of a
 # statement. With a tag such as 26-slim, any deployment could do that. Keep it at the version on which you run the tests,
 # and change it in a release that has no new migration.
 FROM node:26.15.1-slim
-RUN install --directory --owner 1000 --group 1000 --mode 0700 /data
+# The `effect-raft` command, for `status`, `sql` and repairs inside the container. It needs only Node.
+COPY node_modules/effect-raft/bundle /opt/effect-raft
+RUN ln -s /opt/effect-raft/effect-raft /usr/local/bin/ \
+ && install --directory --owner 1000 --group 1000 --mode 0700 /data
 COPY bundle /app
 # The user `node`. Kubernetes can tell only from a number that it is not root.
 USER 1000:1000

@@ -45,7 +45,7 @@ const makeHost = Effect.fnUntraced(function* (
   archive: string
 ) {
   const disk = yield* Command.temporaryDirectory
-  const [bundle, app] = instructionOf("COPY").split(" ")
+  const app = instructionOf("COPY bundle")
   const [data, tls] = service.volumes.map((volume) => volume.split(":")[1]!)
   expect(data).toBe(instructionOf("VOLUME"))
   NodeFs.mkdirSync(disk + data)
@@ -58,7 +58,7 @@ const makeHost = Effect.fnUntraced(function* (
     .replaceAll("your-", "test-")
 
   const up = Effect.fnUntraced(function* (release: string, options: string) {
-    NodeFs.cpSync(`${directory}/${bundle}`, disk + app, { recursive: true })
+    NodeFs.cpSync(`${directory}/bundle`, disk + app, { recursive: true })
     const env = {
       ...parseEnv(localized(instructionOf("ENV")).replaceAll('" ', '"\n')),
       ...parseEnv(localized(envFile).replace("v1", release).replace(/s3:.*/, archive))

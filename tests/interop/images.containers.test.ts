@@ -126,7 +126,13 @@ const buildShop = Effect.fnUntraced(function* (directory: string) {
   }
   const input = `${directory}/src/node.ts`
   yield* Effect.promise(() => build({ input, platform: "node", plugins: [childPlugin], output }))
-  return yield* Engine.buildImage(directory)
+  // The project's `node_modules` is a link to that of the repository, which lacks the published command.
+  const context = yield* Command.temporaryDirectory
+  for (const name of ["Dockerfile", ".dockerignore", "bundle"])
+    NodeFs.cpSync(`${directory}/${name}`, `${context}/${name}`, { recursive: true })
+  const command = `${context}/node_modules/effect-raft/bundle`
+  NodeFs.cpSync(NodePath.dirname(Command.bundle), command, { recursive: true })
+  return yield* Engine.buildImage(context)
 })
 
 /** More rows than `maxQueryRows`, and so wide that SQLite sorts them in a temporary file. */
@@ -194,6 +200,7 @@ Command.scenario(
       // Without a child process, this query fails with QueryTooExpensive.
       const report = "SELECT count(*) AS pages FROM (SELECT page FROM visits GROUP BY page)"
       expect(yield* admin(1, `sql '${report}'`)).toContain(`${visits}`)
+      expect(yield* containers[0]!.exec("effect-raft", "--version")).toContain("effect-raft")
       // A process of the health check may end while `cat` runs.
       const commands = yield* Effect.forEach(containers, ({ exec }) =>
         exec("sh", "-c", "cat /proc/[0-9]*/cmdline || true")
