@@ -167,7 +167,7 @@ export class RaftNode extends Context.Service<
     /**
      * Succeeds when this node can answer a linearizable query, for a readiness probe. Unlike `catchUp` it does not wait for a
      * running SQL migration, as long as queries are answered from the state before it. A node whose own release needs
-     * that migration fails with `MigrationPending`.
+     * that migration fails with `MigrationPending`, and one that is being removed, or was, with `ShuttingDown`.
      */
     readonly ready: Effect.Effect<void, RaftError>
 

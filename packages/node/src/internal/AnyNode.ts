@@ -14,6 +14,7 @@ export const hasMachines = (node: Raft.Administration): node is RaftNode["Servic
 /**
  * Whether the node has applied all that was committed before the call. For a service, an entry is applied when the service
  * has taken it from `applyCh`. Nothing announces that, so the status is polled, for at most an election timeout.
+ * A node that is being removed does not count as caught up, because it must get no requests.
  */
 export const isCaughtUp = (node: AnyNode): Effect.Effect<boolean> =>
   hasMachines(node)
@@ -26,5 +27,6 @@ export const isCaughtUp = (node: AnyNode): Effect.Effect<boolean> =>
           })
         ),
         Effect.timeout(node.config.electionTimeout),
+        Effect.filterOrFail(() => !node["~autopilot"].isLeaving()),
         Effect.isSuccess
       )

@@ -47,6 +47,14 @@ describe("with a fixed list of members", () => {
     })
   )
 
+  it.effect("a node that an operator has removed is not ready", () =>
+    Effect.gen(function* () {
+      const { atLeader, cluster } = yield* Piloted.make()
+      yield* atLeader((node) => node.changeMembership({ _tag: "Remove", nodeId: "n3" }))
+      assert.isFalse(yield* cluster.drive(Effect.isSuccess(cluster.node("n3").ready)))
+    })
+  )
+
   it.effect("nothing happens if a majority has lost its data", () =>
     Effect.gen(function* () {
       const { cluster } = yield* Piloted.make()
@@ -92,6 +100,27 @@ describe("with a source", () => {
       assert.strictEqual(writes.failed, 0)
       assert.isAbove(writes.succeeded, 100)
     })
+  )
+
+  it.effect(
+    "a member is not ready from when it is no longer declared, unless the declaration is not followed",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, declare, members } = yield* Piloted.make({ declared: first(3) })
+        const listReady = Effect.filter(first(3), (id) =>
+          cluster.drive(Effect.isSuccess(cluster.node(id).ready))
+        )
+        for (const ignored of [[], ["stranger"], undefined]) {
+          yield* Effect.andThen(declare(ignored), cluster.advance("3 seconds"))
+          assert.deepStrictEqual(yield* listReady, first(3))
+        }
+        // n3 stays a voter, because its successor never starts.
+        yield* Effect.andThen(declare(["n1", "n2", "n4"]), cluster.advance("3 seconds"))
+        assert.strictEqual(yield* members, "n1 n2 n3 | n4")
+        assert.deepStrictEqual(yield* listReady, first(2))
+        yield* Effect.andThen(declare(first(3)), cluster.advance("3 seconds"))
+        assert.deepStrictEqual(yield* listReady, first(3))
+      })
   )
 
   it.effect("a leader that is not declared hands over, and is removed", () =>

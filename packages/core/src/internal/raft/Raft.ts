@@ -41,6 +41,7 @@ import * as Peers from "./node/Peers.ts"
 import * as Snapshots from "./node/Snapshots.ts"
 import type { Supervisor } from "./node/Supervisor.ts"
 import type { AutopilotPort } from "./ports/AutopilotPort.ts"
+import * as Membership from "./model/Membership.ts"
 
 export interface Options extends Node.Options, Peers.Options {}
 
@@ -63,6 +64,10 @@ export const make = (options: Options, supervisor: Supervisor) =>
     const statusWatch = AtLeader.makeStatusWatch(node.status, node.nowMillis, supervisor.runFork)
     const autopilot: AutopilotPort = {
       hooks: undefined,
+      isLeaving: () => {
+        const { membership, self } = node.state()
+        return !Membership.isMember(membership, self) || autopilot.hooks?.isBeingRemoved(membership) === true
+      },
       changeMembership: (change) => Effect.mapError(calls.admin.changeMembership(change), fromReason),
       connected: () => peersOf(node.state()).filter(peers.reachability.isConnected),
       send: (to, text) => void peers.send(to, { _tag: "Note", term: node.state().currentTerm, text })

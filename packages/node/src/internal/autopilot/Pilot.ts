@@ -57,6 +57,8 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
     })
   port.hooks = {
     onNote: stop.receive,
+    isBeingRemoved: (membership) =>
+      Steps.toFollow({ membership }, source.declared())?.has(node.nodeId) === false,
     veto: (change, membership) => Steps.veto({ membership }, source.declared(), change)
   }
   yield* Effect.addFinalizer(() => Effect.sync(() => void (port.hooks = undefined)))

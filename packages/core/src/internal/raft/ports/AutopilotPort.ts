@@ -11,6 +11,8 @@ export interface AutopilotPort {
   readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
   /** The members to which the node has a connection now. */
   readonly connected: () => ReadonlyArray<NodeId>
+  /** Whether the node is no member, or is being removed. It is then not ready. */
+  readonly isLeaving: () => boolean
   /** Sends a note to the autopilot of a peer. It may be lost. */
   readonly send: (to: NodeId, text: string) => void
 }
@@ -18,5 +20,7 @@ export interface AutopilotPort {
 export interface AutopilotHooks {
   /** Why the leader refuses an operator's change, if it does. */
   readonly veto: (change: MembershipChange, membership: Membership) => string | undefined
+  /** Whether the autopilot is going to remove this node. */
+  readonly isBeingRemoved: (membership: Membership) => boolean
   readonly onNote: (from: NodeId, text: string) => void
 }

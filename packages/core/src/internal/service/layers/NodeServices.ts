@@ -12,7 +12,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import * as Backup from "../../../Backup.ts"
 import * as Sender from "../../machines/model/Sender.ts"
-import { fromReason, InvalidArgument, NotLeader } from "../../../RaftError.ts"
+import { fromReason, InvalidArgument, NotLeader, ShuttingDown } from "../../../RaftError.ts"
 import type { MachineNode, RaftNode } from "../../../RaftNode.ts"
 import { validate } from "./Parameters.ts"
 import type { Tagged } from "../../machines/model/Handler.ts"
@@ -85,8 +85,11 @@ export const toRaftNode = (
       node,
       constVoid,
       { mayUseLease: false, machine: node.replicas.onDisk?.machine.id },
-      // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
-      () => (node.health.isMigrationPending ? node.migrationGate.refusal() : undefined)
+      () => {
+        if (administration["~autopilot"].isLeaving()) return new ShuttingDown()
+        // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
+        return node.health.isMigrationPending ? node.migrationGate.refusal() : undefined
+      }
     ).pipe(Effect.mapError(fromReason)),
     drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
       concurrency: "unbounded",
