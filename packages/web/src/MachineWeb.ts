@@ -36,6 +36,7 @@ import * as HttpHandlers from "./internal/HttpHandlers.ts"
 import * as Refusals from "./internal/Refusals.ts"
 import * as Settings from "./internal/Settings.ts"
 import * as SocketHandler from "./internal/SocketHandler.ts"
+import * as SocketQueries from "./internal/SocketQueries.ts"
 
 /**
  * How much may be open at a time in one process, over HTTP and sockets together. Beyond a total the answer is 503, and
@@ -165,6 +166,8 @@ export const layerGroup = <
     const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
     const isLocal = node?.machineNames.includes(machine.internals.machine.name) === true
     const outdated = isLocal ? Effect.ignore(node.outdated) : Effect.never
+    const probes = yield* Admission.Probes
+    probes?.add(SocketQueries.probe(contract, service, admission))
     const handlers: Record<string, HttpHandlers.Handler> = {
       ...HttpHandlers.make(contract, service, admission),
       [Endpoints.socket]: yield* SocketHandler.make(contract, service, admission, outdated)

@@ -11,6 +11,7 @@ import { Drains } from "@effect-raft/core/unstable"
 import { defaultMaxConnections, makePortQueues, queueHttpRequests } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as ByteSize from "effect/ByteSize"
+import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -24,7 +25,7 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ServeError } from "effect/http/HttpServerError"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { createServer, type IncomingMessage } from "node:http"
-import { defaultLimits, maxBodyBytes, Server } from "./internal/Admission.ts"
+import { defaultLimits, maxBodyBytes, Probes, Server } from "./internal/Admission.ts"
 import * as Connections from "./internal/Connections.ts"
 import * as Errors from "./internal/Errors.ts"
 import * as Failures from "./internal/Failures.ts"
@@ -69,7 +70,7 @@ export interface Options<R = never> {
     | undefined
   /**
    * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: `ready` of the process's node.
-   * A separate web process has none, so give it a cheap query.
+   * A separate web process has none. If its `MachineWeb` routes have a query, it is ready only while a node accepts its client.
    */
   readonly ready?: Effect.Effect<unknown, unknown, R> | undefined
 }
@@ -118,7 +119,10 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     options.limits
   )
   const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
-  const ready = Effect.provideContext(options.ready ?? node?.ready ?? Effect.void, yield* Effect.context<R>())
+  const probes = new Set<Effect.Effect<unknown, unknown>>([
+    Effect.provideContext(options.ready ?? node?.ready ?? Effect.void, yield* Effect.context<R>())
+  ])
+  const ready = Effect.suspend(() => Effect.all(probes, { concurrency: "unbounded", discard: true }))
 
   const server = createServer({
     keepAliveTimeout: idleMillis,
@@ -190,7 +194,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     })
   )
 
-  return HttpServer.make({
+  const httpServer = HttpServer.make({
     address: listening.address,
     serve: Effect.fnUntraced(function* (app, middleware) {
       const routes = Effect.catch(app, (error) =>
@@ -223,6 +227,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
       yield* Effect.addFinalizer((exit) => (Exit.hasFails(exit) ? close : drain))
     })
   })
+  return Context.add(Context.make(HttpServer.HttpServer, httpServer), Probes, probes)
 })
 
 /**
@@ -262,4 +267,4 @@ export const layer = <R = never>(
   HttpServer.HttpServer | Layer.Success<typeof NodeHttpServer.layerHttpServices>,
   InvalidOptions,
   R
-> => Layer.merge(Layer.effect(HttpServer.HttpServer, make(options)), NodeHttpServer.layerHttpServices)
+> => Layer.merge(Layer.effectContext(make(options)), NodeHttpServer.layerHttpServices)

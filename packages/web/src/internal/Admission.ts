@@ -38,6 +38,12 @@ export const Server = Context.Reference<{
   })
 })
 
+/** What must succeed for the `/readyz` of a `WebServer`, besides its option `ready`. Routes add to it when they are built. */
+export const Probes = Context.Reference<Set<Effect.Effect<unknown, unknown>> | undefined>(
+  "@effect-raft/web/Probes",
+  { defaultValue: () => undefined }
+)
+
 /** The size of a command's JSON. By default that of `maxCommandBytes`. */
 export const maxBodyBytes = Effect.map(HttpIncomingMessage.MaxBodySize, (limit) =>
   limit === undefined ? 1024 * 1024 : ByteSize.toNumberUnsafe(limit)

@@ -90,11 +90,11 @@ const toPublic = (error: unknown): unknown =>
     ? (error.toPublic as () => unknown)()
     : error
 
-/** Whether a live query has ended because this server has lost touch with the cluster, which it may regain. */
+/** Whether a live query has ended because this server has lost touch with the cluster, which it may regain. Once the nodes refuse it, it cannot. */
 const isOutdated = (error: unknown) =>
   error instanceof RaftError &&
-  (error.reason._tag === "Unreachable" ||
-    (error.isRetryable && !isStopReason(error.reason) && isNodeFault(error.reason)))
+  error.isRetryable &&
+  (error.reason._tag === "Unreachable" || (!isStopReason(error.reason) && isNodeFault(error.reason)))
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 

@@ -30,6 +30,12 @@ const isPartOfState = (error: unknown) => !isApiError(error) || error.status ===
 
 const alreadyOpen = Errors.make(400, `This socket has a stream ${Rpcs.states} already; end it first`)
 
+/** In a separate web process, succeeds only if a node accepts its client. After a restore, none does until the process is restarted. */
+export const probe = ({ queries = {} }: Contract, service: object, { failures }: Admission) =>
+  SharedQuerySets.probe(
+    Object.entries(queries).map(([name, method]) => Calls.make(service, name, method, failures).changes)
+  )
+
 export type SocketQueries = ReturnType<ReturnType<typeof make>>
 
 /** Returns the function that makes the queries of a new socket. */

@@ -4,6 +4,8 @@
  * decoding and rendering of equal answers.
  */
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { fromReason, type RaftError } from "../../../RaftError.ts"
@@ -47,6 +49,16 @@ const toResult = <Label, A>({ label, render }: Query<Label, A>, result: QueryRes
   result instanceof Uint8Array
     ? { label, answer: Effect.suspend(() => render(result)), hasEnded: false }
     : { label, answer: Effect.fail(fromReason(result.reason)), hasEnded: result.hasEnded }
+
+/** Succeeds when a node accepts the client that has these queries. It opens an empty set, which costs the node no query. */
+export const probe = (queries: ReadonlyArray<Answers.Changes>): Effect.Effect<void, RaftError> => {
+  const channel = queries.map((changes) => Answers.share(changes, constVoid)).find(Boolean)?.channel
+  if (channel === undefined || channel.local !== undefined) return Effect.void
+  return Effect.flatMap(Latch.make(), (opened) => {
+    const set = RemoteQuerySet.follow(channel, { after: 0, onOpen: () => opened.openUnsafe() })
+    return Effect.raceFirst(opened.await, Stream.runDrain(set))
+  })
+}
 
 /** Takes the queries of one machine's service by their names, and returns a function that makes an empty set. */
 export const make = <A>(
