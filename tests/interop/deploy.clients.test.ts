@@ -45,7 +45,7 @@ const makeHost = Effect.fnUntraced(function* (
   archive: string
 ) {
   const disk = yield* Command.temporaryDirectory
-  const [bundle, app] = instructionOf("COPY").split(" ")
+  const app = instructionOf("COPY bundle")
   const [data, tls] = service.volumes.map((volume) => volume.split(":")[1]!)
   expect(data).toBe(instructionOf("VOLUME"))
   NodeFs.mkdirSync(disk + data)
@@ -58,7 +58,7 @@ const makeHost = Effect.fnUntraced(function* (
     .replaceAll("your-", "test-")
 
   const up = Effect.fnUntraced(function* (release: string, options: string) {
-    NodeFs.cpSync(`${directory}/${bundle}`, disk + app, { recursive: true })
+    NodeFs.cpSync(`${directory}/bundle`, disk + app, { recursive: true })
     const env = {
       ...parseEnv(localized(instructionOf("ENV")).replaceAll('" ', '"\n')),
       ...parseEnv(localized(envFile).replace("v1", release).replace(/s3:.*/, archive))
@@ -168,7 +168,7 @@ Command.scenario(
       yield* Effect.all([release, ...Effect.replicate(customer, 4)], { concurrency: "unbounded" })
       yield* Console.log(`none of ${seats} requests failed`)
 
-      const { output } = yield* paste(`${page.next()}admin sql "SELECT sum(price) FROM seats"`)
+      const { output } = yield* paste(`${page.next()}effect-raft sql "SELECT sum(price) FROM seats"`)
       expect(output).toMatch(new RegExp(`\\bv2\\b[^]*\\b${seats}\\b[^]*\\b${25 * seats}\\b`))
       expect(output).not.toMatch(/\bv1\b/)
       const exported = yield* paste(`ARCHIVE='${archive}'\n${page.next()}effect-raft inspect shop.backup`)
