@@ -37,7 +37,8 @@ const toOutput = (script: string) =>
       : yield* Effect.fail(`${script}\nexited with ${code}: ${stdout()}${stderr()}`)
   })
 
-export const start = (script: string) => startWith(script, { KUBECONFIG: pathOf("kubeconfig") })
+export const start = (script: string) =>
+  Effect.suspend(() => startWith(script, { KUBECONFIG: pathOf("kubeconfig") }))
 
 /** Runs lines of bash up to the first that fails. Succeeds with their output. */
 export const sh = (script: string) => Effect.scoped(Effect.flatMap(start(script), toOutput(script)))
@@ -54,6 +55,6 @@ export const create = Effect.gen(function* () {
 })
 
 export const remove = Effect.andThen(
-  Effect.suspend(() => sh(`kubectl delete namespace ${name} --wait=false`)),
+  sh(`kubectl delete namespace ${name} --wait=false`),
   Effect.sync(() => rmSync(directory, { recursive: true }))
 )
