@@ -14,7 +14,7 @@ const directory = path.resolve(process.argv[2] ?? path.join(program, "bundle"))
 
 /** What a bundle contains. In `node_modules` is its compile cache. */
 const ofBundle =
-  /^(effect-raft|package\.json|licences\.txt|node_modules|page|site|template|SimThread\.js|[\w-]+-[\w-]{8}\.js)$/
+  /^(chart|effect-raft|package\.json|licences\.txt|node_modules|page|site|template|SimThread\.js|[\w-]+-[\w-]{8}\.js)$/
 
 const found = fs.existsSync(directory) ? fs.readdirSync(directory) : []
 const foreign = found.includes("effect-raft") ? found.find((name) => !ofBundle.test(name)) : found[0]
@@ -55,5 +55,6 @@ const { output } = await build({
 writeLicences(directory, output)
 await buildLearn(path.join(directory, "site"))
 fs.cpSync(path.join(program, "../../examples/shop"), path.join(directory, "template"), { recursive: true })
+fs.cpSync(path.join(program, "../../deploy/kubernetes"), path.join(directory, "chart"), { recursive: true })
 fs.writeFileSync(path.join(directory, "package.json"), '{ "type": "commonjs" }\n')
 fs.chmodSync(path.join(directory, "effect-raft"), 0o755)

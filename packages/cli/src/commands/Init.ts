@@ -1,5 +1,5 @@
 /**
- * `effect-raft init`: writes a new application, a copy of `examples/shop`.
+ * `effect-raft init`: writes a new application, a copy of `examples/shop` with the Helm chart of `deploy/kubernetes`.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -19,6 +19,7 @@ import { fail, fileErrorText } from "../ExitCode.ts"
 const isBundle = !import.meta.filename.endsWith(".ts")
 const beside = (path: string) => NodePath.resolve(import.meta.dirname, path)
 const template = beside(isBundle ? "template" : "../../../../examples/shop")
+const chart = beside(isBundle ? "chart" : "../../../../deploy/kubernetes")
 
 /** With archives, npm must be told where the dependencies of `@effect-raft/node` are, too. */
 const indirect = { "@effect-raft/storage-file": "*", "@effect-raft/transport-tcp": "*" }
@@ -88,11 +89,15 @@ const readFiles = Effect.fnUntraced(function* (packages: string | undefined, use
   const needsNode = userNode === undefined
   const fs = yield* FileSystem.FileSystem
   const files = new Map<string, Uint8Array>()
-  for (const name of yield* fs.readDirectory(template, { recursive: true })) {
-    const file = NodePath.join(template, name)
-    // npm leaves out or renames `.gitignore` in a package.
-    if ((yield* fs.stat(file)).type === "File") files.set(name.replace(/^_/, "."), yield* fs.readFile(file))
-  }
+  const addFolder = Effect.fnUntraced(function* (folder: string, toPath: (name: string) => string) {
+    for (const name of yield* fs.readDirectory(folder, { recursive: true })) {
+      const file = NodePath.join(folder, name)
+      if ((yield* fs.stat(file)).type === "File") files.set(toPath(name), yield* fs.readFile(file))
+    }
+  })
+  // npm leaves out or renames `.gitignore` in a package.
+  yield* addFolder(template, (name) => name.replace(/^_/, "."))
+  yield* addFolder(chart, (name) => NodePath.join("chart", name))
 
   const {
     dependencies,
@@ -167,7 +172,10 @@ const handler = Effect.fnUntraced(
         "  npm install",
         "  npm run dev       one node with hot reload, at http://127.0.0.1:3000",
         "  npm run cluster   three nodes, and a dashboard that can kill them",
-        "  npm test"
+        "  npm test",
+        "",
+        'The Helm chart in `chart` takes it to production, with `values.yaml`. See the guide "Deploy to Kubernetes",',
+        "in node_modules/effect-raft/docs/guides/operate/kubernetes.md."
       ].join("\n")
     )
   },
@@ -194,7 +202,7 @@ export const init = Command.make(
   handler
 ).pipe(
   Command.withDescription(
-    "Write a small, complete application: a ticket shop with SQLite, a timer, jobs, sessions, an HTTP API, a live React page and tests. " +
+    "Write a small, complete application: a ticket shop with SQLite, a timer, jobs, sessions, an HTTP API, a live React page, tests and a Helm chart. " +
       "It never overwrites a file. Exit codes: 0 written; 1 a file exists or cannot be written, or the packages are missing; 2 wrong usage."
   ),
   Command.withShortDescription("Write a new application")
