@@ -1,7 +1,7 @@
 import { Console, Effect } from "effect"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
-import { endpointsOf, tls } from "./places.ts"
+import { endpointsOf } from "./places.ts"
 import { Votes } from "./Votes.ts"
 
 const program = Effect.gen(function* () {
@@ -10,4 +10,4 @@ const program = Effect.gen(function* () {
   const tallies = yield* Effect.forEach(votes.all, (group) => group.state(), { concurrency: "unbounded" })
   yield* Console.log(JSON.stringify(tallies))
 })
-NodeRuntime.runMain(Effect.provide(program, NodeRaft.layerClient(Votes, { endpoints: endpointsOf, tls })))
+NodeRuntime.runMain(Effect.provide(program, NodeRaft.layerClient(Votes, { endpoints: endpointsOf })))

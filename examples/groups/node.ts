@@ -1,17 +1,14 @@
-/** `node node.ts n1 0 [--join]`: one group of one node. */
+/** `node node.ts n1 0`: one group of one node. */
 import { Layer } from "effect"
 import { Groups } from "@effect-raft/core"
 import { Dashboard } from "@effect-raft/dashboard"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
-import { addressOf, membersOf, nodeIds, tls } from "./places.ts"
+import { addressOf, membersOf, nodeIds } from "./places.ts"
 import { Tally, Votes } from "./Votes.ts"
 
 const nodeId = process.argv[2] ?? "n1"
 const index = Number(process.argv[3] ?? 0)
-const start = process.argv.includes("--join")
-  ? { join: true, address: addressOf("peers", nodeId, index) }
-  : { members: membersOf(index) }
 
 const node = NodeRaft.layer(Tally, {
   groupId: Groups.idOf(index, Votes.count),
@@ -20,7 +17,6 @@ const node = NodeRaft.layer(Tally, {
   clients: addressOf("clients", nodeId, index),
   directory: `data/votes/${nodeId}-${index}`,
   nodeId,
-  tls,
-  ...start
+  members: membersOf(index)
 })
 NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Dashboard.layer, node)))

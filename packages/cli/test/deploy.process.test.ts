@@ -68,8 +68,7 @@ describe("the files in deploy", () => {
   scenario("give only flags that the command has", () =>
     Effect.gen(function* () {
       const given = found(
-        // `groups` runs an example, not the command.
-        "{compose.yaml,systemd/*,kubernetes/!(groups)/*}",
+        "{compose.yaml,systemd/*,kubernetes/*/*}",
         /(?<=[\s"[=])(?<!NODE_OPTIONS=)--[a-z-]+/g
       )
       expect(given.size).toBeGreaterThan(10)
