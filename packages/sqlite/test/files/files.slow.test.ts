@@ -224,7 +224,7 @@ describe("the files", () => {
       NodeFs.writeFileSync(path, "x".repeat(8192))
       assert.match(
         (yield* Effect.flip(open(directory))).message,
-        /state\.1\.db is damaged.*not a database.*Remove the node/
+        /state\.1\.db is damaged.*not a database.*Move the node's directory away/
       )
       NodeFs.writeFileSync(path, CopyFormat.unwrap([snapshotOf(1)]))
       assert.include((yield* Effect.flip(open(directory))).message, "no position in the log")
