@@ -67,7 +67,7 @@ Command.scenario(
   () =>
     Effect.gen(function* () {
       const { bank, outputOf, start } = yield* stoppedNode
-      expect(yield* start(1, "edited")).toBe(1)
+      expect(yield* start(1, "edited")).toBe(5)
       expectRefusal(outputOf(1))
       expect(yield* start(1, "original")).toBe("ready")
       expect(yield* bank.Balance()).toBe(30)
@@ -128,7 +128,7 @@ Command.scenario(
     Effect.gen(function* () {
       const { awaitDeposits, finish, outputOf, roll, start } = yield* underTraffic
       for (const signal of ["SIGTERM", "SIGKILL"] as const) {
-        expect(yield* roll("edited", signal)).toEqual([1])
+        expect(yield* roll("edited", signal)).toEqual([5])
         expectRefusal(outputOf(1))
         yield* awaitDeposits
         expect(yield* start(1, "original")).toBe("ready")

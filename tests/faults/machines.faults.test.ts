@@ -99,7 +99,7 @@ scenario(
       yield* stop(first)
 
       const other = yield* launch(places[0]!, "visits")
-      expect(yield* other.ended).toBe(1)
+      expect(yield* other.ended).toBe(2)
       const said = other.stdout() + other.stderr()
       expect(said).toContain("it has data of the state machine app/Orders, but this node runs app/Visits")
       expect(said.split("\n").filter(hasStackTrace)).toEqual([])

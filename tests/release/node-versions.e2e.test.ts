@@ -88,9 +88,9 @@ const startCluster = Effect.fnUntraced(function* (first: string) {
   })
 
   /** Waits until a node has stopped by itself, and returns its message. */
-  const awaitFailure = Effect.fnUntraced(function* (at: number) {
+  const awaitFailure = Effect.fnUntraced(function* (at: number, code: number) {
     const { ended, stderr, stdout } = nodes[at]!
-    expect(yield* ended).toBe(1)
+    expect(yield* ended).toBe(code)
     expect(stdout() + stderr()).not.toMatch(/^\s+at /m)
     return /stops: (.*)/.exec(stdout())![1]!
   })
@@ -160,7 +160,7 @@ Command.scenario(
       const ann = yield* call(2, "Draw", { holder: "ann" })
 
       for (const at of [0, 1]) {
-        const message = yield* awaitFailure(at)
+        const message = yield* awaitFailure(at, 1)
         expect(message).toMatch(
           /the command Draw at index \d+, the statement "UPDATE seats SET holder = \? WHERE/
         )
@@ -196,7 +196,7 @@ Command.scenario(
       yield* operate("transfer", "--to", id)
       yield* call(1, "Visit", { holder: "bernard" })
 
-      expect(yield* cluster.awaitFailure(0)).toMatch(
+      expect(yield* cluster.awaitFailure(0, 5)).toMatch(
         /a majority.*\(3\).*member remove.*\(4\).*member add.*\(5\).*"check its rows"/
       )
       yield* operate("member", "remove", id)

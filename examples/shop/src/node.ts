@@ -1,12 +1,14 @@
 /** One node of a cluster. `npm run cluster` starts three, and gives each its options as JSON in RAFT_OPTIONS. */
 import * as Archive from "@effect-raft/archive/Archive"
 import * as Autopilot from "@effect-raft/node/Autopilot"
+import * as NodeLog from "@effect-raft/node/NodeLog"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Config from "effect/Config"
-import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as SchemaIssue from "effect/SchemaIssue"
 import { App } from "./App.ts"
 import { Shop } from "./Shop.ts"
 
@@ -27,7 +29,7 @@ const options = Config.mapEffect(Config.String("RAFT_OPTIONS").pipe(Config.withD
     try: () => JSON.parse(text) as Options,
     catch: (error) => {
       const message = `Set RAFT_OPTIONS to the node's options as JSON, as in deploy.md (${String(error)})`
-      return new Config.ConfigError(new ConfigProvider.SourceError({ message }))
+      return new Config.ConfigError(new Schema.SchemaError(new SchemaIssue.InvalidValue({ message })))
     }
   })
 )
@@ -59,4 +61,5 @@ const node = NodeRaft.layerConfig(
   }))
 )
 
-NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(App, node)))
+// `NodeLog` writes lines of logfmt to standard error. A `Logger` that you provide to the layers takes its place.
+NodeRaft.launch(Layer.provideMerge(App, node)).pipe(NodeLog.provide, NodeRuntime.runMain)

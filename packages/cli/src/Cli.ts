@@ -1,6 +1,7 @@
 /**
  * The root command. Help goes to standard output. Errors and logs go to standard error, one line each.
  */
+import * as NodeLog from "@effect-raft/node/NodeLog"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -11,7 +12,6 @@ import * as CliOutput from "effect/cli/CliOutput"
 import * as Command from "effect/cli/Command"
 import * as GlobalFlag from "effect/cli/GlobalFlag"
 import manifest from "../package.json" with { type: "json" }
-import * as Log from "./Log.ts"
 import { type CommandFailed, misuse, misuseAsNotRun } from "./ExitCode.ts"
 
 const withCommands = (commands: ReadonlyArray<Any>) =>
@@ -32,10 +32,12 @@ const presenter: CliOutput.Presenter = {
 }
 
 const mistake = (error: Error, commandPath: ReadonlyArray<string>): string =>
-  `effect-raft: ${error.message.replaceAll(/\s*\n\s*/g, " ")} (try: ${commandPath.join(" ")} --help)`
+  errorText(`${error.message.replaceAll(/\s*\n\s*/g, " ")} (try: ${commandPath.join(" ")} --help)`)
+
+const errorText = (message: string): string => NodeLog.withPriority("Error", `effect-raft: ${message}`)
 
 const formatter: CliOutput.Formatter = Object.assign(CliOutput.defaultFormatter(), {
-  formatError: (error: Error) => `effect-raft: ${error.message}`
+  formatError: (error: Error) => errorText(error.message)
 })
 
 const settings = Layer.mergeAll(
@@ -44,7 +46,7 @@ const settings = Layer.mergeAll(
   CliConfig.layer({
     builtIns: [GlobalFlag.Help, GlobalFlag.Version, GlobalFlag.Completions, GlobalFlag.LogLevel]
   }),
-  Logger.layer([Log.make()])
+  Logger.layer([NodeLog.logger])
 )
 
 /** Runs the command that these arguments begin with, those after the command's name. */
@@ -68,7 +70,7 @@ const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, Command
       "Nothing was done. Give such a value with --file FILE, or with - on standard input, and such a key with --keys json"
   )
   return Effect.andThen(
-    Console.error(`effect-raft: ${error.message}`),
+    Console.error(errorText(error.message)),
     Effect.fail(Object.assign(error, { [Runtime.errorReported]: false }))
   )
 }

@@ -20,8 +20,7 @@ export const usage = 2
 export const unavailable = 3
 /** The answer was lost. The write may have taken effect, or may still do so. */
 export const outcomeUnknown = 4
-/** The node has a different state than a majority. If it is started again, it serves that state until the next comparison. */
-export const stateDiverged = 5
+// 5 is taken: `serve` has the codes of `NodeRaft.launch`.
 /** `lock` exits as its command does, so its own codes are high, as those of `timeout` and `env`. */
 export const ofLock = {
   /** The command has run, and was stopped because the lock was lost. */

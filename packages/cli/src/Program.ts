@@ -17,7 +17,7 @@ import * as ExitCode from "./ExitCode.ts"
 export const run = (): void => {
   StandardOutput.check()
   process.stderr.on("error", () => undefined)
-  Signals.setDefaults()
+  Signals.setDefaults(process.argv[2])
   NameLookups.share()
   Cli.run(process.argv.slice(2)).pipe(Effect.provide(NodeServices.layer), NodeRuntime.runMain({ teardown }))
 }

@@ -24,7 +24,9 @@ const terminating = [
 export const free: ReadonlyArray<NodeJS.Signals> = ["SIGUSR1", ...terminating]
 
 /** From now on, free signals act as SIGTERM unless something else listens for them. `main.ts` has made SIGUSR1 do nothing. */
-export const setDefaults = (): void => {
+export const setDefaults = (command: string | undefined): void => {
+  // A reload must not stop a node whose modules are still loading. It has read no certificates yet, so nothing is missed.
+  if (command === "serve") process.on("SIGHUP", () => undefined)
   for (const signal of terminating) {
     process.on(signal, () => {
       if (process.listenerCount(signal) === 1) process.emit("SIGTERM", "SIGTERM")

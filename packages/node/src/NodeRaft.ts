@@ -303,13 +303,19 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
 }
 
 /**
- * Runs `app`, which contains a node with state machines or `Raft`, like `Layer.launch`, and logs when the node becomes the leader. It logs as the node does:
+ * Runs `app`, which contains a node with state machines or `Raft`, like `Layer.launch`, and logs when the node starts, leads and stops. It logs as the node does:
  * a `Logger` or a minimum level that `app` provides to the node applies to these lines too.
  *
  * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership,
  * while its clients are still connected; under
  * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
  * for example of its disk or of any state machine, also during that shutdown, so that the process exits and can be restarted.
+ *
+ * The exit code tells a supervisor whether a restart can help. It is 2 for a wrong setting (`InvalidOptions`, `InvalidAddress`, or a `Config` that
+ * is missing or malformed), 5 if the node's state differs from that of the others (`StateDiverged`, `HistoryChanged`), and otherwise 1.
+ * An error that has a `Runtime.errorExitCode` keeps it.
+ *
+ * SIGHUP reloads the certificates. If it comes from a terminal that has closed, it stops the node as SIGTERM does.
  *
  * `main` runs meanwhile, with the services of `app`, and `launch` fails if it fails. Pass the apply loop of a service on `Raft`,
  * or an effect that fails when that loop has ended. It is interrupted only after the transfer of the leadership.

@@ -18,6 +18,7 @@ import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Runtime from "effect/Runtime"
 import * as HttpEffect from "effect/http/HttpEffect"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import * as HttpServer from "effect/http/HttpServer"
@@ -86,10 +87,12 @@ const toInvalidAddress = ({ cause }: ServeError) => {
   const { code, message } = cause as NodeJS.ErrnoException
   const isPort = code === "EADDRINUSE" || code === "EACCES"
   const expected = isPort ? "a free port that this user may open" : "an address of this machine"
-  return new InvalidOptions({
+  const error = new InvalidOptions({
     option: isPort ? "port" : "host",
     detail: `the web server cannot start (${message}); expected ${expected}`
   })
+  // The port may be free or the network up at the next attempt, so the process must not exit as it does for a wrong setting.
+  return Object.assign(error, { [Runtime.errorExitCode]: 1 })
 }
 
 const classify = (request: IncomingMessage) => {

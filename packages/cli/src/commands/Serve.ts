@@ -4,7 +4,6 @@
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
-import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Stdio from "effect/Stdio"
@@ -192,7 +191,7 @@ export const serve = Command.make(
   flags,
   Effect.fnUntraced(
     function* (input) {
-      const reloadRequested = yield* handleSignals
+      yield* ignoreSignals
       const gate = input.linkFaults ? yield* loadGate(input) : undefined
       return yield* Node.run({
         ...input,
@@ -202,7 +201,6 @@ export const serve = Command.make(
           Ports.urlOf(input.http, TlsFlags.filesOf(input.tls) === undefined ? "http" : "https")
         )
       }).pipe(
-        Effect.provideService(Tls.ReloadRequested, reloadRequested),
         Effect.raceFirst(gate?.follow ?? Effect.never),
         Effect.raceFirst(input.stopWithStdin && gate === undefined ? stdinEnded : Effect.never)
       )
@@ -229,7 +227,8 @@ export const serve = Command.make(
   }),
   Command.withDescription(
     "Run one node of a cluster. It prints a line when it is ready, logs to standard error, and stops on Ctrl-C or " +
-      "SIGTERM. SIGHUP reloads the certificates; SIGUSR1, SIGUSR2 and SIGALRM are ignored. Exit codes: 0 stopped; 1 failed; 2 wrong usage; 5 its state differs from that of a majority, so do not " +
+      "SIGTERM. SIGHUP reloads the certificates; SIGUSR1, SIGUSR2 and SIGALRM are ignored. Exit codes: 0 stopped; 1 failed, and a restart " +
+      "may help; 2 wrong usage or a wrong setting, so a restart does not help; 5 its state differs from that of a majority, so do not " +
       "start it again with the same data."
   ),
   Command.withShortDescription("Run one node"),
@@ -243,19 +242,11 @@ export const serve = Command.make(
   ])
 )
 
-/** A node that a hook's signal stopped would exit with 0, and not be restarted. Returns an effect that waits for SIGHUP. */
-const handleSignals = Effect.gen(function* () {
-  const hangUp = yield* Latch.make()
-  yield* Signals.on(Signals.free, (signal) =>
-    signal === "SIGHUP"
-      ? Effect.andThen(
-          Effect.logInfo("SIGHUP: reloading the certificates, if there are any"),
-          Effect.asVoid(hangUp.release)
-        )
-      : Effect.logInfo(`${signal} is ignored; SIGTERM stops the node`)
-  )
-  return hangUp.await
-})
+/** A signal from a hook or from log rotation must not stop a node. SIGHUP belongs to `NodeRaft.launch`. */
+const ignoreSignals = Signals.on(
+  Signals.free.filter((signal) => signal !== "SIGHUP"),
+  (signal) => Effect.logInfo(`${signal} is ignored; SIGTERM stops the node`)
+)
 
 /** Other nodes do not even load the module. */
 const loadGate = ({ http, listen }: Parameters<typeof validatePorts>[0]) =>

@@ -1,7 +1,6 @@
 /**
  * A node of the key-value store: `NodeRaft.layer` with the store's routes and the dashboard.
  */
-import { HistoryChanged, RaftError } from "@effect-raft/core/RaftError"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { Auth } from "@effect-raft/kv/Auth"
 import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
@@ -16,9 +15,10 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Redacted from "effect/Redacted"
+import * as Runtime from "effect/Runtime"
 import * as Schedule from "effect/Schedule"
 import * as Host from "effect/net/Host"
-import { CommandFailed, fail, stateDiverged } from "../ExitCode.ts"
+import { CommandFailed } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import { readyPrefix } from "../cluster/NodeProcess.ts"
 import * as Ports from "../cluster/Ports.ts"
@@ -97,12 +97,9 @@ const announce = (options: NodeOptions) =>
     ].join(", ")
   ).pipe(Effect.andThen(warnOfBlockedPort(options)))
 
-/** Why `effect-raft serve` ends. */
-export const failureOf = (error: { readonly message: string }): CommandFailed =>
-  error instanceof HistoryChanged ||
-  (error instanceof RaftError && ["StateDiverged", "HistoryChanged"].includes(error.reason._tag))
-    ? new CommandFailed({ message: error.message, exitCode: stateDiverged })
-    : fail(error.message)
+/** `launch` has chosen the exit code. */
+const failureOf = (error: { readonly message: string }): CommandFailed =>
+  new CommandFailed({ message: error.message, exitCode: Runtime.getErrorExitCode(error) })
 
 /** Only a warning, because `curl` and the library's clients work. */
 const warnOfBlockedPort = ({ httpUrl }: NodeOptions): Effect.Effect<void> => {

@@ -8,7 +8,9 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
 import { Drains, ErrorText, isStopReason } from "@effect-raft/core/unstable"
+import * as Cause from "effect/Cause"
 import * as Config from "effect/Config"
+import * as Context from "effect/Context"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -20,6 +22,8 @@ import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { type AnyNode, hasMachines } from "./AnyNode.ts"
 import { Autopilot } from "./autopilot/Service.ts"
+import * as ExitCode from "./ExitCode.ts"
+import * as HangUp from "./HangUp.ts"
 import * as MembershipLog from "./MembershipLog.ts"
 import { IsStarting } from "./Starting.ts"
 
@@ -33,6 +37,9 @@ export const run = <A, E, R>(
     let running: AnyNode | undefined
     const supervise = Effect.fnUntraced(function* (node: AnyNode) {
       running = node
+      yield* Effect.logInfo(
+        `${node.nodeId} has started as process ${process.pid}, on Node ${process.version}`
+      )
       const autopilot = Option.getOrUndefined(yield* Effect.serviceOption(Autopilot))
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(logLeadership(node.statusChanges)))
@@ -46,23 +53,32 @@ export const run = <A, E, R>(
         })
       )
       return yield* Effect.onInterrupt(Effect.raceFirst(node.failure, Fiber.join(mainFiber)), () =>
-        Effect.andThen(
-          autopilot === undefined ? drain : drainAndWait(autopilot, drain),
-          handOver(node.transferLeadership(), node.config.electionTimeout)
+        Effect.logInfo(`${node.nodeId} is stopping`).pipe(
+          Effect.andThen(autopilot === undefined ? drain : drainAndWait(autopilot, drain)),
+          Effect.andThen(handOver(node.transferLeadership(), node.config.electionTimeout))
         )
       )
     }, Effect.scoped)
+    const logReload = Effect.suspend(() =>
+      logAs(running, "SIGHUP: reloading the certificates, if there are any")
+    )
     return Effect.serviceOption(RaftNode).pipe(
       Effect.flatMap(Option.match({ onSome: Effect.succeed<AnyNode>, onNone: () => Raft })),
       // `Layer.provide` hides a Logger from all but the layers that it was given to, so it is taken from the node.
       Effect.flatMap((node) => Effect.provideContext(supervise(node), node["~logging"])),
       Effect.provide(app),
+      HangUp.reloadCertificates(logReload),
       Effect.tapError(dropStackOfMistake),
       Effect.provideService(Drains, drains),
       Effect.provideService(IsStarting, () => running === undefined),
-      Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? afterStop(running) : Effect.void))
+      Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? afterStop(running) : Effect.void)),
+      // Not `tapError`, which an interrupted fiber skips: a node can also fail while it stops.
+      Effect.onError((cause) => Effect.sync(() => ExitCode.assign(Cause.squash(cause))))
     )
   })
+
+const logAs = (node: AnyNode | undefined, message: string): Effect.Effect<void> =>
+  Effect.provideContext(Effect.logInfo(message), node?.["~logging"] ?? Context.empty())
 
 /** A second signal ends the wait, but not the drain. `runMain` ignores it, because its fiber is being interrupted already. */
 const drainAndWait = Effect.fnUntraced(function* (
@@ -138,6 +154,7 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
 const afterStop = Effect.fnUntraced(function* (node: AnyNode | undefined): Effect.fn.Return<void, RaftError> {
   const failure = yield* Effect.forkChild(node?.failure ?? Effect.never, { startImmediately: true })
   yield* failure.pollUnsafe() ?? Effect.void
+  if (node !== undefined) yield* logAs(node, `${node.nodeId} has stopped`)
   // A layer that ends with an interruption of its own, as of a fiber that it joins, was not asked to stop.
   const wasStopped = Exit.isFailure(yield* Effect.exit(Effect.interruptible(Effect.void)))
   if (wasStopped) process.off("exit", toZero).on("exit", toZero)

@@ -7,6 +7,7 @@ import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Runtime from "effect/Runtime"
 import * as DelayedStop from "./DelayedStop.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Reconciler from "./Reconciler.ts"
@@ -38,7 +39,10 @@ const buildSource = (layer: Layer.Layer<MemberSource, unknown>) =>
     onFailure: (error) =>
       error instanceof InvalidOptions
         ? error
-        : new InvalidOptions({ option: "autopilot.source", detail: messageOf(error) })
+        : // The source's server may only be down, so the process must not exit as it does for a wrong setting.
+          Object.assign(new InvalidOptions({ option: "autopilot.source", detail: messageOf(error) }), {
+            [Runtime.errorExitCode]: 1
+          })
   })
 
 export const start = Effect.fnUntraced(function* (node: Administration, options: Options) {

@@ -1,0 +1,66 @@
+/**
+ * The log of a process in production, as `effect-raft serve` writes it: one line of logfmt for each message, on standard error.
+ *
+ * @since 0.1.0
+ */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Logger from "effect/Logger"
+import type * as LogLevel from "effect/LogLevel"
+import * as Predicate from "effect/Predicate"
+import * as Runtime from "effect/Runtime"
+import * as Log from "./internal/Log.ts"
+
+/**
+ * Writes each message as one line of logfmt to standard error. If that is systemd's journal, the line has the priority of its level.
+ * While more than 1 MiB is unread, lines are dropped and counted, so that a slow reader cannot fill the process's memory.
+ *
+ * @category loggers
+ * @since 0.1.0
+ */
+export const logger: Logger.Logger<unknown, void> = Log.make()
+
+/**
+ * Runs a whole program with {@link logger} in place of Effect's default logger. Other loggers stay, and so does a `Logger` that the
+ * program provides to its own layers. The error that ends the program is logged here too, and `runMain` does not print it again.
+ *
+ * @example
+ * ```ts
+ * import { Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { NodeLog, NodeRaft } from "@effect-raft/node"
+ * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", { state: Schema.Int, initial: 0 }) {}
+ *
+ * const node = NodeRaft.layer(Counter, { nodeId: "n1", members: { n1: "127.0.0.1:7001" }, directory: "data" })
+ * NodeRaft.launch(node).pipe(NodeLog.provide, NodeRuntime.runMain)
+ * ```
+ *
+ * @category running
+ * @since 0.1.0
+ */
+export const provide = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+  program.pipe(
+    Effect.onError(report),
+    Effect.updateService(
+      Logger.CurrentLoggers,
+      (loggers) => new Set(Array.from(loggers, (each) => (each === Logger.defaultLogger ? logger : each)))
+    )
+  )
+
+const report = <E>(cause: Cause.Cause<E>): Effect.Effect<void> => {
+  const error = Cause.squash(cause)
+  if (Cause.hasInterruptsOnly(cause) || !Runtime.getErrorReported(error)) return Effect.void
+  if (Predicate.isObjectKeyword(error)) Reflect.defineProperty(error, Runtime.errorReported, { value: false })
+  return Effect.logError("The process ends with an error", cause)
+}
+
+/**
+ * For text that goes to standard error without a `Logger`. If standard error is systemd's journal, each line gets the prefix from
+ * which the journal takes its priority, such as `<3>` for an error. Otherwise the text stays as it is.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const withPriority: (level: LogLevel.LogLevel, text: string) => string = Log.withPriority
