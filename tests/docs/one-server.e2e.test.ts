@@ -1,5 +1,6 @@
 /** Follows docs/guides/operate/one-server.md with the template. The three servers share a directory, and so does the archive. */
 import * as NodeFs from "node:fs"
+import { parseEnv } from "node:util"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Command from "../support/Command.ts"
@@ -19,6 +20,15 @@ Command.scenario("the template starts on one server, and grows to three without 
     const awaitReady = (n: number) =>
       Effect.andThen(Http.awaitListening(`${web(n)}/readyz`), Http.awaitReady(web(n)))
     const writeSettings = (text: string) => NodeFs.writeFileSync(`${directory}/n1.env`, localized(text))
+    /** In place of the unit. The files that the guide installs stay where they were made. */
+    const start = (n: number) => {
+      const text = NodeFs.readFileSync(`${directory}/n${n}.env`, "utf8")
+        .replaceAll("/etc/effect-raft/node.", `n${n}.`)
+        .replaceAll(/\/(etc\/effect-raft|opt\/shop|usr\/local\/bin)\//g, "")
+        .replace("/var/lib/effect-raft", "data")
+      NodeFs.writeFileSync(`${directory}/installed-${n}.env`, text)
+      return paste(parseEnv(text)["COMMAND"]!.replace("node", `node --env-file=installed-${n}.env`))
+    }
 
     NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
     yield* paste(`export NODE_ENV=production\n${page.next()}`)
@@ -26,8 +36,7 @@ Command.scenario("the template starts on one server, and grows to three without 
     const settings = blockOf("ini").replace("3000", "7301").replace(/s3:.*/, "file:archive")
     writeSettings(settings)
 
-    const start = page.next()
-    const first = yield* paste(start)
+    const first = yield* start(1)
     yield* awaitReady(1)
     const status = page.next()
     expect((yield* paste(status)).output).toMatch(/n1 +voter +Leader .*Healthy/)
@@ -48,18 +57,18 @@ Command.scenario("the template starts on one server, and grows to three without 
     NodeFs.rmSync(`${directory}/data`, { recursive: true })
     const [history] = NodeFs.readdirSync(`${directory}/archive`).filter((name) => name.includes("_default_"))
     writeSettings(`RESTORE=${history}\n${settings}`)
-    const restored = yield* paste(start)
+    const restored = yield* start(1)
     yield* awaitReady(1)
     yield* holdNext
     yield* Shell.kill(restored.started)
-    const restarted = yield* paste(start)
+    const restarted = yield* start(1)
     yield* awaitReady(1)
 
     let hasGrown = false
     const customer = holdNext.pipe(Effect.delay("40 millis"), Effect.repeat({ until: () => hasGrown }))
     const grow = Effect.gen(function* () {
       yield* paste(page.next())
-      yield* paste(page.next())
+      yield* Effect.forEach([2, 3], start)
       expect((yield* admin(page.next())).output).toContain("n1, n2, n3 are the voters")
       yield* Effect.forEach([2, 3], awaitReady)
       expect((yield* admin(page.next())).output.match(/ voter .*Healthy/g)).toHaveLength(3)

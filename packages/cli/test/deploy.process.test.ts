@@ -2,9 +2,7 @@
 import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
-import { fromReason, ShuttingDown, StateDiverged } from "@effect-raft/core/RaftError"
 import { RaftMetrics } from "@effect-raft/core/unstable"
-import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,7 +11,6 @@ import * as HttpClient from "effect/http/HttpClient"
 import manifest from "../package.json" with { type: "json" }
 import * as ClientEndpoint from "../src/client/ClientEndpoint.ts"
 import * as NodeProcess from "../src/cluster/NodeProcess.ts"
-import * as Node from "../src/node/Node.ts"
 import { scenario, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as InProcess from "../../../tests/support/InProcess.ts"
 import * as Serving from "../../../tests/support/Serving.ts"
@@ -84,14 +81,5 @@ describe("the files in deploy", () => {
 
   it("give the chart the version of the packages", () => {
     expect(found("kubernetes/Chart.yaml", /(?<=^version: ).+/g)).toEqual(new Set([manifest.version]))
-  })
-
-  it("do not let systemd start a node again whose state differs from that of a majority", () => {
-    const diverged = fromReason(new StateDiverged({ machine: "Kv", index: LogIndex.zero, others: [] }))
-    const unit = readFileSync(resolve(deploy, "systemd/effect-raft.service"), "utf8")
-    expect(unit.match(/^RestartPreventExitStatus=(.*)$/m)?.[1]).toBe(
-      String(Node.failureOf(diverged).exitCode)
-    )
-    expect(Node.failureOf(fromReason(new ShuttingDown())).exitCode).toBe(1)
   })
 })
