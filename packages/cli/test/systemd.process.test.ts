@@ -65,3 +65,15 @@ if (process.platform === "linux")
       expect(yield* Effect.raceFirst(node.ended, Effect.repeat(reload, { until: (done) => done }))).toBe(true)
     })
   )
+
+Command.scenario("SIGHUP does not stop a node whose modules are still loading", () =>
+  Effect.gen(function* () {
+    // `runMain` listens for SIGTERM before the module of `serve` is loaded.
+    const preload = `data:text/javascript,${encodeURIComponent(
+      'process.on("newListener", (name) => name === "SIGTERM" && queueMicrotask(() => process.emit("SIGHUP")))'
+    )}`
+    const [place] = yield* Serving.places(1)
+    const node = yield* Command.start(["serve", ...place!.flags], "", { preload })
+    yield* node.waitForOutput(/ ready: /)
+  })
+)
