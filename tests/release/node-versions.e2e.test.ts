@@ -197,11 +197,10 @@ Command.scenario(
       yield* call(1, "Visit", { holder: "bernard" })
 
       expect(yield* cluster.awaitFailure(0, 5)).toMatch(
-        /a majority.*\(3\).*member remove.*\(4\).*member add.*\(5\).*"check its rows"/
+        /a majority.*\(3\).*directory away.*\(4\).*member add.*\(5\).*"check its rows"/
       )
-      yield* operate("member", "remove", id)
       NodeFs.renameSync(directory, `${directory}.damaged`)
-      yield* cluster.launch(0, current, { join: true, address: members[id] })
+      yield* cluster.launch(0, current)
       yield* operate("member", "add", `${id}=${members[id]}`)
       yield* cluster.awaitReady(0)
       expect(cluster.nodes[1]!.stdout()).toMatch(/the command Visit .* check its rows/)

@@ -78,7 +78,7 @@ spec:
           envFrom: [{ secretRef: { name: {{ quote . }} } }]
           {{- end }}
           env:
-            - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD, valueFrom: { fieldRef: { apiVersion: v1, fieldPath: metadata.name } } }
             - { name: ARCHIVE, value: {{ quote .Values.archive }} }
             - { name: RESTORE, value: "file:/settings/restore" }
             {{- if not .Values.store }}
@@ -123,17 +123,20 @@ spec:
             defaultMode: 288 # 0440
         - { name: settings, configMap: { name: {{ .Release.Name }}-settings } }
         - { name: tmp, emptyDir: {} }
-  # Neither fewer replicas nor `helm uninstall` deletes a volume.
+  # Neither fewer replicas nor `helm uninstall` deletes a volume. The defaults are spelt out, because a server-side apply compares
+  # this list as a whole, and would report a conflict or a difference.
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata: { name: data }
       spec:
         accessModes: [ReadWriteOnce]
+        volumeMode: Filesystem
         resources: { requests: { storage: {{ .Values.storage.size }} } }
         {{- with .Values.storage.className }}
         storageClassName: {{ quote . }}
         {{- end }}
+      status: { phase: Pending }
 ---
 # Only one node at a time may be evicted, for example to update its machine.
 apiVersion: policy/v1

@@ -3,6 +3,7 @@ import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
 import { RaftMetrics } from "@effect-raft/core/unstable"
+import * as Autopilot from "@effect-raft/node/internal/autopilot/Metrics"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -30,8 +31,10 @@ const found = (files: string, pattern: RegExp): ReadonlySet<string> =>
 
 /** The metrics of a node. Some exist only after a fault; reading them here is enough. */
 const metrics = Effect.gen(function* () {
-  for (const metric of [...Object.values(RaftMetrics), ...Object.values(gauges)])
-    yield* Metric.value<number, unknown>(metric)
+  for (const metric of [RaftMetrics, gauges, Autopilot.metrics].flatMap((all) =>
+    Object.values<Metric.Metric<number, unknown>>(all)
+  ))
+    yield* Metric.value(metric)
   const [place] = yield* Serving.places(1)
   const files = new Authority().issue(yield* temporaryDirectory, { name: place!.id })
   const { authorityFile, certificateFile, keyFile } = files
