@@ -40,3 +40,4 @@ quietly openssl x509 -req -in "$work/request" -CA authority.crt -CAkey authority
 
 kubectl create secret generic "$release-tls" --type kubernetes.io/tls --from-file "$work/tls.crt" --from-file "$work/tls.key" \
   --from-file ca.crt=authority.crt --dry-run=client --output yaml | kubectl apply --server-side --filename -
+echo "The certificate of $release is valid for a year. To renew it, you need $PWD/authority.key"

@@ -30,7 +30,7 @@ options: {}
 # Further arguments of the image's entry point. For the store, these are flags of `effect-raft serve`.
 args: []
 
-# Further environment variables, as NAME: "value".
+# Further environment variables, as NAME: "value". Kubernetes replaces $(OTHER) in a value by that variable, and $$ by $.
 env: {}
 
 # After the loss of all volumes: the history to restore, which the waiting pods log. It restarts no pod, and can stay once it is used.

@@ -12,7 +12,7 @@ const render = (values: string, release = "shop") =>
   Programs.run("helm", ["template", release, chart, "--set", required, "--set", values])
 
 const variants = [
-  "store=true,args={--archive-retention=30},listenHost=[::]",
+  "store=true,args={--quota=100,--allowed-host=db},listenHost=[::]",
   "webPort=3000,secret=shop,replicas=7,options.config.electionTimeout=3000,env.A=b,cpu=2",
   `maintenance=true,restore=a_b_${"0".repeat(32)}@2026-03-01T14:30:00+01:00`,
   "storage.className=ssd,tlsSecret=mine,imagePullSecrets[0].name=registry,nodeSelector.disk=ssd," +
@@ -42,6 +42,15 @@ Command.scenario("neither scaling nor a restore changes the pods", () =>
   })
 )
 
+Command.scenario("the store's quota follows from its memory, unless args has one", () =>
+  Effect.gen(function* () {
+    const quotasOf = (values: string) => Effect.map(render(values), (text) => text.match(/--quota=\d+/g))
+    expect(yield* quotasOf("store=true,memory=1112Mi")).toEqual(["--quota=200"])
+    expect(yield* quotasOf("store=true,memory=32Gi")).toEqual(["--quota=2048"])
+    expect(yield* quotasOf("store=true,args={--quota=7}")).toEqual(["--quota=7"])
+  })
+)
+
 Command.scenario("a wrong value is refused, with its name and what is expected", () =>
   Effect.gen(function* () {
     const mistakes = {
@@ -54,10 +63,15 @@ Command.scenario("a wrong value is refused, with its name and what is expected",
       "image=shop:latest": /a tag that never changes/,
       "archive=s3://BUCKET/shop": /the name of your bucket/,
       "restore=latest": /the name that the waiting pods log/,
+      [`restore=a_b_${"0".repeat(32)}@2026-03-01T14:30`]: /a time with its zone/,
       "webPort=80": /from 1024 on/,
       "store=true,webPort=3000": /are for an application/,
       "store=true,memory=512Mi": /three times the size/,
       "options.join=true": /options.join is set by the chart/,
+      "options.http=0.0.0.0:9": /options.http has an address/,
+      "options.clients.listen=0.0.0.0:9": /options.clients has an address/,
+      "store=true,args={--archive=s3://other}": /args has --archive, which is set by the chart/,
+      "maintenance=null": /missing property 'maintenance'/,
       "env.RESTORE=x": /env.RESTORE is set by the chart/
     }
     for (const [values, message] of Object.entries(mistakes))

@@ -30,7 +30,7 @@ const findFewestRunning = (lines: string): number => {
 }
 
 export const make = (name: string, kind: "shop" | "store") => {
-  const pods = `pods --selector app=${name}`
+  const pods = `pods --selector raft=${name}`
   const ask = (path: string) =>
     until(`kubectl get --raw /api/v1/namespaces/${Namespace.name}/pods/${name}-writer:8080/proxy/${path}`)
 
@@ -127,7 +127,7 @@ export const make = (name: string, kind: "shop" | "store") => {
     /** What a failed test prints. */
     describe: Effect.ignore(
       sh(
-        `kubectl get pods --output wide; kubectl logs --prefix --ignore-errors --tail 40 --selector app=${name}`
+        `kubectl get pods --output wide; kubectl logs --prefix --ignore-errors --tail 40 --selector raft=${name}`
       )
     )
   }

@@ -116,7 +116,7 @@ describe.skipIf(Namespace.context === undefined)("on the cluster that KUBE_CONTE
     test("lets a machine be drained", function* () {
       const machine = yield* read(0, ".spec.nodeName")
       const drain = sh(
-        `kubectl drain ${machine} --pod-selector app=${name} --delete-emptydir-data --timeout 2m`
+        `kubectl drain ${machine} --pod-selector raft=${name} --delete-emptydir-data --timeout 2m`
       )
       yield* underWrites(Effect.ensuring(drain, Effect.orDie(sh(`kubectl uncordon ${machine}`))))
     })
@@ -177,7 +177,7 @@ describe.skipIf(Namespace.context === undefined)("on the cluster that KUBE_CONTE
         sh(`helm uninstall ${name}\nkubectl wait --for delete ${pods} --timeout 1m`)
       )
       yield* Console.log(`the pods have ended after ${Math.round(Duration.toSeconds(duration))} s`)
-      expect(yield* sh(`kubectl get pvc --selector app=${name} --output name`)).toContain(`data-${name}-0`)
+      expect(yield* sh(`kubectl get pvc --selector raft=${name} --output name`)).toContain(`data-${name}-0`)
     })
   })
 })

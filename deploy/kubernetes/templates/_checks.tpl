@@ -10,8 +10,8 @@
   {{- if not (regexMatch "^s3://[a-z0-9]" .archive) -}}
     {{- fail (printf "archive is %q. Expected s3://BUCKET/PREFIX, with the name of your bucket" .archive) -}}
   {{- end -}}
-  {{- if not (regexMatch "^([\\w.-]+_[0-9a-f]{32}(~\\d+)?(@\\S+)?)?$" (.restore | default "")) -}}
-    {{- fail (printf "restore is %q. Expected HISTORY or HISTORY@TIME, with the name that the waiting pods log" .restore) -}}
+  {{- if not (regexMatch "^([\\w.-]+_[0-9a-f]{32}(~\\d+)?(@(\\d+|[\\d-]{10}T[\\d:.]{5,}(Z|[+-][\\d:]{5})))?)?$" (.restore | default "")) -}}
+    {{- fail (printf "restore is %q. Expected HISTORY or HISTORY@TIME, with the name that the waiting pods log, and a time with its zone, such as 2026-03-01T14:30:00Z" .restore) -}}
   {{- end -}}
   {{- if and .store (or .webPort .options) -}}
     {{- fail "webPort and options are for an application. The store takes further flags in args" -}}
@@ -27,9 +27,23 @@
       {{- fail (printf "options.%s is set by the chart. Remove it" .) -}}
     {{- end -}}
   {{- end -}}
-  {{- range list "POD" "PORT" "RAFT_OPTIONS" "ARCHIVE" "RESTORE" -}}
-    {{- if hasKey ($.Values.env | default dict) . -}}
-      {{- fail (printf "env.%s is set by the chart, from the values webPort, options, archive and restore. Remove it" .) -}}
+  {{- range $port := list "http" "clients" -}}
+    {{- $given := dig $port dict ($.Values.options | default dict) -}}
+    {{- if or (not (kindIs "map" $given)) (pick $given "listen" "url" "address") -}}
+      {{- fail (printf "options.%s has an address, which is set by the chart. Expected a map of other options" $port) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- range keys (.env | default dict) | sortAlpha -}}
+    {{- if regexMatch "^(POD|PORT|RAFT_OPTIONS|ARCHIVE|RESTORE|EFFECT_RAFT_(ENDPOINT|TLS_.*))$" . -}}
+      {{- fail (printf "env.%s is set by the chart. Remove it, and see the values webPort, options, archive and restore" .) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if .store -}}
+    {{- range include "effect-raft.storeArgs" $ | fromYamlArray -}}
+      {{- $flag := splitList "=" . | first -}}
+      {{- if and (ne $flag "--allowed-host") (include "effect-raft.hasArg" (list $ $flag)) -}}
+        {{- fail (printf "args has %s, which is set by the chart. Remove it" $flag) -}}
+      {{- end -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}

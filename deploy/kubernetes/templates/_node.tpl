@@ -23,6 +23,11 @@ $(POD).{{ .Release.Name }}.{{ .Release.Namespace }}.svc
 {{ div (sub $mebibytes 512) 3 | min 2048 }}
 {{- end -}}
 
+{{/* Takes the context and a flag. Not empty if the value `args` has that flag. */}}
+{{- define "effect-raft.hasArg" -}}
+{{- range (first .).Values.args }}{{ if eq (splitList "=" . | first) (last $) }}yes{{ end }}{{ end -}}
+{{- end -}}
+
 {{/* The arguments of the store. It finds its certificate by the variables that the command in the pod uses too. */}}
 {{- define "effect-raft.storeArgs" -}}
 - serve
@@ -41,9 +46,13 @@ $(POD).{{ .Release.Name }}.{{ .Release.Namespace }}.svc
 - --clients-at={{ include "effect-raft.host" . }}:7201
 - --allowed-host={{ .Release.Name }}-http
 - --allowed-host={{ .Release.Name }}-http.{{ .Release.Namespace }}.svc
+{{- if not (include "effect-raft.hasArg" (list . "--quota")) }}
 - --quota={{ include "effect-raft.quota" . }}
+{{- end }}
+{{- if not (include "effect-raft.hasArg" (list . "--history")) }}
 {{- /* More than the default, so that a busy watch survives the move of its pod. */}}
 - --history=64
+{{- end }}
 - --archive=$(ARCHIVE)
 - --restore=$(RESTORE)
 {{- end -}}

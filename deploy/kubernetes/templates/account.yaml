@@ -4,7 +4,7 @@ kind: ServiceAccount
 metadata:
   name: {{ $name }}
   namespace: {{ quote .Release.Namespace }}
-  labels: { app: {{ $name }} }
+  labels: { raft: {{ $name }} }
   {{- with .Values.serviceAccountAnnotations }}
   annotations: {{ toJson . }}
   {{- end }}
@@ -12,12 +12,12 @@ metadata:
 # The autopilot reads the number of replicas, and nothing else.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
 rules:
   - { apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ $name }}], verbs: [get] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects: [{ kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }} }]

@@ -2,12 +2,12 @@
 # A name for each pod, such as {{ .Release.Name }}-0.{{ .Release.Name }}, for the other nodes and for native clients.
 apiVersion: v1
 kind: Service
-metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
 spec:
   clusterIP: None
   # A node must find the others before it can be ready.
   publishNotReadyAddresses: true
-  selector: { app: {{ $name }} }
+  selector: { raft: {{ $name }} }
   ports:
     - { name: peers, port: 7001 }
     - { name: http, port: 7101 }
@@ -17,9 +17,9 @@ spec:
 # One name for HTTP clients. It leads to any pod that is ready, because each of them answers all requests.
 apiVersion: v1
 kind: Service
-metadata: { name: {{ .Release.Name }}-http, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+metadata: { name: {{ .Release.Name }}-http, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
 spec:
-  selector: { app: {{ $name }} }
+  selector: { raft: {{ $name }} }
   ports:
     {{- if .Values.store }}
     - { name: http, port: 7101 }

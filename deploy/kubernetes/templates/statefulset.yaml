@@ -2,15 +2,15 @@
 {{- $name := quote .Release.Name -}}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
-  selector: { matchLabels: { app: {{ $name }} } }
+  selector: { matchLabels: { raft: {{ $name }} } }
   # No pod is ready before a majority runs, so they must not wait for each other. An update still replaces one pod at a time.
   podManagementPolicy: Parallel
   template:
-    metadata: { labels: { app: {{ $name }} } }
+    metadata: { labels: { raft: {{ $name }} } }
     spec:
       serviceAccountName: {{ $name }}
       # `sleep` ignores SIGTERM.
@@ -26,12 +26,12 @@ spec:
         podAntiAffinity:
           # Two nodes on one machine would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
-            - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: {{ $name }} } } }
+            - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { raft: {{ $name }} } } }
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector: { matchLabels: { app: {{ $name }} } }
+          labelSelector: { matchLabels: { raft: {{ $name }} } }
       securityContext:
         runAsNonRoot: true
         runAsUser: 12345
@@ -141,14 +141,14 @@ spec:
 # Only one node at a time may be evicted, for example to update its machine.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
 spec:
   maxUnavailable: 1
-  selector: { matchLabels: { app: {{ $name }} } }
+  selector: { matchLabels: { raft: {{ $name }} } }
 ---
 # A file and not a variable, because a rollout would get stuck at the first pod: nodes that wait for a restore are not ready.
 apiVersion: v1
 kind: ConfigMap
-metadata: { name: {{ .Release.Name }}-settings, namespace: {{ quote .Release.Namespace }}, labels: { app: {{ $name }} } }
+metadata: { name: {{ .Release.Name }}-settings, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
 data:
   restore: {{ .Values.restore | default "" | quote }}

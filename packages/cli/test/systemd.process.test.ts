@@ -15,7 +15,7 @@ const scriptOf = (name: string) => `exec ${settingOf(name).replaceAll("$$", () =
 
 it("the unit starts a node again for ever, unless a setting is wrong or its state differs", () => {
   const names = ["Restart", "StartLimitIntervalSec", "RestartPreventExitStatus"]
-  expect(names.map(settingOf)).toEqual(["always", "0", "2 5"])
+  expect(names.map(settingOf)).toEqual(["always", "0", "2 5 126 127"])
 })
 
 /** Runs the unit with `node.env` and these changes. Returns its exit code, and what the journal would get. */

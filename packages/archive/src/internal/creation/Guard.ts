@@ -88,7 +88,6 @@ const findObstacle = Effect.fnUntraced(
       }
     if (run === undefined) return { reason: `it waits for the first bootstrap member to restore ${history}` }
     report(`it is restoring ${history}`)
-    yield* Effect.logInfo(`Restoring ${history} from the archive`)
     yield* run(restore, owner)
     return yield* Effect.never
   },
