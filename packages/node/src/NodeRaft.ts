@@ -343,15 +343,13 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
  * @since 0.1.0
  */
 export const launch = <A, E, R, E2 = never>(
-  app: Layer.Layer<A, E, R> & HasNode,
+  app: Layer.Layer<A, E, R> &
+    // No value has the first type. The compiler prints it if a layer hides its node, which it would not do for an alias.
+    (
+      | { readonly "use Layer.provideMerge for the node, not Layer.provide": never }
+      | Layer.Layer<RaftNode.RaftNode, unknown, unknown>
+      | Layer.Layer<Raft.Raft, unknown, unknown>
+    ),
   main?: Effect.Effect<never, E2, NoInfer<A>>
 ): Effect.Effect<never, E | E2 | RaftError, R> =>
   Launch.run<A, E | E2, R>(app as Layer.Layer<A | Raft.Raft, E, R>, main)
-
-/** No value has the last type. The compiler prints it if a layer hides its node. */
-type HasNode =
-  | Layer.Layer<RaftNode.RaftNode, unknown, unknown>
-  | Layer.Layer<Raft.Raft, unknown, unknown>
-  | {
-      readonly "launch needs RaftNode or Raft: use Layer.provideMerge for the node, not Layer.provide": never
-    }

@@ -22,6 +22,7 @@ const published: typeof fetch = (input) => {
   const cluster = {
     clusterName: "effect-raft",
     clusterId: null,
+    creationObstacle: null,
     groupId: "default",
     machines: [],
     peers: [],

@@ -163,7 +163,8 @@ it.live("no GET adds an entry to the log", () =>
           .replace("{key}", "a")
           .replace("/history", "/history?key=a")
           .replace("/item", "/item?id=a")
-        assert.strictEqual((yield* ask("GET", asked)).status, 200, path)
+        // This node has no autopilot.
+        assert.strictEqual((yield* ask("GET", asked)).status, path === "/ok-to-stop" ? 409 : 200, path)
         assert.lengthOf(raft.commands, 1, path)
       }
     })
