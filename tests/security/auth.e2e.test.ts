@@ -69,6 +69,7 @@ const openRoutes = [
   "/health",
   "/livez",
   "/readyz",
+  "/ok-to-stop",
   "/groups",
   "/metrics",
   "/reports",
