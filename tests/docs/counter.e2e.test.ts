@@ -122,7 +122,7 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
     ]
     const refused = yield* InProcess.run(["serve", "--directory", NodePath.join(data, "n1"), ...wrong])
     expect([refused.code, refused.errorLines.join()]).toEqual([
-      1,
+      2,
       expect.stringContaining(
         "data of the state machine app/Counter, but this node runs effect-raft/kv/KvMachine"
       )
