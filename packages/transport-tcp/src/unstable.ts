@@ -1,6 +1,6 @@
 /**
  * The internals that the HTTP, etcd and web servers share with the transports: the listener behind all ports of a
- * node, with its limit of connections, its memory budget and its queue of requests, and the TLS credentials.
+ * node, with its limit of connections, its memory budget, its queue of requests and its HTTP server, and the TLS credentials.
  *
  * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
  *
@@ -9,7 +9,7 @@
 export { makeSlots, maxConnections as defaultMaxConnections } from "./internal/net/ConnectionLimit.ts"
 export { type Accepted, type Listener, make as makeListener } from "./internal/net/Listener.ts"
 export { MemoryBudget, type Share } from "./internal/net/MemoryBudget.ts"
-export { queueHttpRequests } from "./internal/requests/HttpRequests.ts"
+export { makeHttpServer } from "./internal/requests/HttpRequests.ts"
 export { make as makePortQueues, type PortQueues } from "./internal/requests/PortQueues.ts"
 export type { RequestQueue, WaitingRequest } from "./internal/requests/RequestQueue.ts"
 export type { EndRequest } from "./internal/requests/RunningRequests.ts"

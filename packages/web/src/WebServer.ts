@@ -8,7 +8,7 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
 import { Drains } from "@effect-raft/core/unstable"
-import { defaultMaxConnections, makePortQueues, queueHttpRequests } from "@effect-raft/transport-tcp/unstable"
+import { defaultMaxConnections, makePortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
@@ -25,7 +25,7 @@ import * as HttpServer from "effect/http/HttpServer"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ServeError } from "effect/http/HttpServerError"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
-import { createServer, type IncomingMessage } from "node:http"
+import type { IncomingMessage } from "node:http"
 import { defaultLimits, maxBodyBytes, Probes, Server } from "./internal/Admission.ts"
 import * as Connections from "./internal/Connections.ts"
 import * as Errors from "./internal/Errors.ts"
@@ -127,27 +127,14 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   ])
   const ready = Effect.suspend(() => Effect.all(probes, { concurrency: "unbounded", discard: true }))
 
-  const server = createServer({
-    keepAliveTimeout: idleMillis,
-    headersTimeout: 20_000,
-    // `Connections` closes a body that stalls much earlier.
-    requestTimeout: 300_000,
-    connectionsCheckingInterval: 1000,
-    // Node would refuse such requests itself, where the limit on pipelining does not see them.
-    requireHostHeader: false
-  }).setTimeout(idleMillis)
   const report = Refusals.make()
-  const { onProgress, onRequest, onUpgrade, setBusy } = yield* Connections.make(server, limits, report)
   const queues = yield* makePortQueues("web")
-  const runFork = Effect.runForkWith(yield* Effect.context())
-  queueHttpRequests(server, {
-    queues,
-    classify,
-    refusal: { status: Errors.overloaded.status, json: Errors.overloaded },
-    onArrival: onRequest,
-    onTooManyPipelined: () =>
-      runFork(report("pipelining", "has closed a connection with too many pipelined requests"))
-  })
+  const refusal = { status: Errors.overloaded.status, json: Errors.overloaded }
+  const { onProgress, onUpgrade, server, setBusy } = yield* Connections.make(
+    { keepAliveMillis: idleMillis, queues, classify, refusal, report },
+    limits
+  )
+  server.setTimeout(idleMillis)
   const listening = yield* NodeHttpServer.make(() => server, {
     host: options.host ?? "127.0.0.1",
     port: options.port,

@@ -78,11 +78,21 @@ export const limits = (): string =>
       ["entries per page", limit("kv/machine/RangeRequest", "maxPageEntries"), "another page"],
       ["result without pages", limit("kv/machine/RangeRequest", "maxResultBytes"), "`ResultTooLarge`"],
       ["concurrent large listings", limit("kv/watch/Listing", "maxForks"), "`Overloaded`"],
-      [
-        "pipelined HTTP requests",
-        limit("transport-tcp/requests/HttpRequests", "maxPipelinedRequests"),
-        "connection closed"
-      ],
+      ...[
+        [
+          "pipelined requests that wait on an [HTTP connection](operating.md#http-connections)",
+          "maxPipelinedRequests",
+          "connection closed"
+        ],
+        ["milliseconds to send the headers of an HTTP request", "headersMillis", "HTTP 408"],
+        ["milliseconds to send a whole HTTP request", "requestMillis", "HTTP 408"],
+        [
+          "milliseconds for which the body of an HTTP request may pause",
+          "maxPauseMillis",
+          "connection closed"
+        ],
+        ["lowest average rate of such a body, in bytes a second", "minBytesPerSecond", "connection closed"]
+      ].map(([what, name, result]) => [what!, limit("transport-tcp/requests/HttpRequests", name!), result!]),
       [
         "requests that wait for CPU time, at each port",
         limit("transport-tcp/requests/RequestQueue", "maxWaitingRequests"),
@@ -92,11 +102,6 @@ export const limits = (): string =>
         "milliseconds for which such a request may wait",
         limit("transport-tcp/requests/RequestQueue", "maxWaitMillis"),
         "refused as overloaded"
-      ],
-      [
-        "milliseconds to send an HTTP request to the admin port",
-        limit("node/http/HttpServer", "requestMillis"),
-        "HTTP 408"
       ],
       [
         "milliseconds for [the live queries of a page together](web.md#time-for-live-queries) (`liveQueriesTime`), by default",

@@ -1,13 +1,17 @@
 /** How requests over real sockets end for the port's queue. */
+import { Effect, Exit, Scope } from "effect"
 import { once } from "node:events"
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http"
-import { type AddressInfo, createConnection } from "node:net"
+import type { IncomingMessage, ServerResponse } from "node:http"
+import { type AddressInfo, createConnection, createServer } from "node:net"
 import { expect, it, onTestFinished, vi } from "vitest"
-import { queueHttpRequests } from "../../src/internal/requests/HttpRequests.ts"
+import { makeHttpServer } from "../../src/internal/requests/HttpRequests.ts"
 import { RequestQueue } from "../../src/internal/requests/RequestQueue.ts"
 
-/** Returns a function that opens a connection, and sends a request that announces a body of two bytes. */
-const listen = async (server: Server) => {
+/** A request that announces a body of two bytes. */
+const post = (body: string) => `POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n${body}`
+
+/** A server that is handed its sockets, as at the ports of a node. `send` opens a connection to it. */
+const listen = async () => {
   const queue = new RequestQueue({
     // With this clock no request stops counting because of its age.
     nowMillis: () => 0,
@@ -16,39 +20,63 @@ const listen = async (server: Server) => {
     isBusy: () => true,
     onRefused: () => undefined
   })
-  queueHttpRequests(server, {
+  const scope = Scope.makeUnsafe()
+  const { server } = await makeHttpServer({
+    keepAliveMillis: 75_000,
     queues: { reads: queue, writes: queue },
     classify: () => "writes",
     refusal: { status: 503, json: {} },
-    onTooManyPipelined: () => undefined
+    report: () => Effect.void
+  }).pipe(Scope.provide(scope), Effect.runPromise)
+  const listener = createServer((socket) => server.emit("connection", socket))
+  await once(listener.listen(0, "127.0.0.1"), "listening")
+  onTestFinished(() => {
+    listener.close()
+    server.closeAllConnections()
+    return Effect.runPromise(Scope.close(scope, Exit.void))
   })
-  await once(server.listen(0, "127.0.0.1"), "listening")
-  onTestFinished(() => server.close().closeAllConnections())
-  return (body: string) => {
-    const socket = createConnection((server.address() as AddressInfo).port, "127.0.0.1").setEncoding("utf8")
-    socket
-      .on("error", () => undefined)
-      .write(`POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n${body}`)
+  const send = (text: string) => {
+    const socket = createConnection((listener.address() as AddressInfo).port, "127.0.0.1").setEncoding("utf8")
+    socket.on("error", () => undefined).write(text)
     return socket
   }
+  return { server, send }
 }
+
+it("headers that do not arrive in time are answered with 408", async () => {
+  const { send, server } = await listen()
+  // Node takes this time from the real clock.
+  server.headersTimeout = 1
+  expect(await once(send("GET / HTTP/1.1\r\n"), "data")).toEqual([expect.stringMatching(/^HTTP\/1.1 408/)])
+})
+
+it("a pipelined request starts only after the answer before it has been sent", async () => {
+  const { send, server } = await listen()
+  const events: Array<string> = []
+  server.on("request", (_, response) => {
+    events.push("start")
+    setImmediate(() => response.end(() => events.push("sent")))
+  })
+  send(post("{}").repeat(2))
+  await vi.waitFor(() => expect(events).toHaveLength(4), { timeout: 30_000 })
+  expect(events).toEqual(["start", "sent", "start", "sent"])
+})
 
 it("requests whose body never comes keep no other request out of a busy port", async () => {
   let started = 0
-  const post = await listen(
-    createServer((request, response) => {
-      started++
-      request.resume().on("end", () => response.end())
-    })
-  )
-  for (let count = 0; count < 100; count++) post("")
+  const { send, server } = await listen()
+  server.on("request", (request, response) => {
+    started++
+    request.resume().on("end", () => response.end())
+  })
+  for (let count = 0; count < 100; count++) send(post(""))
   await vi.waitFor(() => expect(started).toBe(100), { timeout: 30_000 })
-  expect(await once(post("{}"), "data")).toEqual([expect.stringMatching(/^HTTP\/1.1 200/)])
+  expect(await once(send(post("{}")), "data")).toEqual([expect.stringMatching(/^HTTP\/1.1 200/)])
 })
 
 it("a caller that hangs up costs no stack trace, and the errors of the request's listeners keep theirs", async () => {
-  const server = createServer()
-  const socket = (await listen(server))("{}")
+  const { send, server } = await listen()
+  const socket = send(post("{}"))
   const [request, response] = (await once(server, "request")) as [IncomingMessage, ServerResponse]
   const ofNode = once(request, "error")
   const ofListener = new Promise<Error>((resolve) => response.on("close", () => resolve(new Error("left"))))
@@ -58,8 +86,8 @@ it("a caller that hangs up costs no stack trace, and the errors of the request's
 })
 
 it("a caller can hang up while the limit of stack traces is read-only, as under --frozen-intrinsics", async () => {
-  const server = createServer()
-  const socket = (await listen(server))("{}")
+  const { send, server } = await listen()
+  const socket = send(post("{}"))
   const [request] = (await once(server, "request")) as [IncomingMessage]
   Object.defineProperty(Error, "stackTraceLimit", { writable: false })
   onTestFinished(() => void Object.defineProperty(Error, "stackTraceLimit", { writable: true }))

@@ -1,21 +1,15 @@
 /** Bounds the number of TCP connections of a `WebServer`, and what they hold before a call is admitted, and after it has ended. */
-import { makeSlots } from "@effect-raft/transport-tcp/unstable"
+import { makeHttpServer, makeSlots } from "@effect-raft/transport-tcp/unstable"
 import * as NodeWS from "@effect/platform-node/NodeWS"
 import * as Effect from "effect/Effect"
 import { constFalse, constTrue } from "effect/Function"
-import type { IncomingMessage, Server, ServerResponse } from "node:http"
+import type { IncomingMessage, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
 import * as Fragments from "./Fragments.ts"
 import type * as Refusals from "./Refusals.ts"
 
 const maxUnsentBytes = 16 * 1024 * 1024
 const checkMillis = 250
-
-/**
- * A body begins with `maxMillis` to spare, and earns more with each byte, but never has more than at first. So it may pause for
- * 20 seconds, and must average 500 bytes a second.
- */
-const bodyTime = { maxMillis: 20_000, millisPerByte: 2 }
 
 /** A connection counts as idle if its upload is so far behind, or its answer has waited so long for the client to read. */
 const stalledMillis = 1000
@@ -35,12 +29,6 @@ interface Progress {
   /** The `deliveredBytes` and `bytesRead` of the connection at the previous check. */
   deliveredBytes: number
   bytesRead: number
-}
-
-interface Upload {
-  readonly request: IncomingMessage
-  bytesRead: number
-  spareMillis: number
 }
 
 /** For the connection of a WebSocket: its `bytesRead` at the last complete message. */
@@ -82,26 +70,21 @@ const untilClosed = (response: ServerResponse): (() => boolean) => {
   return () => isOpen
 }
 
-/** Watches the connections of `server` until the Scope closes. */
+/** Creates the server of the web port, and watches its connections until the Scope closes. */
 export const make = Effect.fnUntraced(function* (
-  server: Server,
+  options: Parameters<typeof makeHttpServer>[0] & { readonly report: Refusals.Report },
   {
     bufferedBytes: maxBufferedBytes,
     connections: maxConnections
-  }: { readonly bufferedBytes: number; readonly connections: number },
-  report: Refusals.Report
+  }: { readonly bufferedBytes: number; readonly connections: number }
 ) {
+  const { report } = options
   const runFork = Effect.runForkWith(yield* Effect.context())
   const isFull = `has closed a connection, because it has ${maxConnections} (limits.connections, by default a third of ulimit -n)`
   const slots = makeSlots({ connectionsFrom: "the web", maxConnections }, () =>
     runFork(report("connections", isFull))
   )
   const connections = new Map<Socket, Connection>()
-  /** The last request of each connection, until its body is complete. */
-  const uploads = new Map<Socket, Upload>()
-
-  const isStalled = (upload: Upload | undefined) =>
-    upload?.request.complete === false && upload.spareMillis < bodyTime.maxMillis - stalledMillis
 
   const setBusy = ({ socket }: IncomingMessage, isBusy: () => boolean): void => {
     const connection = connections.get(socket)
@@ -110,12 +93,17 @@ export const make = Effect.fnUntraced(function* (
     connection.touch()
   }
 
+  const { server, uploadLagMillis } = yield* makeHttpServer({
+    ...options,
+    onArrival: (request, response) => setBusy(request, untilClosed(response))
+  })
+
   server.on("connection", (socket) => {
     const slot = slots.take(undefined, () => socket.destroy())
     if (slot === undefined) return void socket.destroy()
     const connection: Connection = { touch: slot.touch, isBusy: constFalse, unsentMillis: 0 }
     slot.isIdle = () =>
-      !connection.isBusy() || connection.unsentMillis > stalledMillis || isStalled(uploads.get(socket))
+      !connection.isBusy() || Math.max(connection.unsentMillis, uploadLagMillis(socket)) > stalledMillis
     connections.set(socket, connection)
     socket.once("close", () => {
       slots.release(slot)
@@ -123,44 +111,11 @@ export const make = Effect.fnUntraced(function* (
     })
   })
 
-  const watchUpload = (request: IncomingMessage) =>
-    uploads.set(request.socket, {
-      request,
-      bytesRead: request.socket.bytesRead,
-      spareMillis: bodyTime.maxMillis
-    })
-
-  /** Any request can ask for an upgrade. Most routes ignore that, and read its body as usual. */
   const onUpgrade = (request: IncomingMessage) => {
     // Behind an unfinished response, Node could neither answer the request nor time the connection out.
     if (connections.get(request.socket)?.isBusy() === true) request.socket.destroy()
-    watchUpload(request)
     setBusy(request, constTrue)
   }
-
-  const onRequest = (request: IncomingMessage, response: ServerResponse) => {
-    watchUpload(request)
-    setBusy(request, untilClosed(response))
-  }
-
-  // Without a listener, Node sends the same answer, but to any number of pipelined requests.
-  server.on("checkExpectation", (_, response) => response.writeHead(417).end())
-
-  /** Counts checks instead of reading a clock, so that a blocked event loop does not count against the clients. */
-  const closeStalled = Effect.gen(function* () {
-    for (const [socket, upload] of uploads) {
-      if (upload.request.complete || socket.destroyed) uploads.delete(socket)
-      // A paused connection waits for its handler.
-      else if (!socket.isPaused()) {
-        const earnedMillis = (socket.bytesRead - upload.bytesRead) * bodyTime.millisPerByte
-        upload.bytesRead = socket.bytesRead
-        upload.spareMillis = Math.min(bodyTime.maxMillis, upload.spareMillis + earnedMillis) - checkMillis
-        if (upload.spareMillis >= 0) continue
-        socket.destroy()
-        yield* report("slowBody", "has closed a connection whose request body was not arriving")
-      }
-    }
-  })
 
   const checkBuffers = Effect.gen(function* () {
     let total = 0
@@ -196,11 +151,12 @@ export const make = Effect.fnUntraced(function* (
     }
   })
 
-  const check = Effect.all([closeStalled, checkBuffers, notifyProgress], { discard: true })
-  yield* Effect.forkScoped(Effect.forever(Effect.delay(check, checkMillis)))
+  yield* Effect.forkScoped(
+    Effect.forever(Effect.delay(Effect.andThen(checkBuffers, notifyProgress), checkMillis))
+  )
 
   return {
-    onRequest,
+    server,
     /** Must listen before the handler does. */
     onUpgrade,
     setBusy: (request: object, isBusy: () => boolean) => setBusy(request as IncomingMessage, isBusy),

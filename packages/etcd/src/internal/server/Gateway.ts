@@ -1,6 +1,6 @@
 /** etcd's JSON gateway below `/v3/`, and its pages `/version`, `/health`, `/livez`, `/readyz` and `/metrics`. */
 import { BoundedLog } from "@effect-raft/core/unstable"
-import { queueHttpRequests, type PortQueues } from "@effect-raft/transport-tcp/unstable"
+import { makeHttpServer, type PortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as ByteSize from "effect/ByteSize"
@@ -10,21 +10,13 @@ import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as Http from "node:http"
 import type { Socket } from "node:net"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import { isExcessiveJson } from "../protocol/FieldCount.ts"
 import * as Json from "../protocol/Json.ts"
 import * as Methods from "../protocol/Methods.ts"
 import type { Codec } from "../protocol/Table.ts"
-import {
-  type Call,
-  countHeaderBytes,
-  maxRequestBytes,
-  type Peer,
-  requestTimeoutMillis,
-  type Routes
-} from "./Handlers.ts"
+import { type Call, countHeaderBytes, maxRequestBytes, type Peer, type Routes } from "./Handlers.ts"
 import * as LargeRanges from "./LargeRanges.ts"
 import type { Account } from "./Memory.ts"
 import type { Probe } from "./Probes.ts"
@@ -227,13 +219,9 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, queues, rout
 
   // In the server's own scope, calls would be interrupted before the orderly shutdown, because they were added later.
   const handler = yield* NodeHttpServer.makeHandler(app, { scope: yield* Scope.fork(yield* Effect.scope) })
-  const server = Http.createServer(
-    { keepAliveTimeout: 75_000, headersTimeout: requestTimeoutMillis, requestTimeout: requestTimeoutMillis },
-    handler
-  )
-  const runFork = Effect.runForkWith(yield* Effect.context())
   const warn = BoundedLog.make("Warn", 1)
-  queueHttpRequests(server, {
+  const { server } = yield* makeHttpServer({
+    keepAliveMillis: 75_000,
     queues,
     // Probes and `/metrics` are no methods.
     classify: ({ url = "" }) => {
@@ -244,14 +232,9 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, queues, rout
       status: toHttpStatus[EtcdError.tooManyRequests.code]!,
       json: bodyOf(EtcdError.tooManyRequests)
     },
-    onTooManyPipelined: ({ remoteAddress }) =>
-      runFork(
-        warn("pipelining", `Closed an etcd connection from ${remoteAddress}: too many pipelined requests`)
-      )
+    report: (limit, what) => warn(limit, `The etcd port ${what}`)
   })
-  // Node enforces these timeouts only after this event.
-  server.emit("listening")
-  yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
+  server.on("request", handler)
   return {
     accept: (socket: Socket, peer: Peer): void => {
       peers.set(socket, peer)

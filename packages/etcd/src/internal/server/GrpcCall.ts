@@ -14,7 +14,6 @@ import {
   forwardedHeader,
   maxRequestBytes,
   type Peer,
-  requestTimeoutMillis,
   type Route,
   type Routes
 } from "./Handlers.ts"
@@ -25,6 +24,8 @@ import { statusOf } from "./Routes.ts"
 const maxStreamedBytes = 16 * 1024
 /** The request of a health check has only the name of a service. */
 const maxCheckBytes = 1024
+/** How long a client may take to send a request that it has begun. */
+const requestTimeoutMillis = 60_000
 
 /** A larger response is written after its prefix, instead of being copied behind it. */
 const maxCopiedBytes = 64 * 1024

@@ -63,9 +63,6 @@ export const maxRequestBytes = 2 * 1024 * 1024
 /** The header by which a node marks a call that it forwards. */
 export const forwardedHeader = "effect-raft-forwarded"
 
-/** How long a client may take to send a request that it has begun. */
-export const requestTimeoutMillis = 60_000
-
 /** The size of a request's headers after decompression, for its account. */
 export const countHeaderBytes = (headers: NodeJS.Dict<string | ReadonlyArray<string>>): number =>
   Object.keys(headers).reduce((bytes, name) => bytes + name.length + String(headers[name]).length, 0)

@@ -1,16 +1,16 @@
 /**
  * The HTTP server of a node. With certificates it uses HTTPS, and clients need a certificate too.
  */
-import * as Http from "node:http"
+import type * as Http from "node:http"
 import type { Socket } from "node:net"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import {
   type Accepted,
   defaultMaxConnections,
+  makeHttpServer,
   makeListener,
-  makePortQueues,
-  queueHttpRequests
+  makePortQueues
 } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
@@ -31,9 +31,6 @@ const shutdownMillis = 2_000
 
 /** The time limit for the TLS handshake. */
 const handshakeMillis = 5_000
-
-/** The time limit for receiving a complete request. */
-const requestMillis = 60_000
 
 /** How long a client may read nothing of its response. */
 const defaultStallMillis = 60_000
@@ -157,9 +154,8 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     })
     // Its own scope, so that requests are interrupted only after the orderly shutdown below.
     const scope = yield* Scope.fork(yield* Effect.scope, "parallel")
-    const server = makeServer(options, yield* NodeHttpServer.makeHandler(guarded, { scope }))
-    server.timeout = stallTimeoutMillis
-    queueHttpRequests(server, {
+    const { server } = yield* makeHttpServer({
+      keepAliveMillis: options.keepAliveTimeoutMillis,
       queues: yield* makePortQueues("http"),
       classify: ({ method = "", url = "" }) => {
         const { role } = options.rulesFor({ method, url })
@@ -169,9 +165,9 @@ export const make = Effect.fnUntraced(function* (options: Options) {
       refusal: { status: 503, json: overloaded },
       // A connection whose request waits is not idle.
       onArrival: ({ socket }) => void (connections.get(socket)!.usedMillis = Monotonic.millisOf(clock)),
-      onTooManyPipelined: ({ remoteAddress }) =>
-        runFork(warn(`Closed an HTTP connection from ${remoteAddress}: too many pipelined requests`))
+      report: (_, what) => warn(`The HTTP port ${what}`)
     })
+    server.on("request", yield* NodeHttpServer.makeHandler(guarded, { scope })).setTimeout(stallTimeoutMillis)
     yield* listener.serve(accept(server))
     yield* Effect.addFinalizer(() =>
       // Closing the server closes its idle connections.
@@ -183,21 +179,6 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   })
   return { port: listener.port, serve }
 })
-
-/** A server that gets its connections from the listener. */
-const makeServer = ({ keepAliveTimeoutMillis }: Options, handler: Http.RequestListener): Http.Server => {
-  const settings = {
-    keepAliveTimeout: keepAliveTimeoutMillis,
-    headersTimeout: requestMillis,
-    requestTimeout: requestMillis,
-    // No other protocol is served, and Node's timeouts do not apply to an upgraded connection.
-    shouldUpgradeCallback: () => false
-  }
-  const server = Http.createServer(settings, handler)
-  // Node enforces these timeouts only after this event.
-  server.emit("listening")
-  return server
-}
 
 const overloaded = {
   error: "Unavailable",

@@ -1,12 +1,28 @@
-/** Puts the queues of a port in front of the listeners of an HTTP/1 server, and runs the pipelined requests of a connection one at a time. */
+/** The HTTP/1 server of the web, admin and etcd ports: what happens to a request before the port's own handler sees it. */
+import * as Effect from "effect/Effect"
 import type { EventEmitter } from "node:events"
-import type { IncomingMessage, Server, ServerResponse } from "node:http"
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http"
 import type { Socket } from "node:net"
 import type { PortQueues } from "./PortQueues.ts"
 import type { EndRequest } from "./RunningRequests.ts"
 
 /** The requests of a connection that may wait behind its current one. With one more, it is closed. */
 const maxPipelinedRequests = 16
+
+/** The time limits for the headers of a request, and for all of it. Node enforces both, and answers 408. */
+const headersMillis = 20_000
+const requestMillis = 300_000
+
+/** A body begins with `maxPauseMillis` to spare, and earns more with each byte, but never has more than at first. */
+const maxPauseMillis = 20_000
+const minBytesPerSecond = 500
+const checkMillis = 250
+
+interface Upload {
+  readonly request: IncomingMessage
+  bytesRead: number
+  spareMillis: number
+}
 
 /**
  * What differs between the ports.
@@ -15,6 +31,8 @@ const maxPipelinedRequests = 16
  * @since 0.1.0
  */
 export interface Options {
+  /** How long a connection stays open between two requests. */
+  readonly keepAliveMillis: number
   readonly queues: PortQueues
   /** The queue for a request; `undefined` if it neither waits nor is refused, such as a probe. */
   readonly classify: (request: IncomingMessage) => keyof PortQueues | undefined
@@ -22,8 +40,8 @@ export interface Options {
   readonly refusal: { readonly status: number; readonly json: object }
   /** Sees each request as soon as its headers have arrived. */
   readonly onArrival?: (request: IncomingMessage, response: ServerResponse) => void
-  /** A connection is about to be closed, because it has too many pipelined requests. */
-  readonly onTooManyPipelined: (socket: Socket) => void
+  /** Tells the operator about a closed connection. `what` is a sentence without its subject: "has closed a connection …". */
+  readonly report: (limit: "pipelining" | "slowBody", what: string) => Effect.Effect<void>
 }
 
 const isRequest = (event: string | symbol) =>
@@ -46,17 +64,38 @@ const stackTraces = {
 }
 
 /**
- * Delays the server's events for a request until that may start. The listeners can be Effect's, so only the emitter can do that.
+ * Creates a server that bounds slow and pipelined requests, until the Scope closes. It delays its events for a request until the
+ * queues let that request start. The caller adds the listeners, and either calls `listen` or emits `connection` for its sockets.
  *
- * @category functions
+ * @category constructors
  * @since 0.1.0
  */
-export const queueHttpRequests = (server: Server, options: Options): void => {
-  const { classify, onArrival, onTooManyPipelined, queues, refusal } = options
+export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
+  const { classify, onArrival, queues, refusal, report } = options
+  const runFork = Effect.runForkWith(yield* Effect.context())
+  const server = createServer({
+    keepAliveTimeout: options.keepAliveMillis,
+    headersTimeout: headersMillis,
+    requestTimeout: requestMillis,
+    connectionsCheckingInterval: 1000,
+    requireHostHeader: false
+  })
+  // Node would send these two answers itself, where the limit on pipelining does not see them.
+  server.on("missingHost", (_, response: ServerResponse) =>
+    response.writeHead(400, { connection: "close" }).end()
+  )
+  server.on("checkExpectation", (_, response) => response.writeHead(417).end())
+  // Node enforces its timeouts only after this event, which a server that is handed its sockets would never get.
+  server.emit("listening")
+  yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
+
+  // The listeners can be Effect's, so only the emitter can delay them.
   const emitter: EventEmitter = server
   const emit = emitter.emit.bind(emitter)
   const pipelined = new WeakMap<Socket, number>()
   const unused = new WeakSet<Socket>()
+  /** The last request of each connection, until its body is complete. */
+  const uploads = new Map<Socket, Upload>()
   const body = JSON.stringify(refusal.json)
   const headers = {
     "content-type": "application/json",
@@ -94,14 +133,18 @@ export const queueHttpRequests = (server: Server, options: Options): void => {
     if (running !== undefined) start()
   }
 
+  const close = (socket: Socket, limit: Parameters<typeof report>[0], reason: string): void => {
+    if (socket.destroyed) return
+    runFork(report(limit, `has closed a connection from ${socket.remoteAddress}, because ${reason}`))
+    socket.destroy()
+  }
+
   /** Node would run all pipelined requests at once, keep their answers, and not end them when their connection closes. */
   const admitInTurn = (event: string | symbol, request: IncomingMessage, response: ServerResponse): void => {
     const { socket } = request
     const count = pipelined.get(socket) ?? 0
-    if (count >= maxPipelinedRequests) {
-      if (!socket.destroyed) onTooManyPipelined(socket)
-      return void socket.destroy()
-    }
+    if (count >= maxPipelinedRequests)
+      return close(socket, "pipelining", "it had too many pipelined requests")
     pipelined.set(socket, count + 1)
     response.once("socket", () => {
       pipelined.set(socket, pipelined.get(socket)! - 1)
@@ -120,14 +163,42 @@ export const queueHttpRequests = (server: Server, options: Options): void => {
     return hasListeners
   }
 
+  const watchUpload = (request: IncomingMessage) =>
+    uploads.set(request.socket, { request, bytesRead: request.socket.bytesRead, spareMillis: maxPauseMillis })
+
+  /** Counts checks instead of reading a clock, so that a blocked event loop does not count against the clients. */
+  const closeSlowUploads = Effect.sync(() => {
+    for (const [socket, upload] of uploads) {
+      if (upload.request.complete || socket.destroyed) uploads.delete(socket)
+      // A paused connection waits for its handler.
+      else if (!socket.isPaused()) {
+        const earnedMillis = (1000 * (socket.bytesRead - upload.bytesRead)) / minBytesPerSecond
+        upload.bytesRead = socket.bytesRead
+        upload.spareMillis = Math.min(maxPauseMillis, upload.spareMillis + earnedMillis) - checkMillis
+        if (upload.spareMillis < 0) close(socket, "slowBody", "its request body was not arriving")
+      }
+    }
+  })
+  yield* Effect.forkScoped(Effect.forever(Effect.delay(closeSlowUploads, checkMillis)))
+
   emitter.emit = (event: string | symbol, ...args: Array<unknown>) => {
     if (event === "connection") return accept(args[0] as Socket)
-    if (!isRequest(event)) return emit(event, ...args)
     const [request, response] = args as [IncomingMessage, ServerResponse]
+    // Any request can ask for an upgrade. Most routes ignore that, and read its body as usual.
+    if (isRequest(event) || event === "upgrade") watchUpload(request)
+    if (!isRequest(event)) return emit(event, ...args)
     onArrival?.(request, response)
+    if (request.httpVersion === "1.1" && request.headers.host === undefined) event = "missingHost"
     // A response gets the socket once those before it are sent.
     if (response.socket === null) admitInTurn(event, request, response)
     else admit(event, request, response)
     return true
   }
-}
+
+  /** How far the body that a connection is sending has fallen behind the minimum rate; 0 if it is sending none. */
+  const uploadLagMillis = (socket: Socket): number => {
+    const upload = uploads.get(socket)
+    return upload?.request.complete === false ? maxPauseMillis - upload.spareMillis : 0
+  }
+  return { server, uploadLagMillis }
+})
