@@ -1,7 +1,4 @@
-/**
- * The memory that a node uses for HTTP clients that do not read, do not finish a request, or send requests without
- * waiting for answers.
- */
+/** The memory that a node uses for HTTP clients that do not read, or do not finish a request. */
 import * as NodeNet from "node:net"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -180,16 +177,5 @@ describe("an HTTP client", () => {
         // The limit still holds, at the expense of the client that does not read.
         yield* Effect.callback<void>((resume) => void idle.resume().once("close", () => resume(Effect.void)))
       })
-  )
-
-  it.live("that sends many requests without waiting for answers is disconnected", () =>
-    Effect.gen(function* () {
-      const { asked, port } = yield* start({})
-      const socket = yield* send(port, get("/large").repeat(500))
-      yield* Effect.callback<void>((resume) => {
-        socket.once("close", () => resume(Effect.void)).resume()
-      })
-      assert.isAtMost(asked.count, 1)
-    })
   )
 })

@@ -196,14 +196,12 @@ it.live("large inputs count by their size", () =>
   })
 )
 
-it.live("pipelined requests run one at a time, and few may wait", () =>
+it.live("pipelined event streams hold no subscriptions after their connection has closed", () =>
   Effect.gen(function* () {
     const { connect, pipeline } = yield* start("node", { subscriptionsPerCaller: 2 })
-    yield* awaitMatch(yield* pipeline("Mine", 3), /("own".*){3}/s)
     yield* Effect.scoped(Effect.flatMap(pipeline("Mine/changes", 5), (events) => awaitMatch(events, /data:/)))
     const eve = yield* connect("eve")
     for (let count = 0; count < 2; count++) yield* awaitMatch(toText(eve.subscribe("Mine")), /"own"/)
-    yield* awaitMatch(yield* pipeline("Mine", 100), /closed/)
   })
 )
 

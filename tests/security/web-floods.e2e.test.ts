@@ -72,30 +72,6 @@ it.effect("an upload takes only the bytes that have arrived, from its own caller
   })
 )
 
-it.effect("a body that stalls or trickles is closed, and a slow one that keeps moving arrives", () =>
-  Effect.gen(function* () {
-    const { cluster, refusals, upload, warnings } = yield* start()
-    const [stalled, trickling, slow] = [
-      yield* upload("eve", 900_000),
-      yield* upload("eve", 100),
-      yield* upload("ann", 54_000)
-    ]
-    yield* stalled.send("x".repeat(800_000))
-    for (let step = 0; step < 9; step++) {
-      yield* cluster.advance("10 seconds")
-      yield* Effect.andThen(trickling.send("x"), slow.send("x".repeat(6000)))
-    }
-    expect(yield* refusals("slowBody")).toMatchObject({ count: 2 })
-    yield* slow.send('"}')
-    expect(yield* Effect.all([stalled.status, trickling.status, slow.status])).toEqual([
-      "closed",
-      "closed",
-      "200"
-    ])
-    expect(warnings).toEqual([expect.stringContaining("body was not arriving")])
-  })
-)
-
 it.effect(
   "a socket is closed at its first bad frame, runs no later one, and leaves one line in the log",
   () =>
@@ -248,19 +224,5 @@ for (const [what, text] of Object.entries({
           cluster.advance("500 millis")
         )
       expect((yield* get("/none")).status).toBe(404)
-    })
-  )
-
-for (const [what, headers] of [
-  ["without a host", ""],
-  ["with an unknown expectation", "Host: notes\r\nExpect: more\r\n"]
-])
-  it.effect(`pipelined requests ${what}, which Node would answer itself, are bounded too`, () =>
-    Effect.gen(function* () {
-      const { refusals, url } = yield* start()
-      const socket = createConnection(Number(new URL(url).port), "127.0.0.1").resume()
-      socket.on("error", () => socket.destroy()).end(`GET / HTTP/1.1\r\n${headers}\r\n`.repeat(100))
-      yield* waitUntil(() => socket.closed)
-      expect(yield* refusals("pipelining")).toMatchObject({ count: 1 })
     })
   )

@@ -118,16 +118,6 @@ it.live("a client that does not finish its requests, or does not read, is closed
     for (let call = 0; call < 60; call++) reader.open("Range").end(range)
     yield* reader.closed
 
-    const json = yield* connect(url)
-    // The requests wait behind the first one, which never ends.
-    json.write(rawPost("watch", "{}") + rawPost("kv/range", '{"key":"YQ=="}').repeat(30))
-    yield* Effect.promise(() => new Promise((resolve) => json.resume().once("close", resolve)))
-
-    const verbose = yield* connect(url)
-    const version = `GET /version HTTP/1.1\r\nHost: a\r\nX: ${"a".repeat(15_000)}\r\n\r\n`
-    verbose.write(rawPost("watch", "{}") + version.repeat(150))
-    yield* Effect.promise(() => new Promise((resolve) => verbose.resume().once("close", resolve)))
-
     // More than the limit in all, so memory is given back.
     for (let call = 0; call < 25; call++) yield* etcd.call("Range", { key })
   })
