@@ -1,5 +1,6 @@
 /** The HTTP/1 server of the web, admin and etcd ports: what happens to a request before the port's own handler sees it. */
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import type { EventEmitter } from "node:events"
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http"
 import type { Socket } from "node:net"
@@ -96,6 +97,7 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
   const unused = new WeakSet<Socket>()
   /** The last request of each connection, until its body is complete. */
   const uploads = new Map<Socket, Upload>()
+  const hasUploads = Latch.makeUnsafe(false)
   const body = JSON.stringify(refusal.json)
   const headers = {
     "content-type": "application/json",
@@ -163,8 +165,10 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
     return hasListeners
   }
 
-  const watchUpload = (request: IncomingMessage) =>
+  const watchUpload = (request: IncomingMessage): void => {
     uploads.set(request.socket, { request, bytesRead: request.socket.bytesRead, spareMillis: maxPauseMillis })
+    hasUploads.openUnsafe()
+  }
 
   /** Counts checks instead of reading a clock, so that a blocked event loop does not count against the clients. */
   const closeSlowUploads = Effect.sync(() => {
@@ -178,8 +182,9 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
         if (upload.spareMillis < 0) close(socket, "slowBody", "its request body was not arriving")
       }
     }
+    if (uploads.size === 0) hasUploads.closeUnsafe()
   })
-  yield* Effect.forkScoped(Effect.forever(Effect.delay(closeSlowUploads, checkMillis)))
+  yield* Effect.forkScoped(Effect.forever(hasUploads.whenOpen(Effect.delay(closeSlowUploads, checkMillis))))
 
   emitter.emit = (event: string | symbol, ...args: Array<unknown>) => {
     if (event === "connection") return accept(args[0] as Socket)
