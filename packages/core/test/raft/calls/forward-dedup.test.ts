@@ -1,17 +1,19 @@
 /** A leader accepts each forwarded command once, however often and in whatever order it arrives. */
 import { makeRng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "@effect/vitest"
+import { serialize } from "node:v8"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import { ForwardDedup, type Decision } from "../../../src/internal/raft/calls/ForwardDedup.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 
 const term = 3 as Term
 
-const leader = () => {
-  const dedup = new ForwardDedup(2 as Term)
-  return (requestId: number, from = "n2"): Decision =>
+const windowSize = 100_000
+
+const leader =
+  (dedup = new ForwardDedup(2 as Term)) =>
+  (requestId: number, from = "n2"): Decision =>
     dedup.check({ from: from, requestId, term, currentTerm: term, isLeader: true })
-}
 
 describe("a leader that receives forwarded commands", () => {
   it("accepts each command once", () => {
@@ -56,6 +58,29 @@ describe("a leader that receives forwarded commands", () => {
     const firstIds = Array.from({ length: 20 }, (_, run) => (20 - run) * 2 ** 35)
     expect(new Set(firstIds.map((id) => check(id)))).toEqual(new Set(["Accept"]))
     expect(new Set(firstIds.map((id) => check(id)))).toEqual(new Set(["Ignore"]))
+  })
+
+  it("keeps no single ids once a lost command is too old, so that later ones cost no more than before", () => {
+    const countBytesAfter = (lostId: number) => {
+      const dedup = new ForwardDedup(2 as Term)
+      const check = leader(dedup)
+      for (let id = 1000; id < windowSize + 2000; id++) if (id !== lostId) check(id)
+      return serialize(dedup).byteLength
+    }
+    expect(countBytesAfter(1010)).toBeLessThanOrEqual(countBytesAfter(0))
+  })
+
+  it("accepts no copy after it has given up on lost commands, and still accepts recent late ones", () => {
+    const check = leader()
+    const late = 2 * windowSize
+    const lost = [10, 11, 500, late]
+    // The first ids are out of order, and one is from before the first.
+    const ids = [5, 2, 700, ...Array.from({ length: late + 100 }, (_, at) => at + 6)].filter(
+      (id) => !lost.includes(id)
+    )
+    expect(ids.filter((id) => check(id) === "Accept")).toEqual(Array.from(new Set(ids)))
+    expect(ids.filter((id) => check(id) !== "Ignore")).toEqual([])
+    expect([...lost, late].map((id) => check(id))).toEqual(["Ignore", "Ignore", "Ignore", "Accept", "Ignore"])
   })
 
   it("accepts each command once in random orders", () => {

@@ -101,35 +101,34 @@ class AcceptedIds {
 
 /** A set of ids that arrive roughly in order: a range, and the ids outside it. */
 class IdsOfRun {
-  /** The range; empty at first. */
+  /** The range; empty at first. It only grows, also over ids that are too old to decide, so no accepted id is forgotten. */
   private first = 0
   private last = -1
   private readonly outOfOrder = new Set<number>()
-  /** Ids up to this one are too old to decide. */
-  private floor = -1
 
   has(id: number): boolean {
-    return (id >= this.first && id <= this.last) || id <= this.floor || this.outOfOrder.has(id)
+    return (id >= this.first && id <= this.last) || this.outOfOrder.has(id)
   }
 
   add(id: number): void {
-    if (this.last < this.first) this.first = id
-    else if (id !== this.last + 1) return this.addOutOfOrder(id)
-    this.last = id
+    if (this.last < this.first) this.first = this.last = id
+    else if (id === this.last + 1) this.last = id
+    else if (this.outOfOrder.add(id).size > windowSize) this.forgetOldest()
     while (this.outOfOrder.delete(this.last + 1)) this.last += 1
   }
 
   /** From now on all ids count as copies. */
   close(): void {
-    this.floor = Number.POSITIVE_INFINITY
+    this.first = 0
+    this.last = Number.POSITIVE_INFINITY
     this.outOfOrder.clear()
   }
 
-  private addOutOfOrder(id: number): void {
-    this.outOfOrder.add(id)
-    if (this.outOfOrder.size <= windowSize) return
+  /** The range passes the gap that a lost message has left. Otherwise the set would stay full, and this would run for each id. */
+  private forgetOldest(): void {
     const [oldest] = this.outOfOrder
     this.outOfOrder.delete(oldest!)
-    this.floor = Math.max(this.floor, oldest!)
+    this.first = 0
+    this.last = Math.max(this.last, oldest!)
   }
 }
