@@ -275,6 +275,7 @@ export interface MachineNode<State, Command, Methods = unknown> {
   /**
    * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the state, nor keep
    * a mutable one. During a rolling upgrade, a state on disk still has the form of the version that the group runs.
+   * Unlike a query it is never refused in a rush, and it delays probes and live queries while it runs, so keep `f` cheap.
    */
   readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
 

@@ -49,7 +49,7 @@ const maxSmallEntries = 8
 /** A result has up to 12 MiB, and encoding it for the reply and for the socket allocates about nine times that. */
 const largeTxnBytes = 128 * 1024 * 1024
 
-/** Counts a result while its call waits, behind the reads of all other calls. */
+/** Counts a result while its call waits for the read of its header. */
 const keeping = <A, E>({ account }: Call, bytes: number, wait: Effect.Effect<A, E>): Effect.Effect<A, E> =>
   Effect.suspend(() => {
     account.add(bytes)

@@ -133,7 +133,7 @@ const withValid = <A>(caller: Caller.Caller, f: OnCaller<A>): Effect.Effect<A, R
 
 /** A `read` that checks the caller against the state that it reads. */
 export const readAs =
-  (machine: Machine, { read }: LocalState, caller: Caller.Caller): LocalState["read"] =>
+  (machine: Machine, { read }: Pick<LocalState, "read">, caller: Caller.Caller): LocalState["read"] =>
   (f, options) =>
     Effect.flatten(
       read((applied) => {

@@ -19,7 +19,9 @@ import type { Tagged } from "../../machines/model/Handler.ts"
 import type { RaftStatus } from "../../machines/model/RaftStatus.ts"
 import type { NodeStatus } from "../../raft/model/NodeStatus.ts"
 import * as CommittedCommands from "../../machines/replica/CommittedCommands.ts"
-import type { MachineService } from "../node/RunningNode.ts"
+import type { Replica } from "../../machines/replica/Replica.ts"
+import type { LocalState } from "../../machines/sessions/Channel.ts"
+import type { MachineService, RunningNode } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
 import type { LocalNode } from "./LocalNode.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
@@ -34,6 +36,10 @@ import * as ReplicaStatus from "../../machines/replica/ReplicaStatus.ts"
 import { readAs } from "./AuthorizedChannel.ts"
 
 const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
+
+const makeOwnReader = (node: RunningNode, replica: Replica): Pick<LocalState, "read"> => ({
+  read: (f, options) => Effect.mapError(node.readState(replica, f, options?.consistency), fromReason)
+})
 
 export const toRaftNode = (
   { channels, clientService, listener, running: node }: LocalNode,
@@ -101,9 +107,9 @@ export const toRaftNode = (
       if (!Sender.isChecked(caller)) return
       // A database that is being added has no tables yet, neither to protect nor for its rule to read.
       const absent = node.migrationGate.isAdding() ? node.migrationGate.pending!.machine : undefined
-      for (const { lifecycle, machine } of all)
-        if (machine.restrictsOperators && machine !== absent && lifecycle() !== "Removed")
-          yield* readAs(machine, channels.get(machine.name)!.local(), caller)(constVoid, options)
+      for (const replica of present())
+        if (replica.machine.restrictsOperators && replica.machine !== absent)
+          yield* readAs(replica.machine, makeOwnReader(node, replica), caller)(constVoid, options)
     }),
     authenticateWith: (authenticate) => listener.authenticateWith?.(authenticate),
     ...ScheduleOperations.make(node, findReplica, confirmLeadership),
@@ -163,16 +169,16 @@ export const toRaftNode = (
 export const toMachineNode = (
   machine: Machine,
   methods: unknown,
-  { channels, running: node }: LocalNode
+  { running: node }: LocalNode
 ): MachineNode<unknown, Tagged> => {
-  const local = channels.get(machine.name)!.local()
   const replica = node.replicas.get(machine.id)!
+  const { read } = makeOwnReader(node, replica)
   return {
     methods,
     status: Effect.sync(() => ReplicaStatus.describe(node, replica)),
     read: (f, options) =>
       Effect.flatMapEager(validate("read", { f, options }), (valid) =>
-        local.read((applied) => f(Versions.stateOf(machine, applied.current)), valid.options)
+        read((applied) => f(Versions.stateOf(machine, applied.current)), valid.options)
       ),
     committed: (options) =>
       Stream.unwrap(

@@ -9,7 +9,7 @@ import type { RaftError, RaftErrorReason } from "../../../RaftError.ts"
 import type { Administration } from "../../raft/layer/Administration.ts"
 import type { Waiting } from "../../raft/layer/NodeMetrics.ts"
 import type { AppendedProposals, ForwardingNode } from "../../raft/calls/Proposals.ts"
-import type { ReadingNode, Options as ReadOptions } from "../../raft/calls/Reads.ts"
+import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { AnnouncedStatus } from "../../raft/model/NodeStatus.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
@@ -35,6 +35,7 @@ import type { Reply } from "../../machines/sessions/EntryResult.ts"
 import type { Scheduler } from "../../machines/schedule/Scheduler.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import type { Subscribe } from "../../machines/model/Handler.ts"
+import type { Consistency } from "../../machines/definition/Definition.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
 import type * as QuerySets from "../../machines/live/QuerySets.ts"
 import type { AfterCatchUp } from "../../machines/live/FirstAnswers.ts"
@@ -65,16 +66,15 @@ export interface RunningNode
   readonly estimateStateBytes: () => number
   readonly quotaOf: (replica: Replica) => Quota | undefined
   readonly schedulerOf: (replica: Replica) => Scheduler
-  /**
-   * Calls `f` with a replica's state: after a quorum round or under a lease, or without `options` with whatever is applied.
-   * It is for callers, and fails with `Overloaded` if it has to wait for too long behind their other reads.
-   */
+  /** Calls `f` with a replica's state; linearizable by default. It does not wait behind the reads of callers, and is never shed. */
   readonly readState: <A>(
     replica: Replica,
     f: (applied: AppliedState) => A,
-    options?: ReadOptions
+    consistency?: Consistency
   ) => Effect.Effect<A, RaftErrorReason>
-  /** Whether `readState` waits for so long that its callers may give up. */
+  /** `readState` for the reads of callers. It fails with `Overloaded` if it has to wait for too long behind their other reads. */
+  readonly readForCaller: RunningNode["readState"]
+  /** Whether `readForCaller` waits for so long that its callers may give up. */
   readonly areReadsQueued: () => boolean
   readonly finishSlowQuery: FinishSlowQuery
   /** A replica's `subscribe`, with a warning for each slow step. */

@@ -4,7 +4,7 @@
  * | fiber | waits for |
  * | --- | --- |
  * | handover, for a state on disk | a command that needs another release |
- * | reads | readers that have found their time slice used up |
+ * | reads, queries | the node's own reads, or those of callers, that have found their time slice used up |
  * | subscribers | subscribers of live queries in this process that open, have a new answer, or close |
  * | evaluator, for a state on disk | commands whose handlers it runs, while this node leads |
  * | committer, for a state on disk | applied entries that are not committed |
@@ -85,8 +85,9 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   const makeSlices = (lengthMillis: number) =>
     TimeSlice.makeShared(node.nowMillis, lengthMillis, node.config.heartbeatIntervalMillis / 2)
   const slices = yield* makeSlices(TimeSlice.sliceMillis)
+  const querySlices = yield* makeSlices(TimeSlice.sliceMillis)
   const subscriberSlices = yield* makeSlices(TimeSlice.subscriberSliceMillis)
-  const readQueue = ReadQueue.make(slices, {
+  const readQueue = ReadQueue.make(querySlices, {
     timeoutMillis: node.config.requestTimeoutMillis,
     nowMillis: node.nowMillis,
     countRefusals: raft.calls.countRefusals
@@ -100,6 +101,17 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
           return reason === undefined ? Effect.succeed(slowSteps.time("a read", read)) : Effect.fail(reason)
         })
       )
+  const makeReadState =
+    (reader: () => Reads.ReadingNode): RunningNode["readState"] =>
+    (replica, f, consistency) => {
+      if (replica === migrationGate.pending)
+        return Effect.flatMap(migrationGate.wait, () => makeReadState(reader)(replica, f, consistency))
+      const { checkRemoved, machine, view } = replica
+      const read = () => f(view())
+      if (consistency === "stale") return reader().readApplied(read, checkRemoved)
+      const readOptions = { mayUseLease: consistency === "lease", machine: machine.id }
+      return Reads.read(reader(), read, readOptions, checkRemoved)
+    }
 
   const untilOutdated = Effect.raceFirst(
     supervisor.ended,
@@ -143,20 +155,8 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     migrationGate,
     quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),
     schedulerOf: (replica) => schedulers.get(replica)!,
-    readState: (replica, f, readOptions) => {
-      if (replica === migrationGate.pending)
-        return Effect.flatMap(migrationGate.wait, () => running.readState(replica, f, readOptions))
-      const { checkRemoved, machine, view } = replica
-      const read = () => f(view())
-      return readOptions === undefined
-        ? forCallers.readApplied(read, checkRemoved)
-        : Reads.read(
-            forCallers,
-            read,
-            { mayUseLease: readOptions.mayUseLease, machine: machine.id },
-            checkRemoved
-          )
-    },
+    readState: makeReadState(() => running),
+    readForCaller: makeReadState(() => forCallers),
     areReadsQueued: readQueue.isLong,
     countRefusals: raft.calls.countRefusals,
     finishSlowQuery: SlowQueries.make(node, snapshots.onDisk, (f, check) => running.readApplied(f, check)),
@@ -216,7 +216,6 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     ended: supervisor.ended,
     failure: supervisor.failure
   }
-  /** The reads of callers may be refused. The node's own reads, such as those of live queries and probes, only wait. */
   const forCallers: Reads.ReadingNode = { ...running, readApplied: makeReadApplied(readQueue.run) }
   for (const { machine, view } of replicas.listed) {
     const applied = view()
@@ -230,6 +229,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
 
   const forkFibers = Effect.gen(function* () {
     yield* fork("reads", slices.serve)
+    yield* fork("queries", querySlices.serve)
     yield* fork("subscribers", subscriberSlices.serve)
     for (const quota of quotas) yield* fork("quota", quota.run)
     yield* checks.start(catchUp())

@@ -42,7 +42,7 @@ export const checkProposal = (
   const check = (view: AppliedState) => Authorization.checkProposal(machine, view, caller, call, isRetry)
   // At once, so that commands keep their order.
   if (check(replica.view()) === undefined) return undefined
-  return Effect.flatMap(node.readState(replica, check, { mayUseLease: false }), (refusal) =>
+  return Effect.flatMap(node.readForCaller(replica, check), (refusal) =>
     refusal === undefined ? Effect.void : Effect.fail(refusal)
   )
 }

@@ -127,7 +127,7 @@ export class ClientQueries {
       } while (answered < requests.length && !isOver())
       return requests.slice(answered)
     }
-    return Effect.matchEffect(this.node.readState(this.replica, answerSlice), {
+    return Effect.matchEffect(this.node.readForCaller(this.replica, answerSlice, "stale"), {
       onSuccess: (left) =>
         left.length === 0 ? Effect.void : this.writable.whenOpen(Effect.suspend(() => this.answer(left))),
       onFailure: (reason) => Effect.sync(() => requests.forEach(({ id }) => this.pending.failed(id, reason)))

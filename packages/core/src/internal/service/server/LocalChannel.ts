@@ -49,15 +49,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
   const { machine } = replica
   const { config, owner } = node
   const local: LocalState = {
-    read: (f, { consistency } = {}) =>
-      Effect.mapError(
-        node.readState(
-          replica,
-          f,
-          consistency === "stale" ? undefined : { mayUseLease: consistency === "lease" }
-        ),
-        fromReason
-      ),
+    read: (f, options) => Effect.mapError(node.readForCaller(replica, f, options?.consistency), fromReason),
     ...LocalSubscribers.make(node, replica),
     view: replica.view,
     isRetry: (command, caller) => replica.keys.has(Envelope.parse(command).key, caller),
@@ -88,7 +80,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     : channel
 }
 
-/** Lets streams wait for the migrations of this binary. Reads wait in `readState`, and commands in `propose`. */
+/** Lets streams wait for the migrations of this binary. Reads wait in `readForCaller`, and commands in `propose`. */
 const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
   const local: LocalState = {
     ...channel.local(),

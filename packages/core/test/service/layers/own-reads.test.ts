@@ -1,0 +1,74 @@
+/** In a rush of queries, the reads that a node needs for itself are neither refused nor kept waiting. */
+import { assert, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as TestClock from "effect/testing/TestClock"
+import type { RaftError } from "../../../src/RaftError.ts"
+import { type Of, RaftNode } from "../../../src/RaftNode.ts"
+import * as RaftStorage from "../../../src/RaftStorage.ts"
+import * as RaftTransport from "../../../src/RaftTransport.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+
+/** The time that the handlers have added to the node's clock. */
+let workedMillis = 0
+
+const queryMillis = 10
+
+class Busy extends StateMachine.Service<Busy>()("test/Busy", {
+  state: Schema.Int,
+  initial: 0,
+  allow: { operate: () => true },
+  commands: { Add: { apply: (state) => ({ state: state + 1 }) } },
+  queries: {
+    Cheap: { success: Schema.Int, read: (state) => state },
+    Expensive: { success: Schema.Int, read: () => (workedMillis += queryMillis) }
+  }
+}) {}
+
+const singleNode = Busy.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false }).pipe(
+  Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
+)
+
+const withWork = (clock: Clock.Clock): Clock.Clock =>
+  Object.assign(Object.create(clock) as Clock.Clock, {
+    monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(workedMillis) * 1_000_000n
+  })
+
+const ownReads: Record<string, Effect.Effect<unknown, RaftError, Busy | RaftNode | Of<Busy>>> = {
+  "a linearizable read of the node": Busy.Node.use(({ read }) => read((state) => state)),
+  "a stale read of the node": Busy.Node.use(({ read }) => read((state) => state, { consistency: "stale" })),
+  "the check of an operator": RaftNode.use((node) => node.requireOperator({ kind: "client", id: "ann" })),
+  "the readiness probe": RaftNode.use(({ ready }) => ready),
+  "the next answer of a live query": Busy.use((busy) =>
+    busy.Cheap.changes().pipe(
+      Stream.tap(() => busy.Add()),
+      Stream.take(2),
+      Stream.runDrain
+    )
+  )
+}
+
+it.effect.each(Object.keys(ownReads))("while queries are refused, %s succeeds ahead of them", (name) =>
+  Effect.gen(function* () {
+    const busy = yield* Busy
+    yield* TestClock.adjust("5 seconds")
+    yield* busy.Add()
+    // Ten seconds of work, of which the node does what fits into the request timeout.
+    const queries = Array.from({ length: 1000 }, () => busy.Expensive(undefined, { consistency: "stale" }))
+    const rush = yield* Effect.forkChild(Effect.all(queries, { concurrency: "unbounded", mode: "result" }), {
+      startImmediately: true
+    })
+    const beganMillis = workedMillis
+    yield* ownReads[name]!
+    assert.isBelow(workedMillis - beganMillis, 50 * queryMillis)
+    const results = yield* Fiber.join(rush)
+    const outcomes = results.map((result) =>
+      result._tag === "Success" ? "answered" : result.failure.reason._tag
+    )
+    assert.deepStrictEqual(new Set(outcomes), new Set(["answered", "Overloaded"]))
+  }).pipe(Effect.provide(singleNode), Effect.updateService(Clock.Clock, withWork))
+)
