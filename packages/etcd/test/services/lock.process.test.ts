@@ -1,5 +1,7 @@
 import { assert, it } from "@effect/vitest"
+import { Overloaded } from "@effect-raft/core/RaftError"
 import { Kv } from "@effect-raft/kv/Kv"
+import { KvError, Unavailable } from "@effect-raft/kv/KvError"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -71,6 +73,45 @@ it.live("a caller that gives up while its key is being written leaves no key", (
     }
     yield* Effect.raceFirst(LockService.acquire(slow, "job", first, undefined), proposed.await)
     assert.strictEqual((yield* kv.range({ prefix: "job/" })).count, 0)
+  })
+)
+
+const overloaded = new KvError({
+  reason: new Unavailable({ detail: "a rush", raft: new Overloaded({ bound: "queryWaitMillis", limit: 1 }) })
+})
+
+it.live("a waiter whose read is refused in a rush keeps its place, and gets the lock", () =>
+  Effect.gen(function* () {
+    const { etcd, first, kv, second } = yield* setUp
+    const held = yield* etcd.call("Lock", { name, lease: first })
+    const refused = yield* Latch.make(false)
+    const rushed: typeof kv = {
+      ...kv,
+      watch: (range, options) =>
+        refused.isOpen()
+          ? kv.watch(range, options)
+          : Stream.fromEffect(Effect.andThen(refused.open, overloaded))
+    }
+    const waiter = yield* Effect.forkChild(LockService.acquire(rushed, "job", second, undefined))
+    yield* refused.await
+    yield* etcd.call("Unlock", { key: held.key })
+    assert.strictEqual((yield* Fiber.join(waiter)).own.key, Lock.keyOf("job", second))
+  })
+)
+
+it.live("a waiter that gives up leaves no key, although its first deletion is refused in a rush", () =>
+  Effect.gen(function* () {
+    const { etcd, first, kv, second, untilKeys } = yield* setUp
+    yield* etcd.call("Lock", { name, lease: first })
+    let attempts = 0
+    const rushed: typeof kv = {
+      ...kv,
+      delete: (key, options) =>
+        Effect.suspend(() => (++attempts === 1 ? overloaded : kv.delete(key, options)))
+    }
+    yield* Effect.raceFirst(LockService.acquire(rushed, "job", second, undefined), untilKeys(2))
+    assert.strictEqual(attempts, 2)
+    yield* untilKeys(1)
   })
 )
 

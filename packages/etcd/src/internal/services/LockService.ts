@@ -4,10 +4,12 @@
  */
 import * as Key from "@effect-raft/kv/Key"
 import type { Entry, Kv } from "@effect-raft/kv/Kv"
+import type { KvError } from "@effect-raft/kv/KvError"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type { LeaderKey } from "../protocol/ClusterMessages.ts"
@@ -24,6 +26,13 @@ const noLeader = EtcdError.make("Unknown", "election: no leader")
 const missingLeader = EtcdError.make("Unknown", '"leader" field must be provided')
 
 const below = (name: string) => ({ prefix: `${name}/` })
+
+const isOverloaded = (error: KvError | EtcdError.EtcdError): boolean =>
+  error._tag === "KvError" && error.reason._tag === "Unavailable" && error.reason.raft?._tag === "Overloaded"
+
+/** For the steps after the caller's key is written. A rush must neither cost the caller its place, nor leave its key behind. */
+const retryOverloaded = <A>(step: Effect.Effect<A, KvError | EtcdError.EtcdError>) =>
+  Effect.retry(step, { while: isOverloaded, schedule: Schedule.jittered(Schedule.spaced("250 millis")) })
 
 /** Waits until the key is the oldest one below the name. Each waiter watches only its predecessor, and its own key. */
 const awaitTurn = Effect.fnUntraced(function* (kv: Store, name: string, own: Entry) {
@@ -80,7 +89,9 @@ export const acquire = Effect.fnUntraced(function* (
     )
   // A caller that gives up must not block those after it. If this fails, its lease expires.
   const leave = Fiber.join(entering).pipe(
-    Effect.flatMap(({ isFirst, own }) => (isFirst ? kv.delete(key, { ifMatch: own.revision }) : Effect.void)),
+    Effect.flatMap(({ isFirst, own }) =>
+      isFirst ? Effect.asVoid(retryOverloaded(kv.delete(key, { ifMatch: own.revision }))) : Effect.void
+    ),
     Effect.interruptible,
     Effect.timeout("2 seconds"),
     Effect.ignore
@@ -89,6 +100,7 @@ export const acquire = Effect.fnUntraced(function* (
     const { isFirst, own } = yield* Fiber.join(entering)
     const revision = yield* awaitTurn(kv, name, own).pipe(
       Effect.flatMap((turn) => (isFirst ? Effect.succeed(turn) : takeOver(kv, own))),
+      retryOverloaded,
       // The key may remain, so the error must not say that the call had no effect.
       Effect.catchReason("KvError", "Unavailable", () => Effect.fail(EtcdError.timedOut))
     )
