@@ -75,6 +75,8 @@ export const make = Effect.gen(function* () {
       usage,
       ({ bytes, quotaBytes }) => bytes > quotaBytes - Math.min(largestBytes, quotaBytes / 10)
     ),
+    /** For changes of the members and the leader. As in etcd it has no revision, so no read can fail after the change. */
+    clusterHeader: (): ResponseHeader => ({ ...header(0), revision: 0 }),
     /** With the revision that this node has applied. */
     localHeader,
     /**

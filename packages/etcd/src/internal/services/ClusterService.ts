@@ -28,17 +28,16 @@ export const make = (
   const { node } = backend
   const urlOf = (nodeId: string) => (nodeId === node.nodeId ? url() : node.attributesOf(nodeId)[attribute])
 
-  const toResponse = (membership: Membership.Membership) =>
-    Effect.map(backend.localHeader, (header) => ({
-      header,
-      members: Membership.allMembers(membership).map(({ address, id }) => ({
-        ID: idOf(id),
-        name: id,
-        peerURLs: [`${tls === undefined ? "http" : "https"}://${address}`],
-        clientURLs: [urlOf(id)].filter((known) => known !== undefined),
-        isLearner: !Membership.isVoter(membership, id)
-      }))
+  const toResponse = (membership: Membership.Membership) => ({
+    header: backend.clusterHeader(),
+    members: Membership.allMembers(membership).map(({ address, id }) => ({
+      ID: idOf(id),
+      name: id,
+      peerURLs: [`${tls === undefined ? "http" : "https"}://${address}`],
+      clientURLs: [urlOf(id)].filter((known) => known !== undefined),
+      isLearner: !Membership.isVoter(membership, id)
     }))
+  })
 
   const nodeIdOf = (id: bigint) =>
     Effect.flatMap(node.status, ({ membership }) => {
@@ -47,7 +46,7 @@ export const make = (
     })
 
   const change = (made: Membership.MembershipChange) =>
-    Effect.flatMap(Effect.mapError(node.changeMembership(made), toEtcdError), toResponse)
+    Effect.mapBoth(node.changeMembership(made), { onFailure: toEtcdError, onSuccess: toResponse })
 
   const atLeader =
     <Name extends Change>(
@@ -83,7 +82,7 @@ export const make = (
     MemberList: Effect.fnUntraced(function* ({ linearizable }, call) {
       yield* access.requireUser(call)
       if (linearizable) yield* backend.read(() => undefined, "linearizable")
-      return yield* toResponse((yield* node.status).membership)
+      return toResponse((yield* node.status).membership)
     }),
     MemberAdd: atLeader(
       "MemberAdd",
@@ -112,7 +111,7 @@ export const make = (
         const isSame = Membership.allMembers(membership).some(
           (one) => one.id === nodeId && one.address === address
         )
-        return yield* isSame ? toResponse(membership) : change({ _tag: "Move", nodeId, address })
+        return isSame ? toResponse(membership) : yield* change({ _tag: "Move", nodeId, address })
       })
     )
   }

@@ -68,7 +68,7 @@ export const make = (
       const to = Membership.allMembers(membership).find(({ id }) => idOf(id) === targetID)?.id
       if (to === undefined || !Membership.isVoter(membership, to)) return yield* EtcdError.badTransferee
       yield* Effect.mapError(node.transferLeadership({ to }), ofRaft)
-      return { header: yield* localHeader }
+      return { header: backend.clusterHeader() }
     }),
     // The store reuses its memory, and its files are replaced by each snapshot.
     Defragment: (_, call) =>
