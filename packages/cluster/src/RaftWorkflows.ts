@@ -4,7 +4,7 @@
  * It needs only the state machine, as a node or as a client: neither the definitions of the workflows nor `Sharding`.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { OutcomeUnknown, RaftError } from "@effect-raft/core/RaftError"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
@@ -157,8 +157,13 @@ export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.ef
       const children = fromStart ? [] : yield* cluster.ChildrenToRetry({ id, nowMillis })
       if (typeof children === "string")
         return yield* new ActionRefused({ action: "retry", id, reason: children })
-      for (const child of children) yield* cluster.RetryWorkflow({ id: child, fromStart: false })
-      yield* cluster.RetryWorkflow({ id, fromStart })
+      for (const [retried, next] of [...children, id].entries())
+        yield* Effect.mapError(cluster.RetryWorkflow({ id: next, fromStart }), (error) => {
+          if (retried === 0) return error
+          // The call has had an effect by now, so its error must not deny that.
+          const detail = `only ${retried} of the ${children.length + 1} workflows were retried, so repeat the call: ${error.message}`
+          return new RaftError({ reason: new OutcomeUnknown({ detail }) })
+        })
     })
 
     return RaftWorkflows.of({
