@@ -61,6 +61,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the vote of a node that was removed counts",
+    seed: 43,
     claim: "a server that is not in the new configuration is not counted (thesis, 4.2.2)",
     file: "raft/consensus/Quorum.ts",
     find: "const granted = set.filter(({ id }) => votes.get(id) === true).length",
@@ -82,8 +83,9 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     claim:
       "the members come from the log, their addresses from the options (docs/decisions/cluster-identity.md)",
     file: "raft/node/Recovery.ts",
-    find: "membership: stored.cluster?.membership ?? membership,",
-    replace: "membership,",
+    find: "withCluster(initial, identity.cluster)",
+    replace:
+      "withCluster({ ...initial, configurations: { ...initial.configurations, first: { ...initial.configurations.first, membership } } }, { ...identity.cluster, membership })",
     aim: Aims.mistold
   },
   {

@@ -54,7 +54,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the last try speaks for all",
-    seed: 93,
+    seed: 161,
     claim: "a command that may have happened did not surely not happen (RaftError.outcome)",
     file: "machines/sessions/Session.ts",
     find: "mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error",

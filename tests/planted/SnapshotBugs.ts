@@ -127,7 +127,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a snapshot carries the newest membership, not that of its index",
-    seed: 7,
+    seed: 99,
     claim: "the snapshot includes the latest configuration in the log as of last included index (paper, 7)",
     file: "raft/snapshots/Snapshotter.ts",
     find: "membership: Configurations.at(configurations, last.index)",

@@ -54,7 +54,7 @@ describe("the exit code", () => {
 })
 
 describe("SIGHUP", () => {
-  Command.scenario("reloads the certificates at once, and the node goes on", () =>
+  Command.scenario("reloads the certificates at once, and the node keeps running", () =>
     Effect.gen(function* () {
       const [authority, directory] = [new Authority(), yield* Command.temporaryDirectory]
       const { authorityFile, certificateFile, keyFile } = authority.issue(directory, { name: "n1" })

@@ -33,9 +33,9 @@ const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, 
   Object.entries(service).flatMap(([name, member]) => {
     // `clientService` is the end of the native protocol, and takes what a listener has decoded.
     if (Effect.isEffect(member) || Stream.isStream(member) || name === "clientService") return []
-    // Only `layerJobs`, the admin API, the dashboard and the archive use these, after they have validated the input.
+    // Only `layerJobs`, the admin API, the dashboard, the archive and the autopilot use these, after they have validated the input.
     if (name === "~runJobs" || name === "~machines" || name === "~archive") return []
-    if (name === "~logging" || name === "applyCh") return []
+    if (name === "~autopilot" || name === "~logging" || name === "applyCh") return []
     if (!Predicate.isObjectKeyword(member)) return []
     const inner = methodsIn(member, `${prefix}${name}.`)
     return Predicate.isFunction(member) ? [[prefix + name, member as Method], ...inner] : inner
