@@ -27,6 +27,7 @@ it("a rush without answers has no latency, and says how many calls began late", 
   ].flat()
   expect(Figures.summarize(results, 4, 10)).toEqual({
     goodputPercent: 0,
+    worstSecondPercent: 0,
     refusedPercent: 50,
     abandonedPercent: 50,
     failedPercent: 0,

@@ -5,6 +5,7 @@
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { ConstraintViolated } from "@effect-raft/sqlite/SqlMachine"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 
 /** After this time an impatient caller interrupts its call. */
@@ -17,12 +18,12 @@ export interface Failure {
 }
 
 /** Makes the call with this number. When it is interrupted, it must tell the server as a real client of its kind would. */
-export type Call = (number: number) => Effect.Effect<unknown, Failure>
+export type Call = (number: number, isPatient: boolean) => Effect.Effect<unknown, Failure>
 
 export type Load =
   | { readonly _tag: "Patient"; readonly callers: number; readonly seconds: number }
-  /** `rates` has the number of calls for each second. */
-  | { readonly _tag: "Impatient"; readonly rates: ReadonlyArray<number> }
+  /** `rates` has the number of calls for each second. So many patient `callers` run beside them. */
+  | { readonly _tag: "Impatient"; readonly rates: ReadonlyArray<number>; readonly callers: number }
 
 /** What became of one call. Times count from the start of the load. */
 export interface Result {
@@ -32,6 +33,7 @@ export interface Result {
   readonly endedMillis: number
   readonly outcome: "answered" | "abandoned" | Failure["outcome"]
   readonly message?: string
+  readonly isPatient?: boolean
 }
 
 type Ending = Pick<Result, "message" | "outcome">
@@ -53,14 +55,22 @@ export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
   const startMillis = performance.now()
   const nowMillis = () => performance.now() - startMillis
   let calls = 0
-  const callNext = Effect.suspend(() =>
-    Effect.match(call(calls++), { onSuccess: () => answered, onFailure: (failure): Ending => failure })
-  )
+  const callNext = (isPatient: boolean) =>
+    Effect.match(call(calls++, isPatient), {
+      onSuccess: () => answered,
+      onFailure: (failure): Ending => failure
+    })
 
   const callPatiently = Effect.fnUntraced(function* (seconds: number) {
     for (let dueMillis = nowMillis(); dueMillis < seconds * 1000; dueMillis = nowMillis()) {
-      const ending = yield* callNext
-      results.push({ dueMillis, beganMillis: dueMillis, endedMillis: nowMillis(), ...ending })
+      const ending = yield* callNext(true)
+      results.push({
+        dueMillis,
+        beganMillis: dueMillis,
+        endedMillis: nowMillis(),
+        isPatient: true,
+        ...ending
+      })
       if (ending !== answered) yield* Effect.sleep(backoffMillis)
     }
   })
@@ -71,21 +81,21 @@ export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
     const ending =
       duration <= 0
         ? abandoned
-        : yield* Effect.timeoutOrElse(callNext, { duration, orElse: () => Effect.succeed(abandoned) })
+        : yield* Effect.timeoutOrElse(callNext(false), { duration, orElse: () => Effect.succeed(abandoned) })
     const endedMillis = nowMillis()
     // A blocked event loop may see the answer before the timer, although both are late.
     const isLate = endedMillis - dueMillis > patienceMillis
     results.push({ dueMillis, beganMillis, endedMillis, ...(isLate ? abandoned : ending) })
   })
 
-  if (load._tag === "Patient") {
-    yield* Effect.replicateEffect(callPatiently(load.seconds), load.callers, { concurrency: "unbounded" })
-    return results
-  }
+  const seconds = load._tag === "Patient" ? load.seconds : load.rates.length
+  const patient = yield* Effect.forkChild(
+    Effect.replicateEffect(callPatiently(seconds), load.callers, { concurrency: "unbounded" })
+  )
   // A Set of the running fibers would keep those that have ended for several garbage collections.
   let running = 0
   const allEnded = Latch.makeUnsafe(true)
-  for (const [second, rate] of load.rates.entries()) {
+  for (const [second, rate] of (load._tag === "Patient" ? [] : load.rates).entries()) {
     for (let at = 0; at < rate; at++) {
       const dueMillis = 1000 * (second + at / rate)
       while (nowMillis() < dueMillis) yield* Effect.sleep(tickMillis)
@@ -97,5 +107,6 @@ export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
     }
   }
   yield* allEnded.await
+  yield* Fiber.join(patient)
   return results
 })

@@ -76,7 +76,7 @@ const startMethod = Effect.fnUntraced(function* (directory: string) {
     return member.ask<ReadonlyArray<Callers.Result>>(
       load._tag === "Patient"
         ? { ...load, callers: third(load.callers) }
-        : { ...load, rates: load.rates.map(third) }
+        : { ...load, callers: third(load.callers), rates: load.rates.map(third) }
     )
   }
   const run = (load: Callers.Load) =>
@@ -136,10 +136,11 @@ const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
   const value = new Uint8Array(256)
   const run = (load: Callers.Load) =>
     Callers.run(
-      (number) =>
-        pick(clients[load._tag], number)("Put", { key: Buffer.from(`key-${number % 1000}`), value }).pipe(
-          Effect.mapError(toEtcdFailure)
-        ),
+      (number, isPatient) =>
+        pick(isPatient ? clients.Patient : clients.Impatient, number)("Put", {
+          key: Buffer.from(`key-${number % 1000}`),
+          value
+        }).pipe(Effect.mapError(toEtcdFailure)),
       load
     )
   const terms = Effect.forEach(clients.Patient.slice(0, 3), (call) =>

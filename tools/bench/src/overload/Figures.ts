@@ -33,8 +33,11 @@ export const summarize = (results: ReadonlyArray<Result>, seconds: number, capac
   const percentOf = (predicate: (result: Result) => boolean) =>
     (100 * calls.filter(predicate).length) / calls.length
   const latencies = findCountedAnswers(results, seconds).map(latencyOf)
+  const perSecond = countAnswers(results)
+  const counted = Array.from({ length: seconds }, (_, second) => perSecond[second] ?? 0).slice(1)
   return {
     goodputPercent: (100 * computeGoodput(results, seconds)) / capacity,
+    worstSecondPercent: (100 * Math.min(...counted)) / capacity,
     ...(latencies.length > 0 && {
       p50Millis: Statistics.percentile(latencies, 50),
       p99Millis: Statistics.percentile(latencies, 99)
@@ -49,7 +52,8 @@ export const summarize = (results: ReadonlyArray<Result>, seconds: number, capac
 /** The second of the load from which on all are normal. */
 export const findNormalSecond = (results: ReadonlyArray<Result>): number => {
   const isNormal = (result: Result) => result.outcome === "answered" && latencyOf(result) <= normalMillis
-  const seconds = Map.groupBy(results, ({ dueMillis }) => Math.floor(dueMillis / 1000))
+  const impatient = results.filter(({ isPatient }) => isPatient !== true)
+  const seconds = Map.groupBy(impatient, ({ dueMillis }) => Math.floor(dueMillis / 1000))
   const ends = Array.from(seconds, ([second, calls]) =>
     calls.filter(isNormal).length < normalShare * calls.length ? second + 1 : 0
   )

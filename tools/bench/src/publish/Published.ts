@@ -19,7 +19,7 @@ export const pages = ["README.md", "docs/PERFORMANCE.md"]
 type Measurements = ReadonlyArray<Measurement.Measurement>
 
 const atDoor = ({ overload }: Recorded, door: string, load = 3) =>
-  overload.filter((one) => one.case["door"] === door && one.case["load"] === load)
+  overload.filter((one) => one.case["door"] === door && one.case["load"] === load && !("patient" in one.case))
 
 const minGoodputPercent = 60
 

@@ -19,12 +19,18 @@ import * as WarmUp from "../WarmUp.ts"
 
 const patientCallers = 256
 
+/** The last case of each door is a rush with so many patient callers in it. */
+const mixedCallers = 32
+
 /** After a rush comes this multiple of the capacity, in periods of this length, until the cluster is normal or the time is up. */
 const [calmLoad, calmSeconds, maxRecoverySeconds] = [0.3, 5, 60]
 
 const repeatRate = (rate: number, seconds: number) => Array.from({ length: seconds }, () => Math.ceil(rate))
 
 const readTerm = ({ terms }: Doors.Servers) => Effect.map(terms, (all) => Math.max(...all))
+
+const countPatientErrors = (results: ReadonlyArray<Callers.Result>) =>
+  results.filter(({ isPatient, outcome }) => isPatient === true && outcome !== "answered").length
 
 const printDetails = (heading: string, results: ReadonlyArray<Callers.Result>) =>
   Console.error(
@@ -68,7 +74,7 @@ const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.D
   return {
     capacity,
     patientElections: (yield* readTerm(servers)) - termBefore,
-    patientErrors: results.filter(({ outcome }) => outcome !== "answered").length
+    patientErrors: countPatientErrors(results)
   }
 })
 
@@ -78,10 +84,11 @@ const measureRush = Effect.fnUntraced(function* (
     readonly name: string
     readonly capacity: number
     readonly load: number
+    readonly callers: number
     readonly seconds: number
   }
 ) {
-  const { capacity, load, name, seconds } = options
+  const { callers, capacity, load, name, seconds } = options
   let peakBytes = 0
   const readMemory = Effect.sync(() => {
     for (const { pid } of servers.members)
@@ -94,6 +101,7 @@ const measureRush = Effect.fnUntraced(function* (
   const rushEndMillis = performance.now() + seconds * 1000
   const results = yield* servers.run({
     _tag: "Impatient",
+    callers,
     rates: [...repeatRate(load * capacity, seconds), ...calm]
   })
   yield* printDetails(name, results)
@@ -102,11 +110,12 @@ const measureRush = Effect.fnUntraced(function* (
   let period = { beganSeconds: 0, troubleSeconds: Math.max(0, Figures.findNormalSecond(results) - seconds) }
   while (period.troubleSeconds === calmSeconds && period.beganSeconds + calmSeconds < maxRecoverySeconds) {
     const beganSeconds = (performance.now() - rushEndMillis) / 1000
-    const later = yield* servers.run({ _tag: "Impatient", rates: calm })
+    const later = yield* servers.run({ _tag: "Impatient", callers: 0, rates: calm })
     period = { beganSeconds, troubleSeconds: Figures.findNormalSecond(later) }
   }
   return {
     ...Figures.summarize(results, seconds, capacity),
+    ...(callers > 0 && { patientErrors: countPatientErrors(results) }),
     elections: (yield* readTerm(servers)) - termBefore,
     peakMegabytes: peakBytes / 1e6,
     recoverySeconds: period.beganSeconds + period.troubleSeconds
@@ -114,9 +123,10 @@ const measureRush = Effect.fnUntraced(function* (
 }, Effect.scoped)
 
 const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door) {
-  const cases = Figures.loads
-    .map((load) => ({ door: door.name, load }))
-    .filter((one) => describe(one).includes(bench.only))
+  const cases = [
+    ...Figures.loads.map((load) => ({ door: door.name, load })),
+    { door: door.name, load: 3, patient: mixedCallers }
+  ].filter((one) => describe(one).includes(bench.only))
   if (cases.length === 0) return
   const servers = yield* door.start(NodePath.resolve(bench.directory, door.name))
   const patient = yield* measureCapacity(bench, door, servers)
@@ -128,7 +138,13 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door)
       subject: door.subject,
       case: one,
       measure: Effect.map(
-        measureRush(servers, { name: describe(one), capacity: patient.capacity, load: one.load, seconds }),
+        measureRush(servers, {
+          name: describe(one),
+          capacity: patient.capacity,
+          load: one.load,
+          callers: "patient" in one ? one.patient : 0,
+          seconds
+        }),
         (figures) => ({ ...patient, ...figures })
       )
     }))
@@ -151,6 +167,7 @@ export const overload: Scenario = {
       { figure: "patientErrors", title: "patient errors", decimals: 0 },
       { figure: "patientElections", title: "patient elections", decimals: 0 },
       { figure: "goodputPercent", title: "goodput %", decimals: 0 },
+      { figure: "worstSecondPercent", title: "worst second %", decimals: 0 },
       { figure: "p50Millis", title: "p50 ms", decimals: 0 },
       { figure: "p99Millis", title: "p99 ms", decimals: 0 },
       { figure: "refusedPercent", title: "refused %", decimals: 0 },
