@@ -13,7 +13,7 @@ class Owner extends StateMachine.Service<Owner>()("app/Owner", {
     Claim: {
       payload: { client: Schema.String },
       success: Schema.String,
-      // Under overload it passes the other commands, so that the owner keeps its lease.
+      // Under overload it does not wait behind the other commands, so that the owner keeps its lease.
       renewsLease: true,
       apply: (owner, { client }, meta) => {
         const isOwned = owner !== null && !StateMachine.hasLeaseEnded({ ...owner, ttlMillis }, meta)

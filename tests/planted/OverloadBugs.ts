@@ -26,9 +26,49 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a queue serves its oldest calls although their callers give up",
     claim: "a queue that loses calls prefers the newer ones (docs/concepts/overload.md)",
     file: "raft/calls/AdmissionQueue.ts",
-    find: "if (this.tolerance >= 0) return",
-    replace: "if (Number.isFinite(this.tolerance)) return",
+    find: "this.turnsOfNewest > 0 ? this.newest : this.oldest",
+    replace: "this.oldest",
     aim: Aims.overloaded("a rush of a remote client")
+  },
+  {
+    name: "a queue that moves refuses its calls after one request timeout",
+    claim: "patient callers are not refused (docs/concepts/overload.md)",
+    file: "raft/calls/ProposalQueue.ts",
+    find: "export const maxWaitTimeouts = 4",
+    replace: "export const maxWaitTimeouts = 1",
+    aim: Aims.overloaded("patient and impatient callers")
+  },
+  {
+    name: "a follower gives up on a command that still waits at the leader",
+    claim: "patient callers are not refused (docs/concepts/overload.md)",
+    file: "raft/node/Calls.ts",
+    find: "forwarder.reportQueued(turn.nowMillis)",
+    replace: "",
+    aim: Aims.overloaded("patient and impatient callers")
+  },
+  {
+    name: "renewals wait behind the ordinary commands",
+    claim: "a rush costs nobody a lease (docs/concepts/overload.md)",
+    file: "raft/calls/ProposalQueue.ts",
+    find: "cost.hasOwnQueue ? cost : undefined",
+    replace: "undefined",
+    aim: Aims.overloaded("a rush at the leader")
+  },
+  {
+    name: "a leader leaves no room for a member that catches up",
+    claim: "a node that was down catches up during a rush (docs/concepts/overload.md)",
+    file: "raft/node/LogAdmission.ts",
+    find: " && !(catchUp.isNeeded && catchUp.isResting())",
+    replace: "",
+    aim: Aims.overloaded("a rush in which a follower catches up")
+  },
+  {
+    name: "a leader rests for a member that stays slow",
+    claim: "a slow member does not slow the cluster (docs/concepts/overload.md)",
+    file: "raft/node/CatchUpRoom.ts",
+    find: "speed > 1 / tolerance && ",
+    replace: "",
+    aim: Aims.overloaded("a rush with a slow follower")
   },
   {
     name: "a leader keeps a forwarded command whose caller has given up",

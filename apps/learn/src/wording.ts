@@ -58,6 +58,7 @@ const inWords = (flight: Flight): string => {
     case "ForwardProposal":
       return "A client wants this written down."
     case "ForwardAbandoned":
+    case "ForwardQueued":
       return "My client has given up."
     case "ForwardReply":
       return "Here is the answer for your client."

@@ -68,8 +68,8 @@ export interface RaftConfig {
    */
   readonly snapshotTrailingEntries?: number | undefined
   /**
-   * How long proposals and reads wait for a leader before they fail with `NoLeader`, how long they wait behind
-   * other calls before they fail with `Overloaded`, and how long a proposal waits
+   * How long proposals and reads wait for a leader before they fail with `NoLeader`, how long they wait in a queue that
+   * stands still before they fail with `Overloaded` (four times as long in one that moves), and how long a proposal waits
    * for its result before it fails with `OutcomeUnknown`: on the leader from its entry in the log on, on another
    * node from when it is forwarded. A node that has paused, or whose disk is slow, waits up to twice as long for a
    * result. Default: 3 seconds.

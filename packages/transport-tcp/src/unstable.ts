@@ -11,7 +11,6 @@ export { type Accepted, type Listener, make as makeListener } from "./internal/n
 export { MemoryBudget, type Share } from "./internal/net/MemoryBudget.ts"
 export { makeHttpServer } from "./internal/requests/HttpRequests.ts"
 export { make as makePortQueues, type PortQueues } from "./internal/requests/PortQueues.ts"
-export type { RequestQueue, WaitingRequest } from "./internal/requests/RequestQueue.ts"
-export type { EndRequest } from "./internal/requests/RunningRequests.ts"
+export type { EndRequest, RequestQueue, WaitingRequest } from "./internal/requests/RequestQueue.ts"
 export { checkServer, make as makeCredentials } from "./internal/tls/Credentials.ts"
 export { toCaller } from "./internal/tls/CertificateCaller.ts"

@@ -178,6 +178,7 @@ const examples: Examples = {
   InstallSnapshotReply: { term, snapshotId: snapshot.id, offset: 5, matchIndex: at(40) },
   ForwardProposal: { term, requestId: 9, kind: "Command", machine, payload: bytes, traceParent },
   ForwardAbandoned: { term, requestId: 9 },
+  ForwardQueued: { term, requestId: 9 },
   ForwardReply: { term, requestId: 9, outcome: { _tag: "Applied", reply: bytes, index: at(46), term } },
   Note: { term, text: "{}" },
   RequestCheck: { term },

@@ -173,6 +173,7 @@ const describeMessage = (message: RaftMessage): string => {
       return `(term ${message.term}) start an election now`
     case "ForwardProposal":
     case "ForwardAbandoned":
+    case "ForwardQueued":
     case "ForwardReply":
       return message._tag
   }

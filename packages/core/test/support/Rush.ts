@@ -37,11 +37,12 @@ export class Mill extends StateMachine.Service<Mill>()("test/Mill", {
   initial: 0,
   commands: {
     Work: { payload, success: Schema.String, apply },
+    Store: { payload: { ...payload, text: Schema.String }, success: Schema.String, apply },
     Renew: { payload, success: Schema.String, renewsLease: true, apply },
     Schedule: {
-      payload: { ...payload, count: Schema.Int },
-      apply: (state, { count, ...work }, meta) => {
-        for (let i = 0; i < count; i++) meta.schedule("Work", { ...work, id: work.id + i }, { after: 1000 })
+      payload: { ...payload, count: Schema.Int, command: Schema.Literals(["Work", "Renew"]) },
+      apply: (state, { command, count, ...work }, meta) => {
+        for (let i = 0; i < count; i++) meta.schedule(command, { ...work, id: work.id + i }, { after: 1000 })
         return { state }
       }
     }

@@ -9,7 +9,7 @@ import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.
 import * as BinaryCodec from "../../src/BinaryCodec.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/machines/live/RemoteStreams.ts"
-import { sliceMillis } from "../../src/internal/util/TimeSlice.ts"
+import { makeShared, sliceMillis } from "../../src/internal/util/TimeSlice.ts"
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
@@ -144,4 +144,17 @@ it.live(
         assert.deepStrictEqual([reasons.length, reasons[0], reasons.at(-1)], [count, refusal, "Overloaded"])
       }
     }).pipe(onSingleNode)
+)
+
+it.effect("when shared slices end, a long chain of tasks that schedule each other runs to its end", () =>
+  Effect.gen(function* () {
+    const slices = yield* makeShared(() => 0, 0)
+    let left = 100_000
+    const task = (): void => {
+      if (--left > 0) slices.schedule(task)
+    }
+    slices.schedule(task)
+    yield* Fiber.interrupt(yield* Effect.forkChild(slices.serve, { startImmediately: true }))
+    assert.strictEqual(left, 0)
+  })
 )

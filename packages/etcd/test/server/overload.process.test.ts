@@ -39,7 +39,7 @@ const start = Effect.gen(function* () {
     afterInput: (task) => held?.push(task) ?? setImmediate(task),
     afterMillis: ignore,
     isBusy: () => false,
-    onRefused: ignore
+    onShed: ignore
   })
   const queues = { reads: queue, writes: queue }
   const put = Effect.suspend(() => {

@@ -122,6 +122,7 @@ it.effect("when one caller in four leaves, the others are all answered", () =>
       yield* Fiber.interrupt(call)
       yield* TestClock.adjust(150)
     }
+    yield* TestClock.adjust(1000)
     expect(yield* Fiber.joinAll(calls.filter((call) => !leaving.includes(call)))).toHaveLength(30)
   })
 )

@@ -12,7 +12,13 @@ import { scaled } from "../../../../tools/vitest/Scale.ts"
 class Register extends StateMachine.Service<Register>()("test/Register", {
   state: Schema.String,
   initial: "",
-  commands: { Set: { payload: { text: Schema.String }, apply: (_, { text }) => ({ state: text }) } }
+  commands: {
+    Set: { payload: { text: Schema.String }, apply: (_, { text }) => ({ state: text }) },
+    SetLater: {
+      payload: { text: Schema.String },
+      apply: (state, { text }, meta) => (meta.schedule("Set", { text }, { after: 0 }), { state })
+    }
+  }
 }) {}
 
 /** Each command is unique, so the oracle can tell whether a refused one was applied. */
@@ -21,7 +27,9 @@ const run = (plan: Plan) =>
     Register,
     {
       next: ({ client, count, rng }) =>
-        rng.happens(0.4) ? (text: string) => text : { _tag: "Set", text: `${client}.${count}` }
+        rng.happens(0.4)
+          ? (text: string) => text
+          : { _tag: rng.happens(0.1) ? "SetLater" : "Set", text: `${client}.${count}` }
     },
     plan
   )
@@ -41,7 +49,12 @@ const coverageOf = (scenario: DrawOverload.Scenario): ReadonlyArray<keyof Counte
     case "a slow follower":
       return ["slowHandlers", "fullFollowers"]
     default:
-      return ["slowHandlers", "rushCallsAnswered", "rushCallsRefused", "rushCallsAbandoned"]
+      return [
+        "slowHandlers",
+        "rushCallsAnswered",
+        "rushCallsAbandoned",
+        ...(scenario.includes("rush at") ? ["renewals" as const] : [])
+      ]
   }
 }
 

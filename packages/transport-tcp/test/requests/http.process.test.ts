@@ -18,7 +18,7 @@ const listen = async () => {
     afterInput: setImmediate,
     afterMillis: (task, millis) => void setTimeout(task, millis).unref(),
     isBusy: () => true,
-    onRefused: () => undefined
+    onShed: () => undefined
   })
   const scope = Scope.makeUnsafe()
   const { server } = await makeHttpServer({
@@ -37,6 +37,8 @@ const listen = async () => {
   })
   const send = (text: string) => {
     const socket = createConnection((listener.address() as AddressInfo).port, "127.0.0.1").setEncoding("utf8")
+    // A socket with an unread answer would stay open, and other tests in this process wait until none is.
+    onTestFinished(() => void socket.destroy())
     socket.on("error", () => undefined).write(text)
     return socket
   }

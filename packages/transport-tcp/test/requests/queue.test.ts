@@ -1,7 +1,6 @@
 /** The queue of a port, on a model of the event loop in which each request takes a fixed time. */
 import { describe, expect, it } from "vitest"
-import { RequestQueue } from "../../src/internal/requests/RequestQueue.ts"
-import type { EndRequest } from "../../src/internal/requests/RunningRequests.ts"
+import { type EndRequest, RequestQueue } from "../../src/internal/requests/RequestQueue.ts"
 
 interface Sent {
   readonly sentMillis: number
@@ -22,7 +21,7 @@ const makeLoop = (costMillis: number) => {
     afterInput: (task) => loop.tasks.push(task),
     afterMillis: (task) => loop.tasks.push(task),
     isBusy: () => loop.isBusy,
-    onRefused: (count) => (loop.reported += count)
+    onShed: () => loop.reported++
   })
   /** A request that has started never ends, unless `onStart` ends it. */
   const send = ({ isFirst = false, onStart = (_: Sent) => {} } = {}) => {
@@ -72,39 +71,28 @@ describe("while the event loop is busy", () => {
     return { ...made, sent, settle }
   }
 
-  it("64 requests run, or as many as were answered in the last period", () => {
+  it("64 requests run, and as many more as were answered lately", () => {
     const { count, sent, settle } = startBusy()
     expect(count("started")).toBe(64)
-    for (const [from, to] of [
-      [0, 64],
-      [64, 128]
-    ]) {
-      for (const { end } of sent.slice(from, to)) end!("answered")
-      settle()
-    }
-    expect(count("started")).toBe(128 + 128)
+    for (const { end } of sent.slice(0, 64)) end!("answered")
+    settle()
+    expect(count("started")).toBe(64 + 128)
   })
 
   it("a request that its caller has left frees its place, and does not raise the limit", () => {
     const { count, leave, sent, settle } = startBusy()
-    for (const from of [0, 64]) {
-      sent.slice(from, from + 64).forEach(leave)
-      settle()
-    }
-    // So many losses also begin the shedding, which has the lower minimum.
-    expect(count("started")).toBe(32)
-  })
-
-  it("once callers give up, the limit stays even if the refusals leave the event loop idle", () => {
-    const { count, leave, loop, sendMany, sent, settle } = startBusy()
-    loop.nowMillis += 1500
-    sent.slice(64, 300).forEach(leave)
-    settle()
-    expect(count("refused")).toBe(700)
-    loop.isBusy = false
-    sendMany(100)
+    sent.slice(0, 64).forEach(leave)
     settle()
     expect(count("started")).toBe(64)
+  })
+
+  it("once callers give up, the newest requests start, and none is refused", () => {
+    const { count, leave, loop, sent, settle } = startBusy()
+    loop.nowMillis += 500
+    sent.slice(0, 100).forEach(leave)
+    settle()
+    expect(sent.slice(-64).every(({ state }) => state === "started")).toBe(true)
+    expect([count("started"), count("refused"), loop.reported]).toEqual([64, 0, 36])
   })
 
   it("a request stops counting after two seconds, and all do once the event loop is idle", () => {
@@ -156,7 +144,7 @@ it("at three times the capacity, most of the capacity is answered in time, and n
   }
   expect(inTime / 20_000).toBeGreaterThan(0.95)
   drain()
-  expect(loop.reported).toBe(count("refused"))
+  expect(loop.reported).toBe(count("left") + count("refused"))
   expect(loop.reported).toBeGreaterThan(10_000)
   loop.nowMillis += 3000
   const later = sendMany(1000)
@@ -164,13 +152,11 @@ it("at three times the capacity, most of the capacity is answered in time, and n
   expect(later.every(({ state }) => state === "started")).toBe(true)
 })
 
-it("the queue is bounded in size and in time, and refuses only a few requests in each turn", () => {
-  const { count, drain, loop, sendMany, turn } = makeLoop(1)
+it("the queue is bounded in size and in time", () => {
+  const { count, drain, loop, sendMany } = makeLoop(1)
   sendMany(16 + 8192 + 5)
   expect([count("refused"), loop.reported]).toEqual([5, 5])
   loop.nowMillis += 10_000
-  turn()
-  expect(count("refused")).toBe(5 + 256)
   drain()
   expect([count("waiting"), count("started"), loop.reported]).toEqual([0, 16, 5 + 8192])
 })

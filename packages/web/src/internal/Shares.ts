@@ -5,6 +5,7 @@
  * A caller can crowd out the others in two places. If the process is short of CPU time, the port's queue is the bottleneck, and
  * the rate of its calls counts. If the handlers are slow, the queue is at the leader, and the number of its running calls counts.
  */
+import { ConcurrencyLimit } from "@effect-raft/core/unstable"
 
 /** The counts are halved this often, so that they show the last few seconds. */
 const halfLifeMillis = 1000
@@ -16,7 +17,7 @@ const minRunning = 8
 /** Callers that are about equal must not take turns at being above the mean. */
 const tolerance = 1.25
 
-/** A call that takes this long has waited behind others. One caller may then have about as much work running. */
+/** A call that takes this long has waited behind others. */
 const slowMillis = 500
 
 interface Usage {
@@ -27,8 +28,9 @@ interface Usage {
 export const make = () => {
   const callers = new Map<string | null, Usage>()
   const total: Usage = { calls: 0, running: 0 }
-  /** The answers in the current period of `slowMillis`, and in the one before it. */
-  const answers = { current: 0, previous: 0, sinceMillis: -Infinity }
+  let latestMillis = 0
+  /** What one caller may have running while calls are slow. */
+  const limit = new ConcurrencyLimit(() => latestMillis, minRunning)
   let halvedMillis = -Infinity
   let slowUntilMillis = -Infinity
 
@@ -43,24 +45,13 @@ export const make = () => {
     }
   }
 
-  const countAnswer = (nowMillis: number) => {
-    const elapsedMillis = nowMillis - answers.sinceMillis
-    if (elapsedMillis >= slowMillis) {
-      answers.previous = (answers.current * slowMillis) / elapsedMillis
-      answers.current = 0
-      answers.sinceMillis = nowMillis
-    }
-    answers.current++
-  }
-
   const usageOf = (id: string | null): Usage => {
     const usage = callers.get(id) ?? { calls: 0, running: 0 }
     callers.set(id, usage)
     return usage
   }
 
-  const isAboveMean = (usage: Usage, key: keyof Usage, least: number) =>
-    usage[key] > Math.max(least, (tolerance * total[key]) / callers.size)
+  const isAboveMean = (usage: Usage, key: keyof Usage) => usage[key] > (tolerance * total[key]) / callers.size
 
   return {
     /** Counts a call, and says whether its caller takes too much. `isSaturated`: requests wait noticeably at the port. */
@@ -69,9 +60,10 @@ export const make = () => {
       const usage = usageOf(id)
       usage.calls++
       total.calls++
-      if (isSaturated && isAboveMean(usage, "calls", minCalls)) return true
-      const maxRunning = Math.max(minRunning, answers.current, answers.previous)
-      if (nowMillis >= slowUntilMillis || !isAboveMean(usage, "running", maxRunning)) return false
+      if (isSaturated && usage.calls > minCalls && isAboveMean(usage, "calls")) return true
+      latestMillis = nowMillis
+      if (limit.allows(usage.running) || nowMillis >= slowUntilMillis || !isAboveMean(usage, "running"))
+        return false
       // The calls are quick again only because of these refusals.
       slowUntilMillis = nowMillis + halfLifeMillis
       return true
@@ -84,7 +76,7 @@ export const make = () => {
       return (nowMillis: number, isAnswered: boolean): void => {
         usage.running--
         total.running--
-        if (isAnswered) countAnswer(nowMillis)
+        if (isAnswered) limit.onAnswered()
         if (isAnswered && nowMillis - beganMillis >= slowMillis) slowUntilMillis = nowMillis + halfLifeMillis
       }
     }

@@ -78,14 +78,10 @@ export const restAfter = (stepMillis: number): Effect.Effect<void> =>
  * @since 0.1.0
  */
 export interface Shared {
-  /**
-   * Runs `work` at once if the slice has time left. Otherwise it waits for a later slice, in order of arrival. `wrapWait` may
-   * observe that wait, and fail instead of running the work.
-   */
-  readonly run: <A, E = never>(
-    work: () => A,
-    wrapWait?: (wait: Effect.Effect<void>) => Effect.Effect<void, E>
-  ) => Effect.Effect<A, E>
+  /** Runs `work` at once if the slice has time left, and otherwise after `wait`, which by default is `awaitTurn`. */
+  readonly run: <A, E = never>(work: () => A, wait?: Effect.Effect<void, E>) => Effect.Effect<A, E>
+  /** Runs `task` in a slice, in order of arrival. */
+  readonly schedule: (task: () => void) => void
   /** Waits for a slice, in order of arrival. Everything that the fiber then does counts towards it, until its next wait. */
   readonly awaitTurn: Effect.Effect<void>
   /** The fiber that begins new slices, and lets the waiting fibers continue. After it has ended, nothing waits. */
@@ -105,10 +101,11 @@ export const makeShared = Effect.fnUntraced(function* (
   lengthMillis: number = sliceMillis,
   maxRestMillis: number = 0
 ): Effect.fn.Return<Shared> {
-  const waiting = yield* Queue.unbounded<Deferred.Deferred<void>>()
+  const waiting = yield* Queue.unbounded<() => void>()
   let spentMillis = 0
   let restUntilMillis = 0
   let hasEnded = false
+  let isDrained = false
 
   const timed = <A>(work: () => A): A => {
     const beganMillis = nowMillis()
@@ -124,38 +121,44 @@ export const makeShared = Effect.fnUntraced(function* (
     }
   }
 
-  const enqueue = (): Effect.Effect<void> => {
+  const schedule = (task: () => void): void => (isDrained ? task() : void Queue.offerUnsafe(waiting, task))
+
+  const awaitTurn = Effect.suspend(() => {
+    if (hasEnded) return Effect.void
     const mayRun = Deferred.makeUnsafe<void>()
-    Queue.offerUnsafe(waiting, mayRun)
+    schedule(() => Deferred.doneUnsafe(mayRun, Effect.void))
     return Deferred.await(mayRun)
-  }
+  })
 
   return {
-    run: (work, wrapWait) =>
+    run: (work, wait) =>
       Effect.suspend(() =>
         spentMillis < lengthMillis || hasEnded
           ? Effect.succeed(timed(work))
-          : Effect.map(wrapWait?.(enqueue()) ?? enqueue(), () => timed(work))
+          : Effect.map(wait ?? awaitTurn, () => timed(work))
       ),
-    awaitTurn: Effect.suspend(() => (hasEnded ? Effect.void : enqueue())),
+    schedule,
+    awaitTurn,
     serve: Effect.gen(function* () {
       while (true) {
         // It stays in the queue until it has run, so that an interruption of this fiber cannot lose it.
-        const mayRun = yield* Queue.peek(waiting)
+        const task = yield* Queue.peek(waiting)
         if (spentMillis >= lengthMillis) {
           const restMillis = restUntilMillis - nowMillis()
           yield* restMillis > 0 ? Effect.sleep(restMillis) : Effect.yieldNow
           spentMillis = 0
         }
         // This runs the waiting fiber, so its time counts before the next one is taken.
-        timed(() => Deferred.doneUnsafe(mayRun, Effect.void))
+        timed(task)
         yield* Queue.take(waiting)
       }
     }).pipe(
       Effect.ensuring(
         Effect.gen(function* () {
           hasEnded = true
-          for (const mayRun of yield* Queue.clear(waiting)) Deferred.doneUnsafe(mayRun, Effect.void)
+          // A task may schedule the next one.
+          while (Queue.sizeUnsafe(waiting) > 0) for (const task of yield* Queue.clear(waiting)) task()
+          isDrained = true
         })
       )
     )

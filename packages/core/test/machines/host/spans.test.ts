@@ -83,6 +83,7 @@ describe("the spans of a state machine", () => {
     const sent: Array<RaftMessage> = []
     const follower = Forwarding.make({
       nowMillis: () => 0,
+      timeoutMillis: 3000,
       firstRequestId: 1,
       dedup: new ForwardDedup(1 as Term),
       currentTerm: () => 1 as Term,

@@ -73,6 +73,8 @@ for (const checkQuorum of [true, false]) {
     (cluster) =>
       Effect.gen(function* () {
         const first = yield* cluster.awaitLeader()
+        // Then the leader knows that these commands are cheap, and appends them all.
+        yield* cluster.at(first).Append({ text: "before" })
         cluster.network.isolate(first)
         const calls = yield* Effect.forEach(newCommands(100), (command) =>
           Effect.forkChild(Effect.flip(propose(cluster, first, command)), { startImmediately: true })
@@ -81,7 +83,7 @@ for (const checkQuorum of [true, false]) {
         cluster.network.rejoin(first)
         const errors = yield* cluster.drive(Fiber.joinAll(calls), { within: "1 second" })
         for (const { reason } of errors) assert.strictEqual(reason._tag, "OutcomeUnknown")
-        assert.deepStrictEqual(yield* cluster.read(journal, first), ["elsewhere"])
+        assert.deepStrictEqual(yield* cluster.read(journal, first), ["before", "elsewhere"])
       })
   )
 }

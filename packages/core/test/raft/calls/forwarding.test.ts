@@ -43,6 +43,7 @@ const makeLeader = (
 ) => {
   const forwarder = Forwarder.make({
     nowMillis,
+    timeoutMillis: 3000,
     firstRequestId: 1,
     dedup: new ForwardDedup(1 as Term),
     currentTerm: () => term,
@@ -162,4 +163,30 @@ it("a forwarded command does not time out while earlier ones are answered, but d
   expect([node.oldestMillis(), second!.pollUnsafe()]).toEqual([2000, undefined])
   node.expire(2000)
   expect(second!.pollUnsafe()).toMatchObject({ value: { _tag: "OutcomeUnknown", outcome: "unknown" } })
+})
+
+it("a leader names the oldest waiting command of a follower, three times in each timeout", () => {
+  const sent: Array<RaftMessage> = []
+  const leader = makeLeader(({ onWait }) => Effect.suspend(() => (onWait!(() => {}), Effect.never)), {
+    isMember: () => true,
+    sent
+  })
+  for (const requestId of [1, 2]) leader.onMessage(sender, request(requestId))
+  for (const nowMillis of [0, 999, 1000]) leader.reportQueued(nowMillis)
+  expect(sent).toEqual([0, 1000].map(() => ({ _tag: "ForwardQueued", term, requestId: 1 })))
+})
+
+it("a forwarded command does not time out while it waits at the leader, but does if only later ones wait there", () => {
+  let nowMillis = 0
+  const node = makeLeader(() => Effect.never, { isMember: () => true, sent: [], nowMillis: () => nowMillis })
+  const proposal = { kind: "Command", machine: 1, payload: new Uint8Array() } as const
+  for (let i = 0; i < 2; i++) Effect.runFork(node.forward(sender, term, proposal))
+  const report = (from: NodeId, requestId: number, atMillis: number) => {
+    nowMillis = atMillis
+    node.onMessage(from, { _tag: "ForwardQueued", term, requestId })
+    return node.oldestMillis()
+  }
+  expect([report(sender, 1, 1000), report(sender, 2, 2000), report(NodeId.make("n5"), 1, 2500)]).toEqual([
+    1000, 1000, 1000
+  ])
 })

@@ -38,7 +38,7 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const propose = cluster.methods(leader).Append({ text: "x" })
-      assert.strictEqual(yield* refusedOf(cluster, 10, "maxQueuedRequests", propose), 6)
+      assert.strictEqual(yield* refusedOf(cluster, 7, "maxQueuedRequests", propose), 3)
       assert.strictEqual((yield* cluster.read(journal)).length, 4)
       assert.strictEqual(yield* cluster.at().Append({ text: "later" }), 4)
     })

@@ -2,6 +2,7 @@
  * The applier with entries and snapshots: the entries covered by a snapshot count as applied, calls that wait for them
  * continue, and a call that waits for the reply to one of them ends with an unknown outcome.
  */
+import { CommandCost } from "../../../src/internal/raft/calls/CommandCost.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import type { EntryId } from "../../../src/internal/raft/model/LogEntry.ts"
 import { assert, it } from "@effect/vitest"
@@ -95,6 +96,8 @@ const waiting = (proposals: AppendedProposals, position: EntryId) => {
   const slot: PendingProposal = {
     kind: "Command",
     payload: new Uint8Array(),
+    cost: new CommandCost("Test", false),
+    workMillis: 0,
     until: "Applied",
     outcome: Deferred.makeUnsafe(),
     index: undefined

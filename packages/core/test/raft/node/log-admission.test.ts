@@ -90,14 +90,16 @@ describe("a rush of callers who give up after 2 s", () => {
         seconds: 8,
         patienceMillis: 2000
       })
-      const refused = tally(yield* results).Overloaded
+      const dropped = (yield* Effect.tap(results, Effect.sleep(1000))).filter(
+        ({ id }) => !world.applied.has(id)
+      ).length
+      // A few callers leave just when their commands go from the queue to the mailbox.
       const counted = (yield* Metric.snapshot).filter(({ id }) => id === "raft_refused_calls_total")
-      expect(counted).toMatchObject([
-        { attributes: { bound: "commandWaitMillis", node: world.leader }, state: { count: refused } }
-      ])
+      expect(counted).toMatchObject([{ attributes: { bound: "commandWaitMillis", node: world.leader } }])
+      expect((counted[0]!.state as { readonly count: number }).count / dropped).toBeCloseTo(0.99, 1)
       expect(world.warnings.filter((text) => text.startsWith("Overloaded"))).toEqual([
         expect.stringMatching(
-          /calls were refused at the limit commandWaitMillis.* A handler takes about [\d.]+ ms/
+          /given up or refused after a wait of \d+ ms \(commandWaitMillis\).* Work, which takes about [\d.]+ ms/
         )
       ])
     })
@@ -105,17 +107,79 @@ describe("a rush of callers who give up after 2 s", () => {
   })
 })
 
-it("a rush whose callers never give up is refused after seconds, and not at the session's timeout", () => {
+it("a rush whose callers never give up is served at the capacity, and the rest is refused in bounded time", () => {
   const scenario = Effect.fnUntraced(function* (world: World) {
-    const call = work(yield* world.cluster.connect(world.leader))
-    const results = yield* (yield* arrive(call, { perSecond: 300, seconds: 12 })).results
+    const call = work(world.cluster.methods(world.leader), 50)
+    const results = yield* (yield* arrive(call, { perSecond: 60, seconds: 20 })).results
     const { Answered = 0, Overloaded = 0, ...others } = tally(results)
-    expect(others).toEqual({})
-    expect(Answered).toBeGreaterThan(1100)
-    expect(Overloaded).toBeGreaterThan(1200)
-    expect(Math.max(...results.map(({ tookMillis }) => tookMillis))).toBeLessThan(15_000)
+    expect([others, Answered > 20 * 20, Overloaded > 0]).toEqual([{}, true, true])
+    expect(Math.max(...results.map(({ tookMillis }) => tookMillis))).toBeLessThan(13_000)
   })
   run(scenario)
+})
+
+it.each([doors[0]!, doors[3]!])(
+  "a flood through %s is refused at once, without an effect, and not for long",
+  (_, open) => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const call = work(yield* open(world), 2)
+      const results = yield* (yield* arrive(call, { perSecond: 6000, seconds: 1.2, patienceMillis: 500 }))
+        .results
+      const refused = results.filter(({ end }) => end === "Overloaded")
+      expect(refused.length).toBeGreaterThan(2000)
+      expect(refused.filter(({ id, tookMillis }) => tookMillis > 50 || world.applied.has(id))).toEqual([])
+      expect(world.warnings).toContainEqual(expect.stringContaining("refused in a flood"))
+      return tally(yield* Effect.delay(takeTurns(call, 500, 1), 1000))
+    })
+    expect(run(scenario)).toEqual({ Answered: 500 })
+  }
+)
+
+describe("the log's window", () => {
+  const mostInLog = Effect.fnUntraced(function* ({ cluster, leader }: World, call: Call) {
+    const burst = yield* Effect.forkChild(takeTurns(call, 100, 1))
+    let most = 0
+    while (burst.pollUnsafe() === undefined) {
+      most = Math.max(most, cluster.state(leader).log.lastIndex - cluster.appliedIndex(leader))
+      yield* Effect.sleep(1)
+    }
+    expect(tally(yield* Fiber.join(burst))).toEqual({ Answered: 100 })
+    return most
+  })
+
+  it("holds many cheap commands, and few of an expensive kind that follows them", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = world.cluster.methods(world.leader)
+      const cheap: Call = (id) => mill.Store({ id, millis: 0, replyBytes: 0, text: "" })
+      yield* takeTurns(cheap, 200, 10)
+      expect(yield* mostInLog(world, cheap)).toBe(100)
+      expect(yield* mostInLog(world, work(mill, 50))).toBeLessThan(10)
+    })
+    run(scenario)
+  })
+
+  it("holds few timers of an expensive kind, also after cheap ones", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = world.cluster.methods(world.leader)
+      yield* mill.Schedule({ id: -100, count: 20, millis: 0, replyBytes: 0, command: "Renew" })
+      yield* Effect.delay(
+        mill.Schedule({ id: -300, count: 100, millis: 50, replyBytes: 0, command: "Work" }),
+        500
+      )
+      return (yield* Effect.delay(timed(work(mill, 0)), 1100)).tookMillis
+    })
+    expect(run(scenario)).toBeLessThan(1000)
+  })
+
+  it("holds few large commands, however cheap their handler is", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = world.cluster.methods(world.leader)
+      const store = (text: string) => (id: number) => mill.Store({ id, millis: 0, replyBytes: 0, text })
+      yield* takeTurns(store(""), 200, 10)
+      expect(yield* mostInLog(world, store("x".repeat(200_000)))).toBeLessThan(20)
+    })
+    run(scenario)
+  })
 })
 
 describe("patient callers are not refused", () => {
@@ -136,6 +200,34 @@ describe("patient callers are not refused", () => {
       expect(patiently(open, work, 600, 3)).toEqual({ Answered: 1800 })
     }
   )
+
+  it("a single one at a follower, who waits behind others for longer than the request timeout", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, follower, leader }: World) {
+      yield* Effect.forkChild(takeTurns(work(cluster.methods(leader), 50), 150, 1))
+      return yield* Effect.delay(timed(work(cluster.methods(follower))), 100)
+    })
+    const { end, tookMillis } = run(scenario)
+    expect([end, tookMillis > 7000]).toEqual(["Answered", true])
+  })
+
+  it.each(doors)("50 in the middle of a rush through %s", (_, open) => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const call = work(yield* open(world), 20)
+      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 8, patienceMillis: 1000 }))
+      return tally(yield* Effect.delay(takeTurns(call, 50, 2), 2000))
+    })
+    expect(run(scenario)).toEqual({ Answered: 100 })
+  })
+
+  it("at a follower, in a rush whose callers wait for longer than the request timeout", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, follower }: World) {
+      const call = work(cluster.methods(follower), 20)
+      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 16, patienceMillis: 4000 }))
+      const { results } = yield* Effect.delay(arrive(call, { perSecond: 2, seconds: 5 }), 3000)
+      return tally(yield* results)
+    })
+    expect(run(scenario)).toEqual({ Answered: 10 })
+  })
 
   it("10,000 cheap commands at once", () => {
     expect(patiently(withSession["the leader"], (mill) => work(mill, 0.1), 10_000, 1)).toEqual({
@@ -222,14 +314,35 @@ describe("what keeps the system alive", () => {
     run(scenario)
   })
 
-  it("a flood of renewals leaves a share to other commands", () => {
-    const scenario = Effect.fnUntraced(function* (world: World) {
-      const mill = world.cluster.methods(world.leader)
-      yield* Effect.forkScoped(takeTurns((id) => mill.Renew({ id, millis: 1, replyBytes: 0 }), 400, 20))
-      return tally(yield* Effect.delay(takeTurns(work(mill, 1), 10, 10), 1000))
+  it("a flood of renewals leaves half of the time to other commands, and does not delay other kinds of renewals", () => {
+    const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
+      const mill = cluster.methods(leader)
+      const { channel } = cluster.hosted(leader)
+      const { id: session } = yield* Session.open(channel)
+      yield* Effect.forkScoped(takeTurns((id) => mill.Renew({ id, millis: 20, replyBytes: 0 }), 200, 20))
+      const others = yield* Effect.delay(takeTurns(work(mill, 2), 500, 1), 1000)
+      expect(Math.max(...others.map(({ tookMillis }) => tookMillis))).toBeLessThan(2.5 * 500 * 2)
+      const keepAlive = () => Session.send(channel, { _tag: "KeepAlive", session, acknowledgedBelow: 1 })
+      expect((yield* timed(keepAlive, 300)).end).toBe("Answered")
     })
-    expect(run(scenario)).toEqual({ Answered: 100 })
+    run(scenario)
   })
+
+  it.each(doors)(
+    "a renewal through %s is answered soon, also if it is sent right behind other commands",
+    (_, open) => {
+      const scenario = Effect.fnUntraced(function* (world: World) {
+        const mill = yield* open(world)
+        yield* takeTurns(work(mill), 1, 5)
+        yield* Effect.forkScoped(takeTurns(work(mill), 200, 1))
+        const renewal = yield* Effect.forkScoped(
+          timed((id) => mill.Renew({ id, millis: 0, replyBytes: 0 }), 300)
+        )
+        return (yield* Fiber.join(renewal)).end
+      })
+      expect(run(scenario)).toBe("Answered")
+    }
+  )
 
   it("a flood of renewals does not keep the other commands of its session from being sent", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
@@ -240,11 +353,15 @@ describe("what keeps the system alive", () => {
     expect(run(scenario)).toBe("Answered")
   })
 
-  it("timers are delayed by a rush, but all run", () => {
+  it("timers get half of the time in a rush", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)
-      yield* mill.Schedule({ id: -100, count: 50, millis: 10, replyBytes: 0 })
-      yield* rush(world, work(mill), 500)
+      yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, patienceMillis: 2000 }))
+      yield* Effect.delay(
+        mill.Schedule({ id: -100, count: 50, millis: 10, replyBytes: 0, command: "Work" }),
+        500
+      )
+      yield* Effect.sleep(1000 + 2 * 50 * 10 + 300)
       return Array.from(world.applied).filter((id) => id < 0).length
     })
     expect(run(scenario)).toBe(50)

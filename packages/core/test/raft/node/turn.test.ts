@@ -1,6 +1,7 @@
 /** How a turn converts its mail to events. */
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
+import { CommandCost } from "../../../src/internal/raft/calls/CommandCost.ts"
 import type { PendingProposal } from "../../../src/internal/raft/calls/Proposals.ts"
 import { PendingReads } from "../../../src/internal/raft/calls/Reads.ts"
 import * as Turn from "../../../src/internal/raft/node/Turn.ts"
@@ -8,6 +9,8 @@ import * as Turn from "../../../src/internal/raft/node/Turn.ts"
 const proposalOf = (bytes: number): PendingProposal => ({
   kind: "Command",
   payload: new Uint8Array(bytes),
+  cost: new CommandCost("Test", false),
+  workMillis: 0,
   until: "Applied",
   outcome: Deferred.makeUnsafe(),
   index: undefined

@@ -57,8 +57,8 @@ it.effect.each(Object.keys(ownReads))("while queries are refused, %s succeeds ah
     const busy = yield* Busy
     yield* TestClock.adjust("5 seconds")
     yield* busy.Add()
-    // Ten seconds of work, of which the node does what fits into the request timeout.
-    const queries = Array.from({ length: 1000 }, () => busy.Expensive(undefined, { consistency: "stale" }))
+    // Fifteen seconds of work, of which the node does what fits into four request timeouts.
+    const queries = Array.from({ length: 1500 }, () => busy.Expensive(undefined, { consistency: "stale" }))
     const rush = yield* Effect.forkChild(Effect.all(queries, { concurrency: "unbounded", mode: "result" }), {
       startImmediately: true
     })

@@ -3,6 +3,7 @@ import { assert, it, vi } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import { CommandCost } from "../../../src/internal/raft/calls/CommandCost.ts"
 import type { ClientAnswer } from "../../../src/RaftClientTransport.ts"
 import {
   AppendedProposals,
@@ -47,6 +48,8 @@ it.effect("a reply that was passed on is not kept while later commands of its fr
     const makeProposal = (): PendingProposal => ({
       kind: "Command",
       payload: command,
+      cost: new CommandCost("Test", false),
+      workMillis: 0,
       until: "Applied",
       outcome: Deferred.makeUnsafe(),
       index: undefined

@@ -117,8 +117,7 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
     const queueName = queueNames.get(name)
     const queue = queueName && queues[queueName]
     const onEnd = queue?.tryStart()
-    if (onEnd === undefined && queue?.refusesNew(timeoutMillis) === true)
-      return end(stream, EtcdError.tooManyRequests)
+    if (onEnd === undefined && queue?.refusesNew() === true) return end(stream, EtcdError.tooManyRequests)
 
     const account = peer.openAccount()
     stream.on("close", account.close)

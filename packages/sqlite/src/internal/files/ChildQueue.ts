@@ -1,6 +1,6 @@
 /**
  * The queue in which slow queries wait for the one child process. It follows the rule of `AdmissionQueue`: first come, first
- * served while callers wait, and old queries are refused when callers give up.
+ * served while callers wait, and newer queries go first when callers give up.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { Overloaded, type RaftErrorReason } from "@effect-raft/core/RaftError"
@@ -34,32 +34,23 @@ export const isRefusal = (reason: RaftErrorReason): reason is Overloaded =>
   reason._tag === "Overloaded" &&
   (reason.bound === "slowQueryWaitMillis" || reason.bound === "maxSlowQueries")
 
-type Turn = Deferred.Deferred<void, Overloaded>
-
-const refuse = (turn: Turn, limitMillis: number) =>
-  Deferred.doneUnsafe(
-    turn,
-    Effect.fail(new Overloaded({ bound: "slowQueryWaitMillis", limit: Math.round(limitMillis) }))
-  )
+interface Turn {
+  readonly begins: Deferred.Deferred<void, Overloaded>
+  readonly onDropped: ((waitedMillis: number) => void) | undefined
+}
 
 export const make = Effect.gen(function* () {
   const scope = yield* Effect.scope
   const clock = yield* Clock.Clock
   const nowMillis = () => Monotonic.millisOf(clock)
-  // Each query brings its own limit on the wait.
-  const queue = new AdmissionQueue<Turn>(Infinity)
-  // Otherwise the first caller that leaves would begin the shedding, if no query has been answered yet.
-  queue.onAnswered(Infinity)
+  const queue = new AdmissionQueue<Turn>((waitedMillis, turn) => turn.onDropped?.(waitedMillis))
   let current: Turn | undefined
 
-  /** Refuses the queries that are overdue, and gives a free child to the next one. */
+  /** Gives a free child to the next query. */
   const advance = (): void => {
-    const now = nowMillis()
-    const limitMillis = queue.waitLimitMillis(now)
-    for (const turn of queue.takeOverdue(now)) refuse(turn, limitMillis)
     if (current !== undefined) return
     current = queue.take()?.call
-    if (current !== undefined) Deferred.doneUnsafe(current, Effect.void)
+    if (current !== undefined) Deferred.doneUnsafe(current.begins, Effect.void)
   }
 
   const passOn = (turn: Turn): void => {
@@ -68,27 +59,26 @@ export const make = Effect.gen(function* () {
   }
 
   /** The query has its place until the scope closes, but waits for at most `maxWaitMillis`. */
-  const enter = Effect.fnUntraced(function* (maxWaitMillis: number) {
+  const enter = Effect.fnUntraced(function* (maxWaitMillis: number, onDropped?: Turn["onDropped"]) {
     if (queue.size >= maxSlowQueries)
       return yield* new Overloaded({ bound: "maxSlowQueries", limit: maxSlowQueries })
-    const turn: Turn = Deferred.makeUnsafe()
+    const turn: Turn = { begins: Deferred.makeUnsafe(), onDropped }
     const place = queue.add(turn, nowMillis())
     let hasBegun = false
     yield* Effect.addFinalizer((exit) =>
       Effect.sync(() => {
         if (hasBegun) return
         // Otherwise the query was refused, or answered without the child.
-        if (Exit.hasInterrupts(exit)) queue.onAbandoned(place, nowMillis())
+        if (Exit.hasInterrupts(exit)) queue.abandon(place, nowMillis())
         else queue.remove(place)
         passOn(turn)
       })
     )
     advance()
     const expire = Effect.sync(() => {
-      if (Deferred.isDoneUnsafe(turn)) return
-      queue.onAbandoned(place, nowMillis())
-      refuse(turn, maxWaitMillis)
-      advance()
+      if (!queue.remove(place)) return
+      const refusal = new Overloaded({ bound: "slowQueryWaitMillis", limit: Math.round(maxWaitMillis) })
+      Deferred.doneUnsafe(turn.begins, Effect.fail(refusal))
     })
     yield* Effect.forkScoped(Effect.delay(expire, maxWaitMillis), { startImmediately: true })
 
@@ -96,8 +86,7 @@ export const make = Effect.gen(function* () {
       const [waitedMillis, ranMillis] = [beganMillis - place.arrivedMillis, nowMillis() - beganMillis]
       // A caller that gives up on a long query says nothing about the queue.
       if (ranMillis >= waitedMillis) return Fiber.interrupt(running)
-      queue.onAbandoned(place, nowMillis())
-      advance()
+      queue.abandon(place, nowMillis())
       const graceMillis = Math.min(maxGraceMillis, waitedMillis - ranMillis)
       return Effect.forkIn(Effect.delay(Fiber.interrupt(Fiber.runIn(running, scope)), graceMillis), scope)
     }
@@ -105,7 +94,7 @@ export const make = Effect.gen(function* () {
     const run: Ticket["run"] = (work) =>
       Effect.uninterruptibleMask((restore) =>
         Effect.gen(function* () {
-          yield* restore(Deferred.await(turn))
+          yield* restore(Deferred.await(turn.begins))
           const beganMillis = nowMillis()
           const running = yield* Effect.forkDetach(work, { startImmediately: true })
           hasBegun = true
@@ -113,12 +102,11 @@ export const make = Effect.gen(function* () {
           const exit = yield* Effect.onInterrupt(restore(Fiber.await(running)), () =>
             abandon(running, beganMillis)
           )
-          queue.onAnswered()
           return yield* exit
         })
       )
 
-    const ticket: Ticket = { hasTurn: () => current === turn, awaitTurn: Deferred.await(turn), run }
+    const ticket: Ticket = { hasTurn: () => current === turn, awaitTurn: Deferred.await(turn.begins), run }
     return ticket
   }, Effect.uninterruptible)
 

@@ -296,7 +296,9 @@ export const make = Effect.fnUntraced(function* (
 
   /** A query waits for its trial and for the child at the same time, so that the queue sees all of its wait. */
   const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, handler: Handler, slow: SlowStatement) {
-    const ticket = yield* queue.enter(handler.timeoutMillis!)
+    const ticket = yield* queue.enter(handler.timeoutMillis!, (limit) =>
+      host.countRefusals({ bound: "slowQueryWaitMillis", limit }, 1, describeCause)
+    )
     const hashes = { withValues: Hash.string(slow.key), text: Hash.string(slow.prepared.text) }
     if (isWorthTrying(ticket, hashes)) {
       const endOfTrial = Effect.flatMap(ticket.awaitTurn, () =>

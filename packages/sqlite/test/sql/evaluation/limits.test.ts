@@ -142,39 +142,38 @@ for (const config of [{ maxQueuedRequests: 1 }, { maxUncommittedBytes: 1000 }])
     })
   )
 
-it.effect("a call that has waited for the request timeout fails without effect", () =>
+it.effect("a call that has waited for four request timeouts fails without effect", () =>
   Effect.gen(function* () {
     const config = { requestTimeoutMillis: 100 }
     // Each of them ends its batch, and the next batch waits for the disk.
     const work = (): void => block(6)
-    const { add, block, cluster, proposeAll, runs } = yield* start({ a: work, b: work, c: work }, { config })
+    const texts = Array.from("abcdefghijkl")
+    const handlers = Object.fromEntries(texts.map((text) => [text, work]))
+    const { add, block, cluster, proposeAll, runs } = yield* start(handlers, { config })
     for (const id of cluster.nodeIds) yield* cluster.disk.setWriteLatency(cluster.ownerOf(id), 60)
-    const [, , , late] = yield* proposeAll(add("a"), add("b"), add("c"), add("late"))
+    const late = (yield* proposeAll(...texts.map(add), add("late"))).at(-1)
     expect(late).toMatchObject({ _tag: "Overloaded", bound: "commandWaitMillis" })
     expect(runs).not.toContain("late")
   })
 )
 
-it.effect(
-  "calls whose callers give up are not evaluated, and make the evaluator pass over the old ones",
-  () =>
-    Effect.gen(function* () {
-      const { add, cluster, leader, node, runs } = yield* start({})
-      // The first command's entry is not committed meanwhile, so the others wait for the evaluator.
-      for (const id of cluster.nodeIds) yield* cluster.disk.setWriteLatency(cluster.ownerOf(id), 450)
-      const propose = (text: string) =>
-        Effect.forkChild(Effect.result(node.propose(add(text))), { startImmediately: true })
-      yield* propose("first")
-      yield* cluster.advance(1)
-      const impatient = yield* Effect.forEach(["a", "b", "c"], propose)
-      const old = yield* propose("old")
-      yield* cluster.advance(400)
-      const recent = yield* propose("recent")
-      yield* Fiber.interruptAll(impatient)
-      yield* cluster.drive(Fiber.join(recent))
-      expect(yield* Fiber.join(old)).toMatchObject({ failure: { _tag: "Overloaded", outcome: "none" } })
-      expect([runs, cluster.leaders()]).toEqual([["first", "recent"], [leader]])
-    })
+it.effect("calls whose callers give up are not evaluated, and make the evaluator begin with the newest", () =>
+  Effect.gen(function* () {
+    const { add, cluster, leader, node, runs } = yield* start({})
+    // The first command's entry is not committed meanwhile, so the others wait for the evaluator.
+    for (const id of cluster.nodeIds) yield* cluster.disk.setWriteLatency(cluster.ownerOf(id), 450)
+    const propose = (text: string) =>
+      Effect.forkChild(Effect.result(node.propose(add(text))), { startImmediately: true })
+    yield* propose("first")
+    yield* cluster.advance(1)
+    const impatient = yield* Effect.forEach(["a", "b", "c"], propose)
+    const old = yield* Effect.forEach(["x", "y", "z"], propose)
+    yield* cluster.advance(400)
+    const recent = yield* propose("recent")
+    yield* Fiber.interruptAll(impatient)
+    yield* cluster.drive(Fiber.joinAll([recent, ...old]))
+    expect([runs, cluster.leaders()]).toEqual([["first", "recent", "x", "y", "z"], [leader]])
+  })
 )
 
 it.effect("the time in which the node prepares a large schema does not count against the first command", () =>

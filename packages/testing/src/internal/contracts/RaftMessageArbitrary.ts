@@ -25,6 +25,7 @@ const Plain = Schema.Union([
   RaftMessage.InstallSnapshotReply,
   RaftMessage.ForwardProposal,
   RaftMessage.ForwardAbandoned,
+  RaftMessage.ForwardQueued,
   RaftMessage.ForwardReply,
   RaftMessage.Note,
   RaftMessage.RequestCheck,

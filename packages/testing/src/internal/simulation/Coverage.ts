@@ -73,10 +73,10 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   slowHandlers: number
   /** Acknowledgements in which a follower asked for no more entries. */
   fullFollowers: number
-  /** Calls in a rush that were answered in time, that failed with `Overloaded`, and whose callers gave up. */
+  /** Calls in a rush that were answered in time and whose callers gave up, and the renewals of holders. */
   rushCallsAnswered: number
-  rushCallsRefused: number
   rushCallsAbandoned: number
+  renewals: number
 }
 
 export const zero = (): Counters => ({
@@ -120,8 +120,8 @@ export const zero = (): Counters => ({
   slowHandlers: 0,
   fullFollowers: 0,
   rushCallsAnswered: 0,
-  rushCallsRefused: 0,
   rushCallsAbandoned: 0,
+  renewals: 0,
   tornWrites: 0,
   failedFsyncs: 0,
   failedWrites: 0,

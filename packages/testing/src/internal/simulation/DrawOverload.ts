@@ -61,16 +61,69 @@ const rush =
     return {
       endMillis,
       faults: [
-        during(0, endMillis + recoveryMillis + normalMillis, {
-          _tag: "SlowHandler",
-          node: "all",
-          handlerMillis
-        }),
+        withHandlers(endMillis + recoveryMillis + normalMillis, handlerMillis),
+        during(startMillis, endMillis, { _tag: "Holders", at, count: 30, withinMillis: 600 }),
         during(startMillis, endMillis, { _tag: "Rush", at, hasSessions, perSecond, patienceMillis })
       ],
       expectations: [
         noElection(endMillis),
-        expect(steadyMillis, endMillis, { _tag: "Goodput", perSecond: leastGoodput * capacity })
+        expect(steadyMillis, endMillis, { _tag: "Goodput", perSecond: leastGoodput * capacity }),
+        expect(steadyMillis, steadyMillis + 1_000, { _tag: "TimersRun" })
+      ]
+    }
+  }
+
+const withHandlers = (untilMillis: number, handlerMillis: number): ScheduledFault =>
+  during(0, untilMillis, { _tag: "SlowHandler", node: "all", handlerMillis })
+
+/** Patient callers at every door, who wait for longer than the request timeout, and a few others who keep giving up. */
+const mixedCallers = (rng: Rng): Script => {
+  const untilMillis = startMillis + 8_000
+  const workers = (
+    at: Rush["at"],
+    hasSessions: boolean,
+    count: number,
+    patienceMillis: number | null = null
+  ) => during(startMillis, untilMillis, { _tag: "Workers", at, hasSessions, count, patienceMillis })
+  const anywhere = () => rng.oneOf(["leader", "followers", "client"] as const)
+  const endMillis = untilMillis + 4_000
+  return {
+    endMillis,
+    faults: [
+      withHandlers(endMillis, 20),
+      workers("leader", false, rng.within([60, 100])),
+      workers("client", true, rng.within([40, 70])),
+      // Nothing but the leader's notices keeps a single forwarded command from its timeout.
+      workers("followers", rng.happens(0.25), 2),
+      ...[10, 300, rng.within([1_000, 3_000])].map((patienceMillis) =>
+        workers(anywhere(), rng.happens(0.5), 2, patienceMillis)
+      )
+    ],
+    expectations: [noElection(endMillis)]
+  }
+}
+
+/** During a long rush, a follower is cut off for a while. It must catch up if it is as fast as the others, and else be left behind. */
+const followerInRush =
+  (isSlow: boolean) =>
+  (rng: Rng): Script => {
+    const backMillis = startMillis + rng.within([2_000, 3_000])
+    const endMillis = backMillis + 13_000
+    const rushing = during(startMillis, endMillis, lightRush("leader", 75))
+    const lagging = isSlow
+      ? during(startMillis, endMillis, {
+          _tag: "SlowHandler",
+          node: "follower",
+          handlerMillis: rng.oneOf([26, 40])
+        })
+      : during(startMillis, backMillis, { _tag: "Isolate", node: "follower" })
+    return {
+      endMillis: endMillis + (isSlow ? 2_000 : 0),
+      faults: [withHandlers(endMillis, 20), rushing, lagging],
+      expectations: [
+        noElection(endMillis),
+        expect(endMillis - 3_000, endMillis, { _tag: "Goodput", perSecond: 0.7 * 50 }),
+        ...(isSlow ? [] : [expect(endMillis - 1_000, endMillis, { _tag: "CaughtUp" })])
       ]
     }
   }
@@ -166,6 +219,9 @@ const scripts = {
   "a rush at the followers, with sessions": rush("followers", true),
   "a rush of a remote client": rush("client", false),
   "a rush of a remote client, with a session": rush("client", true),
+  "patient and impatient callers": mixedCallers,
+  "a rush in which a follower catches up": followerInRush(false),
+  "a rush with a slow follower": followerInRush(true),
   "pauses of all nodes": commonPauses,
   "pauses of the leader": pausedLeader,
   "slow disks": slowDisks,
@@ -192,7 +248,8 @@ export const withScenario = (healthy: Plan, scenario: Scenario): Plan => {
     operationsPerSecond: 10,
     requestTimeoutMillis: 2_000,
     interleave: rng.happens(0.5),
-    network: { ...healthy.network, delayMillis: rng.oneOf([[1, 1] as const, [0, 10] as const]) },
+    // A SQL machine waits for a commit after each slow handler, so longer delays would lower its capacity.
+    network: { ...healthy.network, delayMillis: rng.oneOf([[1, 1] as const, [0, 4] as const]) },
     config: { ...healthy.config, leaseReads: rng.happens(0.5), ...config },
     diskMillis: Array<number>(healthy.size).fill(rng.oneOf([0, 2])),
     faults,

@@ -9,6 +9,8 @@ export interface Sources {
   readonly cluster: Pick<Nodes, "appliedIndex" | "nodeIds" | "state">
   /** The calls of all clients so far. Their times begin with the run. */
   readonly history: () => ReadonlyArray<Call<unknown, unknown>>
+  /** See `ScheduleCheck`. */
+  readonly watchDue: () => () => string | undefined
 }
 
 /** The property that a run violates when an expectation is not met. */
@@ -24,7 +26,13 @@ export const run = (
     expectations,
     Effect.fnUntraced(function* ({ atMillis, expectation, forMillis }) {
       yield* Effect.sleep(atMillis)
-      const period = { fromMillis: atMillis, untilMillis: atMillis + forMillis, firstTerm: termOf(sources) }
+      const period = {
+        fromMillis: atMillis,
+        untilMillis: atMillis + forMillis,
+        firstTerm: termOf(sources),
+        firstApplied: Math.max(...sources.cluster.nodeIds.map(sources.cluster.appliedIndex)),
+        findOverdue: sources.watchDue()
+      }
       yield* Effect.sleep(forMillis)
       const problem = findProblem(sources, expectation, period)
       if (problem !== undefined) onUnmet(`between ${atMillis} and ${period.untilMillis} ms, ${problem}`)
@@ -35,8 +43,10 @@ export const run = (
 interface Period {
   readonly fromMillis: number
   readonly untilMillis: number
-  /** The highest term at its beginning. */
+  /** The highest term and applied index at its beginning. */
   readonly firstTerm: number
+  readonly firstApplied: number
+  readonly findOverdue: () => string | undefined
 }
 
 const termOf = ({ cluster }: Sources): number =>
@@ -65,6 +75,17 @@ const findProblem = (sources: Sources, expectation: Expectation, period: Period)
     }
     case "NormalService":
       return findBadCall(sources, period, expectation.withinMillis)
+    case "TimersRun": {
+      const name = period.findOverdue()
+      return name && `the timer ${name} was due, and did not run`
+    }
+    case "CaughtUp": {
+      const { appliedIndex, nodeIds } = sources.cluster
+      const late = nodeIds.find((nodeId) => appliedIndex(nodeId) < period.firstApplied)
+      return (
+        late && `${late} has applied up to ${appliedIndex(late)}, expected at least ${period.firstApplied}`
+      )
+    }
     case "BoundedMemory":
       return findLargeBacklog(sources, expectation.unappliedBytes)
   }

@@ -221,6 +221,8 @@ const inject = (
         () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = 0))
       )
     case "Rush":
+    case "Workers":
+    case "Holders":
       return target.rush?.(fault, forMillis)
     case "SlowDisk":
       counters.slowDisks += nodes.length

@@ -17,6 +17,9 @@ export type Victim = typeof Victim.Type
 
 const VictimOrAll = Schema.Union([Victim, Schema.Literal("all")])
 
+/** The processes in which further callers run. */
+const Processes = Schema.Literals(["leader", "followers", "client"])
+
 /** A fault. Each ends by itself, except those that a restart of the node ends. */
 export const Fault = Schema.TaggedUnion({
   /** The groups cannot reach each other. They may also name clients of a service; other clients reach all nodes. */
@@ -51,11 +54,20 @@ export const Fault = Schema.TaggedUnion({
   SlowHandler: { node: VictimOrAll, handlerMillis: Schema.Int },
   /** Further callers arrive at a fixed rate, in the processes of nodes or of a remote client, and give up after a while. */
   Rush: {
-    at: Schema.Literals(["leader", "followers", "client"]),
+    at: Processes,
     hasSessions: Schema.Boolean,
     perSecond: Schema.Finite,
     patienceMillis: Schema.Int
   },
+  /** A fixed number of further callers, each with one command at a time. If they never give up, all their commands must succeed. */
+  Workers: {
+    at: Processes,
+    hasSessions: Schema.Boolean,
+    count: Schema.Int,
+    patienceMillis: Schema.NullOr(Schema.Int)
+  },
+  /** Further callers renew a session once a second, as holders of a lease do. Each renewal must succeed in this time. */
+  Holders: { at: Processes, count: Schema.Int, withinMillis: Schema.Int },
   /** Every write takes this long. */
   SlowDisk: { node: VictimOrAll, latencyMillis: Schema.Int },
   /** Writes do not return. */
@@ -94,6 +106,10 @@ const Expectation = Schema.TaggedUnion({
   Goodput: { perSecond: Schema.Finite },
   /** Every call succeeds in this time. */
   NormalService: { withinMillis: Schema.Int },
+  /** The timers that are due at the start have run at the end. */
+  TimersRun: {},
+  /** At the end, every node has applied what any node had applied at the start. */
+  CaughtUp: {},
   /** At the end, no node holds more entries that it has not applied, besides those that the leader may have had in flight. */
   BoundedMemory: { unappliedBytes: Schema.Int }
 })

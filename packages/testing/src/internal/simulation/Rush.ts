@@ -1,6 +1,6 @@
 /**
- * A rush: callers that arrive at a fixed rate, however slowly the cluster answers, and give up after a while. Each sends one
- * command of a workload, and is recorded in its history like any other client.
+ * Further callers beside the clients of a plan: a rush, which arrives at a fixed rate however slowly the cluster answers, workers,
+ * which wait for each answer, and holders of leases. Each command is recorded in the history of a workload like any other.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -14,10 +14,11 @@ import {
   LogIndex,
   type Machine,
   RemoteChannel,
-  type Session,
+  Session,
   type Tagged
 } from "@effect-raft/core/unstable"
 import * as Bytes from "effect/Bytes"
+import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -32,7 +33,7 @@ import type { Fault, Plan } from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
 import { isRead } from "./Workload.ts"
 
-export type Rush = Extract<Fault, { readonly _tag: "Rush" }>
+export type Rush = Extract<Fault, { readonly _tag: "Holders" | "Rush" | "Workers" }>
 
 export interface Options {
   /** The callers use the first. */
@@ -40,17 +41,19 @@ export interface Options {
   readonly cluster: Pick<Nodes, "appliedAt" | "appliedIndex" | "hosted" | "leaders" | "local" | "nodeIds">
   readonly plan: Plan
   readonly counters: Coverage.Counters
+  /** A promise to patient callers or to holders was broken. */
+  readonly onUnmet: (what: string) => void
 }
 
-/** Returns the function that runs a rush for `millis`, and then waits for its last callers. */
+/** Returns the function that starts calls for `millis`, and then waits for the last ones. */
 export const make = (options: Options): ((rush: Rush, millis: number) => Effect.Effect<void>) => {
-  const { counters, loads, plan } = options
+  const { counters, loads, onUnmet, plan } = options
   const [load] = loads
   if (load === undefined) return () => Effect.void
   const rng = makeRng(`${plan.seed}/rush`)
   let nextClient = plan.clients
 
-  const call = (send: Send, patienceMillis: number): Effect.Effect<void> => {
+  const call = (send: Send, patienceMillis: number | null): Effect.Effect<void> => {
     const client = nextClient++
     const input = drawCommand(load, rng, client)
     if (input === undefined) return Effect.void
@@ -62,25 +65,66 @@ export const make = (options: Options): ((rush: Rush, millis: number) => Effect.
       output: ({ index, reply }) => ({ ...machine.decodeReply(input._tag, reply), index }),
       didNotHappen: (error) => error.outcome === "none"
     })
-    return Effect.match(Effect.timeout(recorded, patienceMillis), {
+    return Effect.match(Effect.timeout(recorded, patienceMillis ?? Infinity), {
       onSuccess: () => void (counters.rushCallsAnswered += 1),
       onFailure: (error) => {
         if (error._tag === "TimeoutError") counters.rushCallsAbandoned += 1
-        else if (error.reason._tag === "Overloaded") counters.rushCallsRefused += 1
+        else if (patienceMillis === null)
+          onUnmet(`the command of a patient caller has failed: ${error.message}`)
       }
     })
   }
 
+  const renew = (channel: Session.NodeChannel, session: Session.Session, withinMillis: number) =>
+    Session.send(channel, { _tag: "KeepAlive", session: session.id, acknowledgedBelow: 1 }).pipe(
+      Effect.timeout(withinMillis),
+      Effect.match({
+        onSuccess: () => void (counters.renewals += 1),
+        onFailure: ({ message }) =>
+          onUnmet(`a renewal has not succeeded within ${withinMillis} ms: ${message}`)
+      })
+    )
+
+  const start = Effect.fnUntraced(function* (rush: Rush, millis: number) {
+    const { machine } = load.internals
+    const endMillis = (yield* Clock.currentTimeMillis) + millis
+    const isOver = Effect.map(Clock.currentTimeMillis, (nowMillis) => nowMillis >= endMillis)
+    const repeat = (step: () => Effect.Effect<void>, restMillis: number) =>
+      Effect.repeat(Effect.delay(Effect.suspend(step), rng.within([1, restMillis])), { until: () => isOver })
+    const inParallel = <A>(count: number, all: ReadonlyArray<A>, run: (one: A) => Effect.Effect<unknown>) =>
+      Effect.forEach(
+        Array.from({ length: count }, (_, at) => all[at % all.length]!),
+        run,
+        { concurrency: "unbounded" }
+      )
+
+    const processes = yield* findProcesses(options, machine, rush.at)
+    if (rush._tag === "Holders") {
+      const holders = yield* Effect.forEach(processes, ({ channel }) =>
+        Effect.map(
+          Effect.orDie(Session.open(channel())),
+          (session) => () => renew(channel(), session, rush.withinMillis)
+        )
+      )
+      return yield* inParallel(rush.count, holders, (step) => repeat(step, 2_000))
+    }
+    const senders = yield* Effect.forEach(processes, ({ channel, send }) =>
+      rush.hasSessions || send === undefined ? withSession(channel, counters) : Effect.succeed(send)
+    )
+    if (rush._tag === "Workers")
+      return yield* inParallel(rush.count, senders, (send) =>
+        repeat(() => call(send, rush.patienceMillis), 10)
+      )
+    const callers: Array<Fiber.Fiber<void>> = []
+    while (callers.length < (rush.perSecond * millis) / 1_000) {
+      callers.push(yield* Effect.forkChild(call(rng.oneOf(senders), rush.patienceMillis)))
+      yield* Effect.sleep(1_000 / rush.perSecond)
+    }
+    return yield* Fiber.joinAll(callers)
+  })
+
   return (rush, millis) =>
-    Effect.gen(function* () {
-      const senders = yield* connect(options, load.internals.machine, rush)
-      const callers: Array<Fiber.Fiber<void>> = []
-      while (callers.length < (rush.perSecond * millis) / 1_000) {
-        callers.push(yield* Effect.forkChild(call(rng.oneOf(senders), rush.patienceMillis)))
-        yield* Effect.sleep(1_000 / rush.perSecond)
-      }
-      yield* Fiber.joinAll(callers)
-    }).pipe(Effect.scoped, Random.withSeed(`${plan.seed}/rush`))
+    start(rush, millis).pipe(Effect.asVoid, Effect.scoped, Random.withSeed(`${plan.seed}/rush`))
 }
 
 /** A workload that offers only reads so many times has no commands. */
@@ -101,33 +145,38 @@ interface Reply {
   readonly reply: Uint8Array
 }
 
-/** One `Send` for each process whose callers rush. As in an application, the callers of a process share a session. */
-const connect = Effect.fnUntraced(function* (
-  { cluster, counters }: Options,
-  { kind, name }: Machine,
-  { at, hasSessions }: Rush
-) {
-  const withSession = (select: () => Session.NodeChannel): Effect.Effect<Send, never, Scope.Scope> =>
-    Effect.acquireRelease(
-      Effect.sync(() => SessionClients.makeClient(select, counters)),
-      ({ end }) => end
-    ).pipe(Effect.map(({ propose }) => propose))
+/** As in an application, the callers of a process share a session. */
+const withSession = (channel: () => Session.NodeChannel, counters: Coverage.Counters) =>
+  Effect.acquireRelease(
+    Effect.sync(() => SessionClients.makeClient(channel, counters, RemoteChannel.defaultTimeoutMillis)),
+    ({ end }) => end
+  ).pipe(Effect.map(({ propose }): Send => propose))
 
+/** A process with callers. `send` uses no session. */
+interface Process {
+  readonly channel: () => Session.NodeChannel
+  readonly send: Send | undefined
+}
+
+const findProcesses = Effect.fnUntraced(function* (
+  { cluster }: Options,
+  { kind, name }: Machine,
+  at: Rush["at"]
+): Effect.fn.Return<ReadonlyArray<Process>, never, Scope.Scope> {
   if (at === "client") {
     const channel = yield* connectRemotely(cluster, name)
     // The log of a SQL machine has results and not commands, so only a session can tell the index there.
-    return [hasSessions || kind === "Disk" ? yield* withSession(() => channel) : withIndex(cluster, channel)]
+    return [{ channel: () => channel, send: kind === "Disk" ? undefined : withIndex(cluster, channel) }]
   }
   const [leader = cluster.nodeIds[0]!] = cluster.leaders()
   const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
-  return yield* Effect.forEach(at === "leader" || followers.length === 0 ? [leader] : followers, (nodeId) =>
-    hasSessions
-      ? withSession(() => cluster.hosted(nodeId, name).channel)
-      : Effect.succeed<Send>((command) => {
-          const { machine, node } = cluster.hosted(nodeId, name)
-          return LocalChannel.proposeCommand(node, machine, command)
-        })
-  )
+  return (at === "leader" || followers.length === 0 ? [leader] : followers).map((nodeId) => ({
+    channel: () => cluster.hosted(nodeId, name).channel,
+    send: (command) => {
+      const { machine, node } = cluster.hosted(nodeId, name)
+      return LocalChannel.proposeCommand(node, machine, command)
+    }
+  }))
 })
 
 const addressOf = (nodeId: NodeId) => `clients:${nodeId}`

@@ -136,7 +136,7 @@ export const toExpected = (answer: SessionRecord.SessionAnswer): Expected =>
 // --- clients -------------------------------------------------------------------------------------------
 
 /** How long a client repeats a command, in virtual time. */
-const timeoutMillis = 3_000
+const defaultTimeoutMillis = 3_000
 
 /**
  * A client that sends its commands through a session. It repeats a command with an unknown outcome, possibly at another
@@ -149,7 +149,11 @@ export interface SessionClient {
 }
 
 /** `select` selects a node for each attempt. */
-export const makeClient = (select: () => Session.NodeChannel, counters: Coverage.Counters): SessionClient => {
+export const makeClient = (
+  select: () => Session.NodeChannel,
+  counters: Coverage.Counters,
+  timeoutMillis = defaultTimeoutMillis
+): SessionClient => {
   const anyNode = atAnyNode(select, counters)
   let current: { readonly session: Session.Session; readonly scope: Scope.Closeable } | undefined
 

@@ -101,7 +101,7 @@ const simulate = Effect.fnUntraced(function* (
   const worldClock = yield* Clock.Clock
   const failWith = (property: string) => (detail: string) => void testbed.failures.fail({ property, detail })
   const hasOtherClients = alongside !== undefined || app !== undefined
-  const hasRush = plan.faults.some(({ fault }) => fault._tag === "Rush")
+  const hasRush = plan.faults.some(({ fault }) => fault._tag === "Rush" || fault._tag === "Workers")
   const sessions = new Map(
     machines.map(({ internals: { machine }, key }) => [
       key,
@@ -162,7 +162,7 @@ const simulate = Effect.fnUntraced(function* (
   const target: Nemesis.Target = {
     ...simulated,
     backUp: (nodeId) => Effect.map(Backups.take(cluster, nodeId), (taken) => void backups.push(taken)),
-    rush: Rush.make({ loads, cluster, plan, counters })
+    rush: Rush.make({ loads, cluster, plan, counters, onUnmet: failWith(Expectations.property) })
   }
 
   const work = Effect.gen(function* () {
@@ -174,7 +174,7 @@ const simulate = Effect.fnUntraced(function* (
       startSubscribers(machines, load, plan, cluster)
     )
     const expectations = Expectations.run(
-      { cluster, history: run.history },
+      { cluster, history: run.history, watchDue: () => schedules.watchDue() },
       plan.expectations ?? [],
       failWith(Expectations.property)
     )

@@ -5,7 +5,7 @@ import type { EventEmitter } from "node:events"
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http"
 import type { Socket } from "node:net"
 import type { PortQueues } from "./PortQueues.ts"
-import type { EndRequest } from "./RunningRequests.ts"
+import type { EndRequest } from "./RequestQueue.ts"
 
 /** The requests of a connection that may wait behind its current one. With one more, it is closed. */
 const maxPipelinedRequests = 16

@@ -1,4 +1,4 @@
-/** Connects the queues of a port to Node's event loop, and tells operators about their refusals. */
+/** Connects the queues of a port to Node's event loop, and tells operators about the requests that they shed. */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { BoundedLog } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
@@ -45,12 +45,12 @@ const measureUtilization = (): (() => number) => {
 
 const shedRequests = Metric.counter("shed_requests_total", {
   description:
-    "Requests that a `port` has refused before any work, because more arrived than it could answer in time",
+    "Requests that were given up or refused while they waited at a `port`, because more arrived than it could answer in time",
   incremental: true
 })
 
 /**
- * Creates the queues of a port. They count their refusals, and log a warning about them at most once a minute.
+ * Creates the queues of a port. They count the requests that they shed, and log a warning about them at most once a minute.
  *
  * @category constructors
  * @since 0.1.0
@@ -67,16 +67,16 @@ export const make = Effect.fnUntraced(function* (
     const counter = Metric.withAttributes(shedRequests, { port, kind })
     let warnedSecond: number | undefined
     const describe = () =>
-      `The ${port} port refuses ${kind}, because more arrive than it can answer in time. The event loop is ` +
+      `The ${port} port drops ${kind}, because more arrive than it can answer in time. The event loop is ` +
       `${Math.round(100 * utilization())} % busy. Further cases are counted in shed_requests_total; see docs/concepts/overload.md`
     return new RequestQueue({
       nowMillis: () => Monotonic.millisOf(clock),
       afterInput: setImmediate,
       afterMillis: (task, millis) => void setTimeout(task, millis).unref(),
       isBusy: () => utilization() > busyUtilization[kind],
-      onRefused: (count) => {
-        counter.updateUnsafe(count, context)
-        // A refusal must be cheap, so only one in each second gets as far as the log's own limit.
+      onShed: () => {
+        counter.updateUnsafe(1, context)
+        // This must be cheap, so only one in each second gets as far as the log's own limit.
         const second = Math.floor(Monotonic.millisOf(clock) / 1000)
         if (second !== warnedSecond) Effect.runForkWith(context)(warn(kind, describe()))
         warnedSecond = second

@@ -4,14 +4,12 @@
  * A request waits here for one of two reasons, and both mean that the process is short of CPU time:
  *
  * - In each turn of the event loop, requests start for only a short time. So heartbeats are on time in any rush.
- * - While the event loop is busy, only so many requests run as can be answered soon, see `RunningRequests`. While it is mostly
+ * - While the event loop is busy, only so many requests run as can be answered soon, see `ConcurrencyLimit`. While it is mostly
  *   idle, the running requests wait for something else, such as a leader, and must not keep others out. Then there is no limit.
  *
- * A waiting request has cost no fiber, no Schema and no login, so it is cheap to drop or to refuse. `AdmissionQueue` decides
- * when to refuse: only once callers have begun to give up.
+ * A waiting request has cost no fiber, no Schema and no login, so it is cheap to drop. `AdmissionQueue` decides which is next.
  */
-import { AdmissionQueue, type Place, sliceMillis } from "@effect-raft/core/unstable"
-import { type EndRequest, periodMillis, RunningRequests } from "./RunningRequests.ts"
+import { AdmissionQueue, ConcurrencyLimit, type Place, sliceMillis } from "@effect-raft/core/unstable"
 
 /** Bounds the memory of the waiting requests. */
 const maxWaitingRequests = 8192
@@ -23,30 +21,26 @@ const maxWaitMillis = 10_000
  */
 const busySliceMillis = 1
 
-/** So many requests may always run, which fills the log's batches. Refusals take a part of the CPU time, so then it is fewer. */
-const minRunning = { busy: 64, shedding: 32 }
+/** A request that has run for once to twice this long waits for something other than CPU time, and no longer counts. */
+const countedMillis = 1000
 
 /** A reading of the clock serves this many requests that start at once. */
 const requestsPerReading = 16
 
-/** Thousands can become overdue at the same moment. */
-const refusalsPerTurn = 256
-
-/** For how long the first request of a connection may wait for the connections behind it to be accepted. */
-const maxHoldMillis = 250
-
-/** With such a wait, callers notice that the process is saturated. */
-const saturatedMillis = 250
+/** Callers notice such a wait. The first request of a connection is held for at most this long. */
+const noticeableMillis = 250
 
 /** How often a queue that waits for running requests checks for overdue ones, and whether the event loop is still busy. */
 const checkMillis = 25
 
 /**
- * A request still has the node's queues before it, so it may spend little of its caller's patience here. And a caller that gives
- * up takes its connection with it, which costs as much as a request. So a port waits long before it tries whether callers would
- * wait again.
+ * Call it once, when a request has ended, and say whether its caller was still there. A request is `stalled` if its body has not
+ * arrived. It then gives up its place, and says nothing about the server, or anybody could keep others out by sending only headers.
+ *
+ * @category models
+ * @since 0.1.0
  */
-const shedding = { shareOfPatience: 1 / 16, maxPeriods: 8 }
+export type EndRequest = (outcome: "answered" | "abandoned" | "stalled") => void
 
 /**
  * A request that cannot start at once. At most one of its functions is called, and never before `add` has returned.
@@ -70,6 +64,13 @@ interface Entry {
   isOver: boolean
 }
 
+/** The running requests that have started at about the same time. They share `end`, so a request costs no allocation. */
+interface Generation {
+  readonly beganMillis: number
+  running: number
+  readonly end: EndRequest
+}
+
 /** What the queue needs of its process. */
 export interface Host {
   readonly nowMillis: () => number
@@ -78,7 +79,8 @@ export interface Host {
   readonly afterMillis: (task: () => void, millis: number) => void
   /** Whether the event loop has recently had so much work that the running requests are limited. */
   readonly isBusy: () => boolean
-  readonly onRefused: (count: number) => void
+  /** A request was refused, or its caller has found the queue too long. */
+  readonly onShed: () => void
 }
 
 /**
@@ -89,63 +91,44 @@ export interface Host {
  */
 export class RequestQueue {
   private readonly host: Host
-  private readonly waiting = new AdmissionQueue<Entry>(maxWaitMillis, shedding)
-  private readonly running = new RunningRequests(() => this.waiting.size > 0 && this.scheduleTurn())
+  private readonly waiting: AdmissionQueue<Entry>
+  private readonly limit: ConcurrencyLimit
   private readonly held: Array<Entry> = []
-  private readonly overdue: Array<Entry> = []
+  private current = this.makeGeneration(-Infinity)
+  private previous = this.current
   private isTurnScheduled = false
   private isCheckScheduled = false
   /** How many requests have started at once in this turn, and when the first one did. */
   private started = 0
   private sliceBeganMillis = 0
   private hasAccepted = false
-  private isShedding = false
 
-  /** Whether requests have to wait noticeably, or are being refused. */
+  /** Whether requests have to wait noticeably. */
   isSaturated = false
 
   constructor(host: Host) {
     this.host = host
+    this.waiting = new AdmissionQueue(host.onShed)
+    this.limit = new ConcurrencyLimit(() => this.sliceBeganMillis)
   }
 
   /** Returns `undefined` unless a request may start at once. */
   tryStart(): EndRequest | undefined {
     if (this.waiting.size > 0) return undefined
     if (this.started === 0) {
-      this.sliceBeganMillis = this.host.nowMillis()
-      this.running.advance(this.sliceBeganMillis)
+      this.beginSlice()
       this.scheduleTurn()
     } else if (this.started % requestsPerReading === 0) {
       if (this.host.nowMillis() - this.sliceBeganMillis >= sliceMillis) return undefined
     }
     if (this.isAtLimit()) return undefined
     this.started++
-    return this.running.start()
+    return this.start()
   }
 
-  /** A request that ends while it waits is dropped. Returns `undefined` if it has no chance, and the caller then refuses it. */
+  /** A request that ends while it waits is dropped. Returns `undefined` if the queue is full or flooded, and the caller then refuses it. */
   add(request: WaitingRequest): EndRequest | undefined {
     return this.enter(request, (entry) => this.enqueue(entry))
-  }
-
-  /**
-   * Whether a new request would be refused before its turn, or miss its caller's deadline. If so, it is counted, and the caller
-   * refuses it. Known deadlines let the shedding begin before anybody has given up, which saves the cost of all the cancellations.
-   */
-  refusesNew(timeoutMillis = Infinity): boolean {
-    const { waiting } = this
-    if (this.size === 0) return false
-    const nowMillis = this.host.nowMillis()
-    const answersPerMilli = this.running.answersPerMilli()
-    // The pace is known only once requests have waited for a whole period.
-    const isPaceKnown =
-      answersPerMilli > 0 && nowMillis - (waiting.peek()?.arrivedMillis ?? nowMillis) >= periodMillis
-    const isHopeless = isPaceKnown && waiting.size > answersPerMilli * timeoutMillis
-    if (isHopeless) waiting.onHopeless(timeoutMillis, nowMillis)
-    const isRefused =
-      isHopeless || this.size >= maxWaitingRequests || waiting.shedsNewCall(nowMillis, answersPerMilli)
-    if (isRefused) this.host.onRefused(1)
-    return isRefused
   }
 
   /**
@@ -157,46 +140,65 @@ export class RequestQueue {
     return this.enter(request, (entry) => this.held.push(entry))
   }
 
+  /** Whether `add` would refuse a request. If so, it is counted. Ask first if it costs something to prepare a request. */
+  refusesNew(nowMillis = this.host.nowMillis()): boolean {
+    const isRefused =
+      this.held.length + this.waiting.size >= maxWaitingRequests || this.waiting.refusesNew(nowMillis)
+    if (isRefused) this.host.onShed()
+    return isRefused
+  }
+
   onConnection(): void {
     this.hasAccepted = true
     this.scheduleTurn()
   }
 
-  private get size(): number {
-    return this.held.length + this.waiting.size + this.overdue.length
-  }
-
-  /** Refusing is so cheap that it can leave the event loop idle, which must not let the whole rush in again. */
-  private isAtLimit(): boolean {
-    return this.isShedding
-      ? this.running.isAtLimit(minRunning.shedding)
-      : this.running.isAtLimit(minRunning.busy) && this.host.isBusy()
-  }
-
   private enter(request: WaitingRequest, put: (entry: Entry) => void): EndRequest | undefined {
-    if (this.refusesNew()) return undefined
-    const entry: Entry = {
-      request,
-      arrivedMillis: this.host.nowMillis(),
-      place: undefined,
-      endRunning: undefined,
-      isOver: false
-    }
+    const arrivedMillis = this.host.nowMillis()
+    if (this.refusesNew(arrivedMillis)) return undefined
+    const entry: Entry = { request, arrivedMillis, place: undefined, endRunning: undefined, isOver: false }
     put(entry)
     this.scheduleTurn()
     return (outcome) => {
       if (entry.isOver) return
       entry.isOver = true
       entry.endRunning?.(outcome)
-      if (outcome === "answered") this.waiting.onAnswered()
-      else if (entry.place === undefined) return
-      else if (outcome === "stalled") this.waiting.remove(entry.place)
-      else this.waiting.onAbandoned(entry.place, this.host.nowMillis())
+      if (entry.place === undefined) return
+      if (outcome === "abandoned") this.waiting.abandon(entry.place, this.host.nowMillis())
+      else this.waiting.remove(entry.place)
     }
   }
 
   private enqueue(entry: Entry): void {
     if (!entry.isOver) entry.place = this.waiting.add(entry, entry.arrivedMillis)
+  }
+
+  private makeGeneration(beganMillis: number): Generation {
+    const end: EndRequest = (outcome) => {
+      generation.running--
+      if (outcome === "answered") this.limit.onAnswered()
+      if (this.waiting.size > 0) this.scheduleTurn()
+    }
+    const generation = { beganMillis, running: 0, end }
+    return generation
+  }
+
+  private beginSlice(): number {
+    const nowMillis = (this.sliceBeganMillis = this.host.nowMillis())
+    const ageMillis = nowMillis - this.current.beganMillis
+    if (ageMillis < countedMillis) return nowMillis
+    this.previous = ageMillis < 2 * countedMillis ? this.current : this.makeGeneration(nowMillis)
+    this.current = this.makeGeneration(nowMillis)
+    return nowMillis
+  }
+
+  private isAtLimit(): boolean {
+    return !this.limit.allows(this.current.running + this.previous.running) && this.host.isBusy()
+  }
+
+  private start(): EndRequest {
+    this.current.running++
+    return this.current.end
   }
 
   private scheduleTurn(): void {
@@ -206,21 +208,17 @@ export class RequestQueue {
   }
 
   private readonly runTurn = (): void => {
-    this.isTurnScheduled = false
+    const { hasAccepted, held, waiting } = this
+    this.isTurnScheduled = this.hasAccepted = false
     this.started = 0
-    const { hasAccepted } = this
-    this.hasAccepted = false
-    if (this.size === 0 && !this.isSaturated) return
-    const nowMillis = this.host.nowMillis()
-    this.running.advance(nowMillis)
-    this.releaseHeld(hasAccepted ? nowMillis - maxHoldMillis : nowMillis)
-    this.refuseOverdue(nowMillis)
-    this.isShedding = this.waiting.waitLimitMillis(nowMillis) < maxWaitMillis
-    this.isSaturated =
-      this.isShedding || nowMillis - (this.waiting.peek()?.arrivedMillis ?? nowMillis) >= saturatedMillis
-    const isSliceOver = this.startWaiting()
-    if (isSliceOver || this.held.length + this.overdue.length > 0) this.scheduleTurn()
-    else if (this.waiting.size > 0 || this.isSaturated) this.scheduleCheck()
+    if (held.length + waiting.size === 0) return void (this.isSaturated = false)
+    const nowMillis = this.beginSlice()
+    const kept = hasAccepted ? held.findIndex((one) => nowMillis - one.arrivedMillis < noticeableMillis) : -1
+    for (const entry of held.splice(0, kept === -1 ? Infinity : kept)) this.enqueue(entry)
+    this.isSaturated = nowMillis - (waiting.oldest?.arrivedMillis ?? nowMillis) >= noticeableMillis
+    const isSliceOver = this.serveWaiting(nowMillis)
+    if (isSliceOver || held.length > 0) this.scheduleTurn()
+    else if (waiting.size > 0 || this.isSaturated) this.scheduleCheck()
   }
 
   private scheduleCheck(): void {
@@ -232,29 +230,22 @@ export class RequestQueue {
     }, checkMillis)
   }
 
-  private releaseHeld(untilMillis: number): void {
-    const kept = this.held.findIndex(({ arrivedMillis }) => arrivedMillis > untilMillis)
-    for (const entry of this.held.splice(0, kept === -1 ? Infinity : kept)) this.enqueue(entry)
-  }
-
-  private refuseOverdue(nowMillis: number): void {
-    this.overdue.push(...this.waiting.takeOverdue(nowMillis))
-    const refused = this.overdue.splice(0, refusalsPerTurn).filter(({ isOver }) => !isOver)
-    if (refused.length > 0) this.host.onRefused(refused.length)
-    for (const entry of refused) {
-      entry.isOver = true
-      entry.request.refuse()
-    }
-  }
-
-  /** Returns whether it has stopped for lack of time. */
-  private startWaiting(): boolean {
-    const beganMillis = this.host.nowMillis()
-    for (let now = beganMillis; now - beganMillis < busySliceMillis; now = this.host.nowMillis()) {
-      if (this.waiting.size === 0 || this.isAtLimit()) return false
-      const { call: entry } = this.waiting.take()!
-      entry.endRunning = this.running.start()
-      entry.request.start(now - entry.arrivedMillis)
+  /** Refuses the overdue requests, and starts others. Returns whether it has stopped for lack of time. */
+  private serveWaiting(beganMillis: number): boolean {
+    const { host, waiting } = this
+    for (let now = beganMillis; now - beganMillis < busySliceMillis; now = host.nowMillis()) {
+      const { oldest } = waiting
+      if (oldest === undefined) return false
+      if (now - oldest.arrivedMillis >= maxWaitMillis) {
+        oldest.call.isOver = true
+        waiting.abandon(oldest, now)
+        oldest.call.request.refuse()
+      } else if (this.isAtLimit()) return false
+      else {
+        const { call: entry } = waiting.take()!
+        entry.endRunning = this.start()
+        entry.request.start(now - entry.arrivedMillis)
+      }
     }
     return true
   }

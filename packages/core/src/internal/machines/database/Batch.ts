@@ -225,6 +225,7 @@ export const make = ({
     const effects = runHandler(proposal, envelope, batch, isOverdue, onBegin)
     const endMillis = nowMillis()
     checkDuration("a command", beganMillis, endMillis)
+    proposal.cost?.onHandled(endMillis - beganMillis)
     // A pause of the process is not the command's fault.
     const timeShare = (endMillis - beganMillis) / batch.maxMillis
     if (

@@ -10,12 +10,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import { OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
-import {
-  describeRush,
-  ProposalQueue,
-  type QueueingNode,
-  type Waiting
-} from "../../raft/calls/ProposalQueue.ts"
+import { ProposalQueue, type QueueingNode } from "../../raft/calls/ProposalQueue.ts"
 import type { CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
 import * as Reasons from "../../raft/calls/Reasons.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
@@ -35,7 +30,6 @@ interface EvaluatingNode extends Batch.Options, QueueingNode {
   /** The log's clock at the last applied entry. */
   readonly appliedClock: () => LogClock
   readonly appliedBeyond: (index: number) => Effect.Effect<void>
-  readonly describeBlockedLog: () => string | undefined
   /** Offers an evaluated entry to the actor. */
   readonly submit: (entry: CheckedEntry) => PendingProposal
 }
@@ -45,14 +39,12 @@ const maxBatchCommands = 512
 export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
   const { nowMillis, proposals } = node
   const evaluateBatch = Batch.make(node)
-  /** What the last batch has taken to evaluate, for each command. */
-  let millisPerCommand = 0
-  const queue = new ProposalQueue(node, () => node.describeBlockedLog() ?? describeRush(millisPerCommand))
+  const queue = new ProposalQueue(node)
   const wakeUps = yield* Queue.dropping<void>(1)
   /** The commands of the batch that is being evaluated. */
-  let evaluating: ReadonlyArray<Waiting> = []
+  let evaluating: ReadonlyArray<PendingProposal> = []
   /** The batch that is proposed, and not yet applied. */
-  let proposed: ReadonlyArray<{ readonly waiting: Waiting; readonly entry: PendingProposal }> = []
+  let proposed: ReadonlyArray<{ readonly waiting: PendingProposal; readonly entry: PendingProposal }> = []
 
   const onStepDown = (): void => queue.refuseAll(Reasons.refusal("NotLeader", node.state()))
 
@@ -79,18 +71,16 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     try: () => {
       // The role may have ended while a commit of the files had the lock.
       if (!isReady()) return
-      const taken: Array<Waiting> = []
+      const taken: Array<PendingProposal> = []
+      const beganMillis = nowMillis()
       const next = () => {
-        const waiting = taken.length < maxBatchCommands ? queue.take() : undefined
+        const waiting = taken.length < maxBatchCommands ? queue.take(beganMillis) : undefined
         if (waiting !== undefined) taken.push(waiting)
-        return waiting?.call
+        return waiting
       }
       // If the evaluation throws, the node stops, and `failAll` must find these commands.
       evaluating = taken
-      const beganMillis = nowMillis()
       const entries = evaluateBatch(next, readClock(beganMillis))
-      if (queue.size > 0 && entries.length > 0)
-        millisPerCommand = (nowMillis() - beganMillis) / entries.length
       evaluating = []
       proposed = entries.map((entry, at) => ({ waiting: taken[at]!, entry: node.submit(entry) }))
     },
@@ -99,8 +89,10 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
 
   const report = (position: number, outcome: Outcome<Reply>): void => {
     const { waiting } = proposed[position]!
-    if (Exit.isSuccess(outcome) && outcome.value.reply._tag === "Stale") queue.putBack(waiting)
-    else Deferred.doneUnsafe(waiting.call.outcome, outcome)
+    if (!Exit.isSuccess(outcome) || outcome.value.reply._tag !== "Stale")
+      return void Deferred.doneUnsafe(waiting.outcome, outcome)
+    const refusal = Deferred.isDoneUnsafe(waiting.outcome) ? undefined : queue.add(waiting)
+    if (refusal !== undefined) node.refuse([waiting], refusal)
   }
 
   const run = Effect.gen(function* () {
@@ -115,7 +107,6 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
           report
         )
         proposed = []
-        queue.shed()
         // The applier has resumed this fiber, and has its own batch to finish.
         yield* Effect.yieldNow
       }
@@ -138,11 +129,11 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     },
     /** The node stops, and has closed its mailbox. */
     failAll: (reason: RaftErrorReason): void => {
-      for (const waiting of evaluating) queue.putBack(waiting)
+      node.refuse(evaluating, reason)
       queue.refuseAll(reason)
       const unknown = new OutcomeUnknown({ detail: "the node stopped before the command was applied" })
       for (const { entry, waiting } of proposed)
-        Deferred.doneUnsafe(waiting.call.outcome, Effect.fail(entry.index === undefined ? reason : unknown))
+        Deferred.doneUnsafe(waiting.outcome, Effect.fail(entry.index === undefined ? reason : unknown))
     }
   }
 })

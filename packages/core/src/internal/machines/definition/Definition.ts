@@ -434,8 +434,8 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
      */
     readonly freesSpace?: boolean
     /**
-     * The command is cheap, and keeps a lease or a lock alive. When commands wait because the leader is overloaded, it goes to
-     * the front of their queue, within a bounded share. Default: `false`.
+     * The command is cheap, and keeps a lease or a lock alive. When commands wait because the leader is overloaded, this kind has
+     * a queue of its own, with an equal share of the leader's time. Default: `false`.
      */
     readonly renewsLease?: boolean
     /** Without it, only operators may call this method. */

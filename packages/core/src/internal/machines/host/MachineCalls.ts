@@ -89,6 +89,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       appliedClock: () => replicas.clock,
       appliedBeyond: applier.appliedBeyond,
       refuse: calls.refuse,
+      countRefusals: calls.countRefusals,
       describeBlockedLog: calls.describeBlockedLog,
       submit: (entry) => submit(entry, offerEvaluated)
     }))

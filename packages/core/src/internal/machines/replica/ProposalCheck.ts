@@ -11,6 +11,7 @@ import {
   messageOf,
   VersionNotActive
 } from "../../../RaftError.ts"
+import { CommandCost } from "../../raft/calls/CommandCost.ts"
 import type { DecodedCommand, Proposal } from "../../raft/calls/Proposals.ts"
 import type { Tagged } from "../model/Handler.ts"
 import * as Envelope from "../model/Envelope.ts"
@@ -36,6 +37,8 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
   const maxBytes = config.maxCommandBytes
   const kept: Array<DecodedCommand> = []
   let keptBytes = 0
+  const keepAlives = new CommandCost("a session's keep-alive", true)
+  const costs = new Map<object | undefined, CommandCost>()
 
   const keep = (command: Tagged, bytes: number): DecodedCommand | undefined => {
     if (bytes > maxDecodedBytes) return undefined
@@ -57,7 +60,8 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
     try {
       const envelope = kind === "Session" ? Envelope.parseRecord(payload) : Envelope.parse(payload)
       // A record without a command opens a session, or else keeps one alive or closes it.
-      if (bytes === undefined) return { ...proposal, isRenewal: envelope.session?._tag !== "Open" }
+      if (bytes === undefined)
+        return envelope.session?._tag === "Open" ? proposal : { ...proposal, cost: keepAlives }
       const command = machine.command.decodeBody(envelope)
       const { caller, key } = envelope
       const detail = key && IdempotencyKey.validate(IdempotencyKey.toCall(key, caller))
@@ -66,8 +70,9 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
       const decoded = Versions.checkCommand(machine, version(), command, bytes)
         ? keep(command, Math.max(64, bytes.byteLength))
         : undefined
-      const isRenewal = machine.definition.commands[command._tag]?.renewsLease
-      return { kind, machine: machine.id, payload, decoded, isRenewal, onWait }
+      const method = machine.definition.commands[command._tag]
+      if (!costs.has(method)) costs.set(method, new CommandCost(command._tag, method?.renewsLease === true))
+      return { kind, machine: machine.id, payload, decoded, cost: costs.get(method), onWait }
     } catch (cause) {
       return cause instanceof VersionNotActive ? cause : new InvalidCommand({ detail: messageOf(cause) })
     }

@@ -15,6 +15,7 @@ import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
+import { CommandCost } from "../../raft/calls/CommandCost.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import type { AnnouncedStatus } from "../../raft/model/NodeStatus.ts"
 import type { Paused } from "../../raft/model/Snapshot.ts"
@@ -62,6 +63,7 @@ export const make = (
   const { machine, schedule: table } = replica
   const attempts = Attempts.make(node, replica)
   const { logMillis } = attempts
+  const costs = new Map<string, CommandCost>()
   /** Set by `runJobs`. */
   let drainJobs: Effect.Effect<void> | undefined
 
@@ -109,9 +111,10 @@ export const make = (
     items: ReadonlyArray<Item>,
     term: number
   ) {
-    const entries = items.map(({ id, payload }) =>
-      toProposal(machine, { _tag: "Fire", id, command: payload })
-    )
+    const entries = items.map(({ id, name, payload }) => {
+      if (!costs.has(name)) costs.set(name, new CommandCost(`the timer ${name}`, true))
+      return { ...toProposal(machine, { _tag: "Fire", id, command: payload }), cost: costs.get(name)! }
+    })
     const errorReports: Array<Effect.Effect<void>> = []
     let isRefused = false
     yield* node.proposeAll(entries, (position, outcome) => {

@@ -64,8 +64,8 @@ export interface Session {
   readonly limits: SessionLimits
 
   /**
-   * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried, and
-   * `Overloaded` only within a budget (see `SendQueue`). If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
+   * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried.
+   * If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
    *
    * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
    * applied once a later command has succeeded that was sent while no earlier one was pending.
@@ -179,7 +179,7 @@ const openSession = (
           })
         })
         return Effect.onExit(
-          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline, queue))),
+          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline))),
           (exit) => {
             sequences.end(sequence)
             if (needsPlace) queue.end(exit)
@@ -380,8 +380,6 @@ const timerSlackMillis = 1
 
 const shuttingDown = () => fromReason(new ShuttingDown())
 
-type RetryBudget = Pick<SendQueue, "mayRetry">
-
 /** The delays between attempts: short at first, at most about half a second. */
 const initialBackoffMillis = 10
 const pauses = Schedule.jittered(
@@ -395,8 +393,7 @@ const pauses = Schedule.jittered(
 const retry = <A>(
   call: Effect.Effect<A, RaftError>,
   deadline: Deadline,
-  earlier?: RaftError,
-  budget?: RetryBudget
+  earlier?: RaftError
 ): Effect.Effect<A, RaftError> =>
   Effect.suspend(() => {
     let mayHaveTakenEffect = earlier?.outcome === "unknown"
@@ -412,7 +409,7 @@ const retry = <A>(
           migration = latestMigration(error, migration)
         })
       ),
-      Effect.retry({ schedule: inTime, while: (error) => shouldRetry(error, budget) }),
+      Effect.retry({ schedule: inTime, while: shouldRetry }),
       Effect.mapError((error) => deadline.withTotalWait(error)),
       Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error)),
       Effect.mapError((error) =>
@@ -429,21 +426,20 @@ const latestMigration = ({ reason }: RaftError, earlier: RunningMigration | unde
 const retryAfter = <A>(
   error: RaftError,
   call: Effect.Effect<A, RaftError>,
-  deadline: Deadline,
-  budget?: RetryBudget
+  deadline: Deadline
 ): Effect.Effect<A, RaftError> =>
-  shouldRetry(error, budget) && initialBackoffMillis < deadline.remainingMillis
-    ? Effect.delay(retry(call, deadline, error, budget), initialBackoffMillis)
+  shouldRetry(error) && initialBackoffMillis < deadline.remainingMillis
+    ? Effect.delay(retry(call, deadline, error), initialBackoffMillis)
     : Effect.fail(deadline.withTotalWait(error))
 
 /** A session retries what is retryable, unless that needs another node, another session, or a wait that would hold up its later commands. */
-const shouldRetry = ({ reason }: RaftError, budget?: RetryBudget): boolean =>
+const shouldRetry = ({ reason }: RaftError): boolean =>
   reason.isRetryable &&
   !isStopReason(reason) &&
   !awaitsRollout(reason) &&
   reason._tag !== "SessionExpired" &&
   // At `maxSessionReplies`, the command has already waited for room.
-  (reason._tag !== "Overloaded" || (reason.bound !== "maxSessionReplies" && budget?.mayRetry() !== false))
+  (reason._tag !== "Overloaded" || reason.bound !== "maxSessionReplies")
 
 /** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
 const isFinal = ({ reason }: RaftError): boolean =>

@@ -16,6 +16,7 @@ import type {
   ForwardAbandoned,
   ForwardOutcome,
   ForwardProposal,
+  ForwardQueued,
   ForwardReply,
   RaftMessage
 } from "../model/RaftMessage.ts"
@@ -44,6 +45,8 @@ export interface Forwarder {
   readonly expire: (sinceMillis: number) => void
   /** When the timeout of the oldest pending command has begun. */
   readonly oldestMillis: () => number | undefined
+  /** At the leader, after each turn: now and then tells the followers that their commands still wait, so that they keep waiting too. */
+  readonly reportQueued: (nowMillis: number) => void
   /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
   readonly onPeerLost: (peer: NodeId) => void
   /** `leader` has replaced a silent leader: the outcome of all commands that were forwarded to others is unknown. */
@@ -55,10 +58,10 @@ export interface Forwarder {
 }
 
 /** A message that does not concern the rules. */
-export type ForwardingMessage = ForwardProposal | ForwardAbandoned | ForwardReply
+export type ForwardingMessage = ForwardProposal | ForwardAbandoned | ForwardQueued | ForwardReply
 
 export const isForwardingMessage = (message: RaftMessage): message is ForwardingMessage =>
-  message._tag === "ForwardProposal" || message._tag === "ForwardReply" || message._tag === "ForwardAbandoned"
+  message._tag.startsWith("Forward")
 
 interface ForwardedCommand {
   readonly leader: NodeId
@@ -68,6 +71,7 @@ interface ForwardedCommand {
 
 export const make = (options: {
   readonly nowMillis: () => number
+  readonly timeoutMillis: number
   readonly firstRequestId: number
   readonly dedup: ForwardDedup
   readonly currentTerm: () => Term
@@ -83,10 +87,11 @@ export const make = (options: {
   /** At the leader: the commands of each peer that have had to wait for the log, with the functions that drop them. */
   const queued = new Map<NodeId, Map<number, () => void>>()
   /**
-   * When the reply to the command that was then the oldest has arrived, if younger ones were pending. Their timeouts begin
-   * only then: a leader that is working off its queue is slow, not dead, and it refuses what waits for too long itself.
+   * When the leader has last answered the oldest command, or said that it still waits. No timeout begins before that: a leader
+   * that is working off its queue is slow, not dead, and it refuses what waits for too long itself.
    */
   let progressMillis = Number.NEGATIVE_INFINITY
+  let reportedMillis = Number.NEGATIVE_INFINITY
   let hasStopped = false
 
   const forward: Forwarder["forward"] = Effect.fnUntraced(function* (
@@ -178,9 +183,21 @@ export const make = (options: {
       return oldest && Math.max(oldest.sentMillis, progressMillis)
     },
     onMessage: (from, message, propose) => {
-      if (message._tag === "ForwardReply") onReply(from, message)
+      if (message._tag === "ForwardProposal") onRequest(from, message, propose)
       else if (message._tag === "ForwardAbandoned") onAbandoned(from, message.requestId)
-      else onRequest(from, message, propose)
+      else if (message._tag === "ForwardReply") onReply(from, message)
+      // The caller of the named command may have left meanwhile. If an older one is missing there, its message was lost.
+      else if (waiting.oldest()?.leader === from && message.requestId <= waiting.oldestId)
+        progressMillis = options.nowMillis()
+    },
+    reportQueued: (nowMillis) => {
+      if (nowMillis - reportedMillis < options.timeoutMillis / 3) return
+      reportedMillis = nowMillis
+      for (const [peer, commands] of queued) {
+        const [requestId] = commands.keys()
+        if (requestId !== undefined)
+          options.send(peer, { _tag: "ForwardQueued", term: options.currentTerm(), requestId })
+      }
     },
     onPeerLost: (peer) => {
       waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown)

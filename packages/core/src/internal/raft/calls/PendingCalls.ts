@@ -64,6 +64,11 @@ export class PendingCalls<A> {
     return item
   }
 
+  /** The lowest id, if there is an item. */
+  get oldestId(): number {
+    return this.first + this.head
+  }
+
   /** The item with the lowest id. */
   oldest(): A | undefined {
     return this.count === 0 ? undefined : this.places[this.head]

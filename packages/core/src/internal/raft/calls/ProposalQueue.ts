@@ -1,146 +1,150 @@
 /**
  * The commands that wait at a leader: for room in its log (see `node/LogAdmission`), or for the evaluator of a SQL machine.
  * They have had no effect, so a command whose caller has left is dropped, and one that has waited for too long is refused.
+ *
+ * Ordinary commands share one *lane*. Each kind of timer and of renewal has its own, because a rush must not cost the
+ * sessions and leases of those who are already there. The lanes in which commands wait get equal shares of the leader's time
+ * (fair queuing), so a lane that needs less than its share never grows, and none can starve another.
  */
-import * as Deferred from "effect/Deferred"
 import { Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import { AdmissionQueue, type Place } from "./AdmissionQueue.ts"
+import type { CountRefusals } from "../trace/Refusals.ts"
+import { AdmissionQueue } from "./AdmissionQueue.ts"
+import type { CommandCost } from "./CommandCost.ts"
 import type { TimedCalls } from "./PendingCalls.ts"
 import type { PendingProposal } from "./Proposals.ts"
 
 export interface QueueingNode {
   readonly config: ResolvedConfig
   readonly nowMillis: () => number
+  readonly countRefusals: CountRefusals
   /** Fails proposals that are not in the log. With `cause`, the warning says why they have waited. */
   readonly refuse: (
     proposals: ReadonlyArray<PendingProposal>,
     reason: RaftErrorReason,
     cause?: () => string
   ) => void
+  /** Why the log does not advance, unless its entries are simply too many. */
+  readonly describeBlockedLog: () => string | undefined
 }
 
-export type Waiting = Place<PendingProposal>
-
-/**
- * A renewal goes to the front, because a rush must not cost the sessions and leases of those who are already there. Each
- * ordinary command that starts allows this many renewals to pass, so that a flood of renewals cannot starve the others.
- */
-const renewalsPerCommand = 4
-const maxRenewalsAtOnce = 512
+/** A call waits for one request timeout in a queue that stands still, and for this many in one that moves. */
+export const maxWaitTimeouts = 4
 
 /** The answer for a remote caller that has given up. Nobody reads it, but the protocol has an answer for each request. */
 export const callerGaveUp = new Overloaded({ bound: "callerPatience", limit: 0 })
 
-/** The cause of a long queue while the log advances. */
-export const describeRush = (millisPerCommand: number): string =>
-  `More commands arrive than this leader can serve. A handler takes about ${Number(millisPerCommand.toPrecision(2))} ms. ` +
-  "Send fewer commands, make them cheaper, or give the nodes more CPU time"
+/** An error costs more than the rest of a refusal, so all queues share this one in a flood (see `AdmissionQueue`). */
+export const flooded = new Overloaded({ bound: "flood", limit: 0 })
+
+interface Lane {
+  readonly queue: AdmissionQueue<PendingProposal>
+  bytes: number
+  /** The work that this lane was given. The lane with the least is next. */
+  workMillis: number
+}
 
 export class ProposalQueue implements TimedCalls {
   /** The number of waiting commands. */
   size = 0
   private readonly node: QueueingNode
-  private readonly describeCause: () => string
-  private readonly queue: AdmissionQueue<PendingProposal>
-  /** Renewals, and commands that were taken and have come back. */
-  private readonly front: Array<Waiting> = []
-  private renewalsLeft = maxRenewalsAtOnce
-  private bytes = 0
+  private readonly lanes = new Map<CommandCost | undefined, Lane>()
+  /** When the latest command was taken, its kind, and the work of its lane until then. */
+  private movedMillis = Number.NEGATIVE_INFINITY
+  private lastCost: CommandCost | undefined
+  private workMillis = 0
 
-  /** `describeCause` tells the operator what the commands wait for. */
-  constructor(node: QueueingNode, describeCause: () => string) {
+  constructor(node: QueueingNode) {
     this.node = node
-    this.describeCause = describeCause
-    this.queue = new AdmissionQueue(node.config.requestTimeoutMillis)
   }
 
   /** Adds a proposal, or returns why it is refused. */
   add(proposal: PendingProposal): RaftErrorReason | undefined {
     const { config, nowMillis } = this.node
-    const mayPass = proposal.isRenewal === true && this.renewalsLeft > 0
-    if (!mayPass && this.bytes >= config.maxUncommittedBytes)
+    const lane = this.laneOf(proposal)
+    if (lane.bytes >= config.maxUncommittedBytes)
       return new Overloaded({ bound: "maxUncommittedBytes", limit: config.maxUncommittedBytes })
-    if (!mayPass && this.size >= config.maxQueuedRequests)
+    if (lane.queue.size >= config.maxQueuedRequests)
       return new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests })
-    const place = this.queue.add(proposal, nowMillis())
+    const arrivedMillis = nowMillis()
+    if (lane.queue.refusesNew(arrivedMillis)) return flooded
+    // A lane does not save up the turns that it has not needed.
+    lane.workMillis = Math.max(lane.workMillis, this.workMillis)
+    const place = lane.queue.add(proposal, arrivedMillis)
     this.size += 1
-    this.bytes += proposal.payload.byteLength
-    if (mayPass) {
-      this.renewalsLeft -= 1
-      this.queue.remove(place)
-      this.front.push(place)
-    } else {
-      proposal.onAbandoned = () => this.onAbandoned(place)
-      proposal.onWait?.(proposal.onAbandoned)
+    lane.bytes += proposal.payload.byteLength
+    // A call counts as lost only once, however often its client says so.
+    const abandon = () => {
+      if (proposal.onAbandoned === undefined) return
+      proposal.onAbandoned = undefined
+      if (lane.queue.abandon(place, nowMillis())) this.refuse([proposal], callerGaveUp)
     }
+    proposal.onAbandoned = abandon
+    proposal.onWait?.(abandon)
     return undefined
   }
 
-  /** Removes the command that is next. Without `hasRoom`, only one that may pass the others. */
-  take(hasRoom = true): Waiting | undefined {
-    while (this.front.length > 0) {
-      const place = this.front.shift()!
-      this.release(place.call)
-      if (!Deferred.isDoneUnsafe(place.call.outcome)) return place
-    }
-    const place = hasRoom ? this.queue.take() : undefined
-    if (place === undefined) return undefined
-    this.release(place.call)
-    this.queue.onAnswered()
-    this.renewalsLeft = Math.min(maxRenewalsAtOnce, this.renewalsLeft + renewalsPerCommand)
-    return place
-  }
-
-  /** A command that was taken has had no effect, and is next again. */
-  putBack(place: Waiting): void {
-    this.front.splice(this.front.findLastIndex(({ id }) => id < place.id) + 1, 0, place)
-    this.size += 1
-    this.bytes += place.call.payload.byteLength
-  }
-
-  /**
-   * While callers give up, refuses the older commands. Call it before `take`. The request timeout is left to the node's timer,
-   * which does not count the node's own pauses.
-   */
-  shed(): void {
-    if (this.size === 0) return
-    const nowMillis = this.node.nowMillis()
-    if (this.queue.waitLimitMillis(nowMillis) < this.node.config.requestTimeoutMillis)
-      this.refuseOverdue(nowMillis)
-  }
-
-  private refuseOverdue(nowMillis: number): void {
-    const overdue = this.queue.takeOverdue(nowMillis)
-    const timeoutMillis = this.node.config.requestTimeoutMillis
-    while (this.front.length > 0 && nowMillis - this.front[0]!.arrivedMillis >= timeoutMillis)
-      overdue.push(this.front.shift()!.call)
-    if (overdue.length === 0) return
-    const limit = Math.round(this.queue.waitLimitMillis(nowMillis))
-    this.refuse(overdue, new Overloaded({ bound: "commandWaitMillis", limit }))
+  /** Removes the command that is next. */
+  take(nowMillis: number): PendingProposal | undefined {
+    let next: Lane | undefined
+    for (const lane of this.lanes.values())
+      if (lane.queue.size > 0 && (next === undefined || lane.workMillis < next.workMillis)) next = lane
+    if (next === undefined) return undefined
+    const proposal = next.queue.take()!.call
+    this.release(proposal)
+    this.lastCost = proposal.cost
+    this.workMillis = next.workMillis
+    next.workMillis += proposal.cost.estimateMillis(proposal.payload)
+    this.movedMillis = nowMillis
+    return proposal
   }
 
   refuseAll(reason: RaftErrorReason): void {
-    const all = this.front.splice(0).map(({ call }) => call)
-    for (let place = this.queue.take(); place !== undefined; place = this.queue.take()) all.push(place.call)
-    this.refuse(all, reason)
+    this.refuseUntil(Number.POSITIVE_INFINITY, reason)
   }
 
   oldestMillis(): number | undefined {
-    const [first, second] = [this.front[0]?.arrivedMillis, this.queue.peek()?.arrivedMillis]
-    return first === undefined ? second : Math.min(first, second ?? first)
+    if (this.size === 0) return undefined
+    const arrivals = Array.from(this.lanes.values(), ({ queue }) => queue.oldest?.arrivedMillis ?? Infinity)
+    const oldestMillis = Math.min(...arrivals)
+    return Math.max(oldestMillis, Math.min(this.movedMillis, oldestMillis + this.extraMillis))
   }
 
   expire(sinceMillis: number): void {
-    this.refuseOverdue(sinceMillis + this.node.config.requestTimeoutMillis)
+    if (this.size === 0) return
+    const extraMillis = this.movedMillis > sinceMillis ? this.extraMillis : 0
+    const limit = this.node.config.requestTimeoutMillis + extraMillis
+    this.refuseUntil(sinceMillis - extraMillis, new Overloaded({ bound: "commandWaitMillis", limit }))
   }
 
-  private onAbandoned(place: Waiting): void {
-    // A call counts as lost only once, however often its client says so.
-    if (place.call.onAbandoned === undefined) return
-    place.call.onAbandoned = undefined
-    if (this.queue.onAbandoned(place, this.node.nowMillis())) this.refuse([place.call], callerGaveUp)
-    this.shed()
+  private get extraMillis(): number {
+    return (maxWaitTimeouts - 1) * this.node.config.requestTimeoutMillis
+  }
+
+  private laneOf({ cost }: PendingProposal): Lane {
+    const key = cost.hasOwnQueue ? cost : undefined
+    const lane = this.lanes.get(key)
+    if (lane !== undefined) return lane
+    const onDropped = (limit: number) =>
+      this.node.countRefusals({ bound: "commandWaitMillis", limit }, 1, this.describeCause)
+    return this.lanes.set(key, { queue: new AdmissionQueue(onDropped), bytes: 0, workMillis: 0 }).get(key)!
+  }
+
+  private readonly describeCause = (): string => {
+    const { handlerMillis = 0, name = "a command" } = this.lastCost ?? {}
+    return (
+      this.node.describeBlockedLog() ??
+      `More commands arrive than this leader can serve. The latest was ${name}, which takes about ` +
+        `${Number(handlerMillis.toPrecision(2))} ms. Send fewer commands, make them cheaper, or give the nodes more CPU time`
+    )
+  }
+
+  private refuseUntil(arrivedMillis: number, reason: RaftErrorReason): void {
+    const lanes = Array.from(this.lanes.values())
+    this.refuse(
+      lanes.flatMap(({ queue }) => queue.expire(arrivedMillis)),
+      reason
+    )
   }
 
   /** The counts are updated first, because a refusal runs its caller, which may add its next command. */
@@ -149,8 +153,8 @@ export class ProposalQueue implements TimedCalls {
     if (proposals.length > 0) this.node.refuse(proposals, reason, this.describeCause)
   }
 
-  private release({ payload }: PendingProposal): void {
+  private release(proposal: PendingProposal): void {
     this.size -= 1
-    this.bytes -= payload.byteLength
+    this.laneOf(proposal).bytes -= proposal.payload.byteLength
   }
 }

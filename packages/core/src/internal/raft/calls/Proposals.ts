@@ -16,14 +16,15 @@ import type { RunningMigration } from "../model/RunningMigration.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
+import type { CommandCost } from "./CommandCost.ts"
 import { Durations } from "../trace/Durations.ts"
 import { PendingCalls, type TimedCalls } from "./PendingCalls.ts"
 
 /** A new entry, with what the node has learned when it checked the entry. */
 export interface CheckedEntry extends NewEntry {
   readonly decoded?: DecodedCommand | undefined
-  /** It keeps a session or a lease alive, and so may pass the commands that wait (see `ProposalQueue`). */
-  readonly isRenewal?: boolean | undefined
+  /** Shared by the commands of one kind. Without it, those of one kind of entry share one. */
+  readonly cost?: CommandCost | undefined
   /**
    * For a caller in another process, who cannot interrupt a fiber here. Called if the entry has to wait, with a function to
    * call when that caller gives up. The proposal then fails, unless it has already been taken from the queue.
@@ -52,6 +53,9 @@ export type Outcome<Reply = unknown> = Exit.Exit<Applied<Reply>, RaftErrorReason
 
 /** An entry that is proposed. Besides commands, the application may propose kinds of its own. */
 export interface PendingProposal extends CheckedEntry {
+  readonly cost: CommandCost
+  /** What it was expected to cost when it was admitted to the log. */
+  workMillis: number
   /** With "Appended", the call ends without a reply when the entry is in this leader's log. */
   readonly until: "Appended" | "Applied"
   /** It is also done when the caller does not wait any more. */
@@ -120,6 +124,8 @@ export class AppendedProposals implements TimedCalls {
 
   /** See `RaftMetrics.proposalSeconds`. */
   readonly durations = new Durations()
+  /** How long it will take to apply them, also those whose callers have left. */
+  workMillis = 0
   private readonly runningMigration: (() => RunningMigration | undefined) | undefined
 
   constructor(runningMigration?: () => RunningMigration | undefined) {
@@ -137,6 +143,7 @@ export class AppendedProposals implements TimedCalls {
     proposals.forEach((proposal, i) => {
       const index = LogIndex.plus(first.index, i)
       proposal.index = index
+      this.workMillis += proposal.workMillis
       this.byIndex.put(index, { index, turn, proposal })
     })
   }
@@ -155,8 +162,8 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /**
-   * Waits for the proposals of one turn, and reports each outcome with the proposal's position in the array. An outcome does
-   * not wait for later ones, which may be slow to commit or to apply.
+   * Waits for the proposals of one turn, and reports each outcome with the proposal's position in the array. An outcome waits
+   * for no other, because commands may pass each other in front of the log. Nothing else may await these proposals.
    */
   awaitEach(
     proposals: ReadonlyArray<PendingProposal>,
@@ -174,10 +181,18 @@ export class AppendedProposals implements TimedCalls {
         return false
       })
     }
+    // The outcomes share one list of callbacks, because a race would need a fiber for each.
+    const resumes: Array<() => void> = []
+    for (const { outcome } of proposals) outcome.resumes = resumes
     const awaitNext = (): Effect.Effect<void> => {
+      const anyDone = Deferred.makeUnsafe<void>()
+      resumes[0] = () => {
+        resumes.length = 0
+        Deferred.doneUnsafe(anyDone, Effect.void)
+      }
       reportDone()
       if (pending.length === 0) return Effect.void
-      const next = Effect.exit(Deferred.await(proposals[pending[0]!]!.outcome))
+      const next = Deferred.await(anyDone)
       // The applier completes a batch in order. Yielding lets it finish, so that this fiber is not woken for each entry.
       return Effect.flatMap(pending.length > 1 ? Effect.andThen(next, Effect.yieldNow) : next, awaitNext)
     }
@@ -189,8 +204,6 @@ export class AppendedProposals implements TimedCalls {
   }
 
   private abandon(proposal: PendingProposal): Effect.Effect<unknown> {
-    const { index } = proposal
-    if (index !== undefined && this.byIndex.get(index)?.proposal === proposal) this.byIndex.take(index)
     if (!Deferred.isDoneUnsafe(proposal.outcome)) proposal.onAbandoned?.()
     return Deferred.interrupt(proposal.outcome)
   }
@@ -215,6 +228,7 @@ export class AppendedProposals implements TimedCalls {
     if (appended === undefined) return undefined
     if (appended.turn.term === position.term) {
       this.outcomes.applied += 1
+      this.workMillis -= appended.proposal.workMillis
       this.durations.add((nowMillis - appended.turn.appendedMillis) / 1000)
       return appended.proposal
     }
@@ -278,6 +292,7 @@ export class AppendedProposals implements TimedCalls {
     migration?: RunningMigration
   ): void {
     this.outcomes.unknown += 1
+    this.workMillis -= proposal.workMillis
     const unknown = new OutcomeUnknown({ index, term: turn.term, detail })
     Deferred.doneUnsafe(proposal.outcome, Effect.fail(withMigration(unknown, migration)))
   }

@@ -2,11 +2,13 @@
  * The reads of callers that wait for a time slice, because other reads keep the node busy. They follow the same rule as
  * commands (see `AdmissionQueue`).
  */
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { Overloaded } from "../../../RaftError.ts"
 import type * as TimeSlice from "../../util/TimeSlice.ts"
 import type { CountRefusals } from "../trace/Refusals.ts"
 import { AdmissionQueue } from "./AdmissionQueue.ts"
+import { flooded, maxWaitTimeouts } from "./ProposalQueue.ts"
 
 export interface ReadQueue {
   /** Runs `work` in a time slice, unless it has to wait for too long. */
@@ -28,25 +30,42 @@ export const make = (
     readonly countRefusals: CountRefusals
   }
 ): ReadQueue => {
-  const queue = new AdmissionQueue<undefined>(node.timeoutMillis)
+  const { countRefusals, nowMillis } = node
+  const bound = "queryWaitMillis"
+  const limit = maxWaitTimeouts * node.timeoutMillis
+  const queue = new AdmissionQueue<Deferred.Deferred<void, Overloaded>>((waitedMillis) =>
+    countRefusals({ bound, limit: waitedMillis }, 1, describeCause)
+  )
+  let isScheduled = false
 
-  // A refusal takes next to no time, so all overdue reads learn of it in the next slice.
-  const wait = (awaitSlice: Effect.Effect<void>): Effect.Effect<void, Overloaded> => {
-    const place = queue.add(undefined, node.nowMillis())
-    const onInterrupt = () => Effect.sync(() => void queue.onAbandoned(place, node.nowMillis()))
-    return Effect.flatMap(Effect.onInterrupt(awaitSlice, onInterrupt), () => {
-      const nowMillis = node.nowMillis()
-      queue.takeOverdue(nowMillis)
-      if (queue.remove(place)) return Effect.sync(() => queue.onAnswered())
-      const limit = Math.round(queue.waitLimitMillis(nowMillis))
-      const reason = new Overloaded({ bound: "queryWaitMillis", limit })
-      node.countRefusals(reason, 1, describeCause)
-      return Effect.fail(reason)
-    })
+  const serve = (): void => {
+    for (const turn of queue.expire(nowMillis() - limit)) {
+      countRefusals({ bound, limit }, 1, describeCause)
+      Deferred.doneUnsafe(turn, Effect.fail(new Overloaded({ bound, limit })))
+    }
+    if (queue.size > 0) Deferred.doneUnsafe(queue.take()!.call, Effect.void)
+    isScheduled = queue.size > 0
+    if (isScheduled) slices.schedule(serve)
   }
+
+  const wait = Effect.suspend(() => {
+    const arrivedMillis = nowMillis()
+    if (queue.refusesNew(arrivedMillis)) {
+      countRefusals(flooded, 1, describeCause)
+      return Effect.fail(flooded)
+    }
+    const place = queue.add(Deferred.makeUnsafe(), arrivedMillis)
+    if (!isScheduled) {
+      isScheduled = true
+      slices.schedule(serve)
+    }
+    return Effect.onInterrupt(Deferred.await(place.call), () =>
+      Effect.sync(() => queue.abandon(place, nowMillis()))
+    )
+  })
 
   return {
     run: (work) => slices.run(work, wait),
-    isLong: () => queue.size > 0 && node.nowMillis() - queue.peek()!.arrivedMillis >= longWaitMillis
+    isLong: () => queue.size > 0 && nowMillis() - queue.oldest!.arrivedMillis >= longWaitMillis
   }
 }

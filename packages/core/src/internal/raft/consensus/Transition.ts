@@ -206,6 +206,7 @@ const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context
     case "StaleTerm":
     case "ForwardProposal":
     case "ForwardAbandoned":
+    case "ForwardQueued":
     case "ForwardReply":
     case "Note":
     case "RequestCheck":

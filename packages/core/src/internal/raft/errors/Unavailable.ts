@@ -158,6 +158,8 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
     if (this.bound === "diskReserveBytes")
       return `Overloaded: this node's disk is nearly full, and the last ${this.limit / 2 ** 20} MiB are reserved for the log (${this.bound}); try another node, or free disk space`
     if (this.migration !== undefined) return `${describeWait(this.migration)}; try again when it has finished`
+    if (this.bound === "flood")
+      return "Overloaded: far more calls arrive than can be answered; try again later"
     return this.bound.endsWith("WaitMillis")
       ? `Overloaded: so many calls are waiting that this one does not get its turn within ${this.limit} ms (${this.bound}); try again later`
       : `Overloaded: ${this.bound} (${this.limit}) is reached; try again later`

@@ -235,6 +235,10 @@ export const ForwardAbandoned = Schema.TaggedStruct("ForwardAbandoned", {
 })
 export type ForwardAbandoned = typeof ForwardAbandoned.Type
 
+/** This forwarded command, the oldest of its sender, still waits at the leader. */
+export const ForwardQueued = Schema.TaggedStruct("ForwardQueued", { term: Term, requestId: Schema.Natural })
+export type ForwardQueued = typeof ForwardQueued.Type
+
 /** The outcome of a forwarded command. */
 export const ForwardOutcome = Schema.TaggedUnion({
   /** Applied at `index`. `reply` is the state machine's encoded reply, or a `SessionAnswer`. */
@@ -313,6 +317,7 @@ export const RaftMessage = Schema.Union([
   InstallSnapshotReply,
   ForwardProposal,
   ForwardAbandoned,
+  ForwardQueued,
   ForwardReply,
   RequestCheck,
   RequestMigration,
@@ -330,9 +335,7 @@ export const isReply = (tag: RaftMessage["_tag"]): boolean =>
 
 /** Whether a message is for the rules. The others forward commands, or belong to the application. */
 export const concernsRules = ({ _tag }: RaftMessage): boolean =>
-  _tag !== "ForwardProposal" &&
-  _tag !== "ForwardReply" &&
-  _tag !== "ForwardAbandoned" &&
+  !_tag.startsWith("Forward") &&
   _tag !== "StateDigest" &&
   _tag !== "Note" &&
   _tag !== "RequestCheck" &&

@@ -19,10 +19,8 @@ import { until } from "../../util/Condition.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
-import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import type { RaftTracer } from "../trace/RaftTrace.ts"
-import { Pace } from "./Pace.ts"
 
 /** A batch ends after this many entries, or when its time slice is over. */
 export const maxBatchEntries = 512
@@ -37,7 +35,6 @@ export interface ApplyMessage {
 
 /** What the applier needs of its node. */
 export interface ApplyingNode {
-  readonly config: Pick<ResolvedConfig, "requestTimeoutMillis">
   readonly applyCh: Queue.Dequeue<ApplyMessage>
   /** The index of the last applied entry, which the applier sets after each batch. */
   readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
@@ -60,14 +57,12 @@ export interface AppliedSnapshots {
 
 /** How far the state machine is (`lastApplied` in the paper). Only the fiber of {@link run} changes it. */
 export class Applier {
-  readonly pace: Pace
   private readonly node: ApplyingNode
   private applied = LogIndex.zero
   private restored = LogIndex.zero
 
   constructor(node: ApplyingNode) {
     this.node = node
-    this.pace = new Pace(node.config.requestTimeoutMillis / 6)
   }
 
   readonly appliedIndex = (): LogIndex.LogIndex => this.applied
@@ -108,13 +103,14 @@ export class Applier {
           const proposal = proposals.take(entry, beganMillis)
           if (proposal !== undefined) answers.push([proposal, { index, term: entry.term, reply }])
           tracer.onApplied?.(entry, reply)
+          const startMillis = endMillis
           endMillis = nowMillis()
+          proposal?.cost.onHandled(endMillis - startMillis)
           if (endMillis - beganMillis >= TimeSlice.sliceMillis) return undefined
         }
       }
       return undefined
     } finally {
-      this.pace.onBatch(this.applied - first + 1, beganMillis, endMillis)
       application.onApplied?.(log, this.applied, beganMillis, endMillis)
       // Callers are answered after the batch, because completing a Deferred runs them. They get their answers even if
       // the machine has failed on a later entry.

@@ -7,6 +7,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { NotLeader, Overloaded, type RaftErrorReason, ShuttingDown } from "../../../RaftError.ts"
 import * as AdminCalls from "../calls/AdminCalls.ts"
+import { CommandCost } from "../calls/CommandCost.ts"
 import { ForwardDedup } from "../calls/ForwardDedup.ts"
 import * as Forwarding from "../calls/Forwarding.ts"
 import * as PendingCalls from "../calls/PendingCalls.ts"
@@ -74,7 +75,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     else TimeSlice.inChunks(refused, supervisor.runFork, (chunk) => proposals.refuse(chunk, reason))
   }
 
-  const admission = yield* LogAdmission.make(node, applier, refuse, (proposal) =>
+  const admission = yield* LogAdmission.make(node, applier, { countRefusals, refuse }, (proposal) =>
     enqueue({ _tag: "Propose", proposal })
   )
   yield* supervisor.fork("admission", admission.run)
@@ -82,19 +83,24 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     proposal.kind === "Command" || proposal.kind === "Session" || proposal.kind === "Schedule"
       ? admission.offer(proposal)
       : admission.offerAtOnce(proposal)
+  const costs = {
+    crons: new CommandCost("a cron", true),
+    others: new CommandCost("an entry of Raft", false)
+  }
   let isStopping = false
 
   const submit = (entry: CheckedEntry, offer = offerByKind, until: PendingProposal["until"] = "Applied") => {
-    const { decoded, isRenewal, kind, machine = 0, onWait, payload } = entry
+    const { cost, decoded, kind, machine = 0, onWait, payload } = entry
     const proposal: PendingProposal = {
       kind,
       machine,
       payload,
       decoded,
-      isRenewal,
+      cost: cost ?? (kind === "Schedule" ? costs.crons : costs.others),
       onWait,
       until,
       outcome: Deferred.makeUnsafe(),
+      workMillis: 0,
       index: undefined,
       onAbandoned: undefined
     }
@@ -116,6 +122,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   })
   const forwarder = Forwarding.make({
     nowMillis,
+    timeoutMillis: config.requestTimeoutMillis,
     firstRequestId: node.runId,
     dedup: new ForwardDedup(node.state().currentTerm),
     currentTerm: () => node.state().currentTerm,
@@ -156,6 +163,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       admission.onTaken()
       settle(node, calls, turn, applier.appliedIndex())
       if (admission.queue.size > 0) admission.onTurn(turn)
+      forwarder.reportQueued(turn.nowMillis)
       if (turn.before.role._tag !== "Leader" || turn.after.role._tag === "Leader") return
       if (turn.before.role.transfer !== undefined) handedOverTerm = turn.before.currentTerm
     },

@@ -2,17 +2,19 @@
  * Keeps only a short time of work in a leader's log.
  *
  * Every node must apply an entry of the log, whether or not anyone still wants it. If a leader appended all that arrives, a
- * rush would leave it with minutes of work for callers that have left. So the log has a *window*: a number of entries that are
- * not applied yet, computed from what recent entries have cost. Further commands wait in a `ProposalQueue`.
+ * rush would leave it with minutes of work for callers that have left. So the log has a *window*: the work that is not
+ * applied yet, estimated from what each kind of command has recently cost. Further commands wait in a `ProposalQueue`.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type { RaftErrorReason } from "../../../RaftError.ts"
-import { describeRush, ProposalQueue, type QueueingNode } from "../calls/ProposalQueue.ts"
+import { ConcurrencyLimit } from "../calls/ConcurrencyLimit.ts"
+import { ProposalQueue, type QueueingNode } from "../calls/ProposalQueue.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"
 import * as Reasons from "../calls/Reasons.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import type { Applier } from "./Applier.ts"
+import { CatchUpRoom } from "./CatchUpRoom.ts"
 import type { Node } from "./Node.ts"
 import type { Turn } from "./Turn.ts"
 
@@ -25,23 +27,26 @@ const targetMillis = 150
 /** One entry can be replicated while another is applied. */
 const minEntries = 2
 
-/**
- * The window of a leader that has been idle, and so does not know what the next entries cost. It grows by the number of entries
- * that were applied lately, like TCP's slow start. That also limits the log when the disks or the followers are the bottleneck.
- */
+/** The number of entries is limited too, for when the disks or the followers are the bottleneck. So many always fit. */
 const initialEntries = 128
 
 export const make = Effect.fnUntraced(function* (
   node: Node,
   applier: Applier,
-  refuse: QueueingNode["refuse"],
+  { countRefusals, refuse }: Pick<QueueingNode, "countRefusals" | "refuse">,
   offerToMailbox: Offer
 ) {
   const { config, nowMillis, proposals } = node
-  const { pace } = applier
+  const limit = new ConcurrencyLimit(nowMillis, initialEntries)
+  const catchUp = new CatchUpRoom(nowMillis, config.heartbeatIntervalMillis, (id) =>
+    node.supervisor.runFork(
+      Effect.logInfo(`This leader runs its handlers at half speed until ${id} has caught up`)
+    )
+  )
   const hasWaiting = yield* Latch.make()
   /** The proposals that were admitted, and that the actor has not appended yet. */
-  let inMailbox = 0
+  const inMailbox = { entries: 0, workMillis: 0 }
+  let countedIndex = applier.appliedIndex()
 
   /** Why the log does not advance, unless its entries are simply too many. */
   const describeBlockedLog = (): string | undefined => {
@@ -53,22 +58,25 @@ export const make = Effect.fnUntraced(function* (
       ? `No majority has stored an entry for ${Math.round(uncommittedMillis)} ms. Check the followers and the network`
       : undefined
   }
-  const queue = new ProposalQueue(
-    { config, nowMillis, refuse },
-    () => describeBlockedLog() ?? describeRush(pace.millisPerEntry)
-  )
+  const queue = new ProposalQueue({ config, nowMillis, countRefusals, refuse, describeBlockedLog })
 
   const hasRoom = ({ log, recentWrites }: NodeState): boolean => {
-    const entries = log.lastIndex - applier.appliedIndex() + inMailbox
+    const applied = applier.appliedIndex()
+    const entries = log.lastIndex - applied + inMailbox.entries
     // A commit waits for the write in progress, and for its own. The applier should have work meanwhile.
-    const workMillis = Math.min(targetMillis + 2 * recentWrites.lastMillis, config.requestTimeoutMillis / 3)
-    if (entries >= minEntries && entries * pace.millisPerEntry >= workMillis) return false
-    return entries < initialEntries || entries < initialEntries + pace.latelyApplied(nowMillis())
+    const windowMillis = Math.min(targetMillis + 2 * recentWrites.lastMillis, config.requestTimeoutMillis / 3)
+    if (entries >= minEntries && proposals.workMillis + inMailbox.workMillis >= windowMillis) return false
+    if (applied > countedIndex) limit.onAnswered(applied - countedIndex)
+    countedIndex = applied
+    return limit.allows(entries) && !(catchUp.isNeeded && catchUp.isResting())
   }
 
   /** Appends a proposal without a wait. */
   const offerAtOnce: Offer = (proposal) => {
-    inMailbox += 1
+    if (catchUp.isNeeded) catchUp.onAdmitted(proposal.cost.handlerMillis)
+    inMailbox.entries += 1
+    proposal.workMillis = proposal.cost.estimateMillis(proposal.payload)
+    inMailbox.workMillis += proposal.workMillis
     return offerToMailbox(proposal)
   }
 
@@ -77,23 +85,16 @@ export const make = Effect.fnUntraced(function* (
     const state = node.state()
     if (state.role._tag !== "Leader" || (queue.size === 0 && hasRoom(state))) return offerAtOnce(proposal)
     const refusal = queue.add(proposal)
-    if (proposal.isRenewal === true) admit()
     hasWaiting.openUnsafe()
     return refusal
   }
 
-  const admit = (): void => {
-    while (true) {
-      const place = queue.take(hasRoom(node.state()))
-      if (place === undefined) return
-      const refusal = offerAtOnce(place.call)
-      if (refusal !== undefined) refuse([place.call], refusal)
+  const admit = (atMillis: number): void => {
+    while (queue.size > 0 && hasRoom(node.state())) {
+      const proposal = queue.take(atMillis)!
+      const refusal = offerAtOnce(proposal)
+      if (refusal !== undefined) refuse([proposal], refusal)
     }
-  }
-
-  const admitInTime = (): void => {
-    queue.shed()
-    admit()
   }
 
   return {
@@ -103,18 +104,21 @@ export const make = Effect.fnUntraced(function* (
     describeBlockedLog,
     /** The actor has appended or refused all proposals in the mailbox. Call it before any caller is answered. */
     onTaken: (): void => {
-      inMailbox = 0
+      inMailbox.entries = inMailbox.workMillis = 0
     },
     /** Call it after a turn while commands wait. Refused proposals make room, although nothing is applied. */
-    onTurn: ({ after }: Turn): void =>
-      after.role._tag === "Leader" ? admitInTime() : queue.refuseAll(Reasons.refusal("NotLeader", after)),
+    onTurn: ({ after, nowMillis: atMillis }: Turn): void => {
+      if (after.role._tag !== "Leader") return queue.refuseAll(Reasons.refusal("NotLeader", after))
+      catchUp.observe(after.role, applier.appliedIndex(), atMillis)
+      return admit(atMillis)
+    },
     /** The fiber that admits commands whenever the applier has made room. */
     run: Effect.gen(function* () {
       while (true) {
         if (queue.size === 0) hasWaiting.closeUnsafe()
         yield* hasWaiting.await
         const applied = applier.appliedIndex()
-        admitInTime()
+        admit(nowMillis())
         if (queue.size > 0) yield* applier.appliedBeyond(applied)
       }
     })

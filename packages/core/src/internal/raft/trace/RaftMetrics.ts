@@ -102,7 +102,8 @@ export const proposals = Metric.counter("raft_proposals_total", {
 
 /** By `bound`, the limit that the `Overloaded` error names. */
 export const refusedCalls = Metric.counter("raft_refused_calls_total", {
-  description: "Calls that were refused because of overload, by the limit that was reached",
+  description:
+    "Calls that were refused because of overload or given up in a long queue, by the limit that was reached",
   incremental: true
 })
 

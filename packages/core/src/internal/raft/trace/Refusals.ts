@@ -1,4 +1,4 @@
-/** Counts the calls that were refused with `Overloaded`, and warns about them at a bounded rate. */
+/** Counts the calls that were refused with `Overloaded` or were given up in a queue, and warns about them at a bounded rate. */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import type { Overloaded } from "../../../RaftError.ts"
@@ -7,7 +7,11 @@ import { describeWait } from "../model/RunningMigration.ts"
 import * as RaftMetrics from "./RaftMetrics.ts"
 
 /** `cause` says why the limit was reached, and what to do, if the name of the limit does not. */
-export type CountRefusals = (reason: Overloaded, count?: number, cause?: () => string) => void
+export type CountRefusals = (
+  reason: Pick<Overloaded, "bound" | "limit" | "migration">,
+  count?: number,
+  cause?: () => string
+) => void
 
 const warningIntervalMillis = 10_000
 
@@ -29,9 +33,12 @@ export const make = Effect.fnUntraced(function* (
     refused.unreported += count
     if (throttle(bound, nowMillis()) === undefined) return
     const calls = refused.unreported === 1 ? "1 call was" : `${refused.unreported} calls were`
+    const what = bound.endsWith("WaitMillis")
+      ? `given up or refused after a wait of ${Math.round(limit)} ms (${bound})`
+      : `refused ${bound === "flood" ? "in a flood" : `at the limit ${bound} (${limit})`}`
     const explanation = migration === undefined ? cause?.() : describeWait(migration)
     const why = explanation === undefined ? "" : `. ${explanation}`
     refused.unreported = 0
-    runFork(Effect.logWarning(`Overloaded: ${calls} refused at the limit ${bound} (${limit})${why}`))
+    runFork(Effect.logWarning(`Overloaded: ${calls} ${what}${why}`))
   }
 })

@@ -71,6 +71,7 @@ const rare = schemaCodec(
     Message.StateDigest,
     Message.RequestMigration,
     Message.ForwardAbandoned,
+    Message.ForwardQueued,
     Message.Note
   ])
 )
