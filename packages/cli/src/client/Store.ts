@@ -132,7 +132,7 @@ const withTlsHint = (
       })
     : error
 
-const commandFailed = (
+export const commandFailed = (
   error: KvError | CredentialsInvalid | Admin.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed
 ): ExitCode.CommandFailed => {
   switch (error._tag) {

@@ -1,0 +1,59 @@
+/**
+ * What a caller is told in each situation, at every door. Programs decide by these codes, so they are a promise, however the
+ * reasons are named and grouped. `codes.txt` is the table: change a row only on purpose.
+ */
+import { fromReason, type RaftError } from "@effect-raft/core/RaftError"
+import { JsonCall } from "@effect-raft/core/unstable"
+import type { EtcdError } from "@effect-raft/etcd/internal/protocol/EtcdError"
+import * as Backend from "@effect-raft/etcd/internal/services/Backend"
+import * as KvErrors from "@effect-raft/kv/internal/Errors"
+import * as KvHttp from "@effect-raft/kv/internal/http/Failures"
+import * as ExitCode from "@effect-raft/node/internal/ExitCode"
+import * as NodeHttp from "@effect-raft/node/internal/http/ApiError"
+import * as WebFailures from "@effect-raft/web/internal/Failures"
+import { assert, it } from "@effect/vitest"
+import { Effect, Logger, Runtime } from "effect"
+import { readFileSync } from "node:fs"
+import { commandFailed } from "../../../packages/cli/src/client/Store.ts"
+import { situations } from "./Situations.ts"
+
+const web = WebFailures.make(() => Effect.void)
+
+/** Clients of etcd compare the text of its known errors. Our own texts may change. */
+const describeEtcd = ({ code, message }: EtcdError): string =>
+  message.startsWith("etcdserver: ") ? `${code} ${message.slice("etcdserver: ".length)}` : `${code}`
+
+const columns: Record<string, (error: RaftError) => unknown> = {
+  outcome: (error) => error.outcome,
+  isRetryable: (error) => error.isRetryable,
+  route: (error) => JsonCall.toStatus(error),
+  web: (error) =>
+    Effect.runSync(Effect.provide(Effect.flip(web.failPublicly("Hold", error)), Logger.layer([]))).status,
+  "node's port": (error) => {
+    const body = NodeHttp.toFailure(error)
+    return "reason" in body ? `${body.error} ${body.reason}` : body.error
+  },
+  "store's read": (error) => KvErrors.ofRead(error).reason._tag,
+  "store's write": (error) => KvErrors.ofWrite(error).reason._tag,
+  "store's HTTP": (error) => KvHttp.ofWrite(KvErrors.ofWrite(error)).error,
+  "etcd's write": (error) => describeEtcd(Backend.ofKv(KvErrors.ofWrite(error))),
+  "etcd's other calls": (error) => describeEtcd(Backend.ofRaft(error)),
+  "command exits": (error) => commandFailed(KvErrors.ofWrite(error)).exitCode,
+  "node exits": (error) => {
+    ExitCode.assign(error)
+    return Runtime.getErrorExitCode(error)
+  }
+}
+
+const pinned = readFileSync(new URL("codes.txt", import.meta.url), "utf8")
+  .trimEnd()
+  .split("\n")
+  .map((line) => line.split("|").map((cell) => cell.trim()))
+
+it("every situation has the outcome, the statuses and the exit codes that the table gives it", () => {
+  const rows = Object.entries(situations).map(([situation, reason]) => [
+    situation,
+    ...Object.values(columns).map((column) => String(column(fromReason(reason))))
+  ])
+  assert.deepStrictEqual([["situation", ...Object.keys(columns)], ...rows], pinned)
+})
