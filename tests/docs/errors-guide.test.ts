@@ -8,6 +8,7 @@ import { describeError } from "../../docs/snippets/web/describeError.ts"
 import { holdOnce } from "../../docs/snippets/web/holdOnce.ts"
 import { holdWithRetries } from "../../docs/snippets/web/holdWithRetries.ts"
 import { SeatShop } from "../../docs/snippets/web/SeatShop.ts"
+import { holdOrExplain } from "../../docs/snippets/web/holdOrExplain.ts"
 
 const noLeader = new RaftError.NoLeader({ waitedMillis: 1 })
 const lostReply = new RaftError.OutcomeUnknown({ detail: "the reply was lost" })
@@ -16,7 +17,7 @@ const forGood = new RaftError.IdempotencyKeyReused()
 /** Runs `hold` on a shop whose first calls fail with `reasons`. If the outcome is unknown, the command is applied. */
 const withFaults = Effect.fnUntraced(function* <E>(
   hold: Effect.Effect<string, E, SeatShop>,
-  ...reasons: Array<RaftError.RaftErrorReason>
+  ...reasons: Array<RaftError.SpecificReason>
 ) {
   const shop = yield* SeatShop
   const Hold = Effect.fnUntraced(function* (...args: Parameters<typeof shop.Hold>) {
@@ -54,6 +55,19 @@ it.effect("when the retries end, one unknown outcome among them makes the whole 
       yield* withFaults(holdWithRetries("A1"), lostReply, ...outage),
       "The seat may have been held."
     )
+  }).pipe(Effect.provide(SeatShop.layerMemory))
+)
+
+it.effect("catchReason handles a group, a kind and a cause, and lets the other reasons pass", () =>
+  Effect.gen(function* () {
+    const hold = (reason: RaftError.SpecificReason) => withFaults(holdOrExplain("A1"), reason)
+    const limit = { bound: "a limit", limit: 1 }
+    assert.include(yield* hold(new RaftError.VersionNotActive({ needed: 2, current: 1 })), "updating")
+    assert.include(yield* hold(new RaftError.Overloaded({ ...limit, kind: "CallerQuota" })), "slow down")
+    assert.include(yield* hold(new RaftError.Overloaded({ ...limit, kind: "Flood" })), "busy")
+    assert.include(yield* hold(new RaftError.CommandTooLarge({ bytes: 2, maxBytes: 1 })), "too much")
+    for (const reason of [forGood, noLeader])
+      assert.equal((yield* Effect.flip(hold(reason))).message, reason.message)
   }).pipe(Effect.provide(SeatShop.layerMemory))
 )
 

@@ -9,6 +9,7 @@ import { SqlStock } from "../../docs/snippets/move/SqlStock.ts"
 import { Stock } from "../../docs/snippets/move/Stock.ts"
 import * as Command from "../support/Command.ts"
 import * as Shell from "../support/Shell.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 Command.scenario("the script copies the state of the read-only machine into the SQL machine", () =>
   Effect.gen(function* () {
@@ -30,7 +31,7 @@ Command.scenario("the script copies the state of the read-only machine into the 
       yield* SqlStock.use((stock) => stock.Import({ rows: [] })).pipe(
         Effect.retry({
           schedule: Schedule.spaced("50 millis"),
-          while: (error) => error._tag === "RaftError" && error.reason._tag === "MachineNotActive"
+          while: (error) => error._tag === "RaftError" && specificOf(error.reason)._tag === "MachineNotActive"
         })
       )
       const script = (yield* paste("node run-copy.ts")).started[0]!

@@ -177,7 +177,7 @@ describe.concurrent("the shop in real files", () => {
       // Reads are answered in order, so the backup is past its own.
       yield* node.catchUp
       yield* cluster.stop(follower!.id)
-      assert.nestedPropertyVal(yield* Fiber.join(backup), "reason._tag", "ShuttingDown")
+      assert.nestedPropertyVal(yield* Fiber.join(backup), "reason.cause._tag", "ShuttingDown")
     })
   )
 

@@ -12,6 +12,7 @@ import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
 import { temporaryDirectory } from "../../packages/sqlite/test/support/Files.ts"
 import * as Children from "../support/fixtures/SqlChildren.ts"
 import { accounts, makeLedger, runaway } from "../support/fixtures/Ledger.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const money = 100 * accounts
 const scan = "SELECT sum(sum) AS n FROM accounts"
@@ -131,7 +132,7 @@ it.live(
       const running = yield* Effect.forkChild(Effect.flip(ledger.Read({ texts: [runaway] })))
       yield* Effect.replicateEffect(ledger.Move(), 5)
       yield* cluster.stop("n1")
-      expect((yield* Fiber.join(running)).reason._tag).toBe("ShuttingDown")
+      expect(specificOf((yield* Fiber.join(running)).reason)._tag).toBe("ShuttingDown")
       expect(Children.of()).toEqual([])
     })
 )
@@ -188,7 +189,7 @@ it.live("while the child is busy, a medium query does not wait, and allow runs a
     expect(yield* ledger.Read({ texts: [`${scan} WHERE id <= 9000`] })).toContain("900000")
     yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
     yield* Fiber.interrupt(running)
-    expect((yield* Effect.flip(Fiber.join(ofAnn))).reason._tag).toBe("AccessDenied")
+    expect(specificOf((yield* Effect.flip(Fiber.join(ofAnn))).reason)._tag).toBe("AccessDenied")
     yield* FileCluster.waitUntil(
       Effect.sync(() => Children.isRunning(child)),
       (isRunning) => !isRunning
@@ -305,6 +306,6 @@ it.live("a caller who is banned just before the turn of its slow query is denied
     yield* ledger.Read({ texts: [`${scan} WHERE id <= 6000`] })
     yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
     process.kill(child, "SIGCONT")
-    expect((yield* Effect.flip(Fiber.join(ofAnn))).reason._tag).toBe("AccessDenied")
+    expect(specificOf((yield* Effect.flip(Fiber.join(ofAnn))).reason)._tag).toBe("AccessDenied")
   })
 )

@@ -11,6 +11,7 @@ import * as Admin from "@effect-raft/node/Admin"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { addresses, compileCache, type Running, start, temporaryDirectory } from "../support/Command.ts"
 import { Seats, SeatsV0 } from "../support/fixtures/SeatVersions.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const nodeIds = ["n1", "n2", "n3"] as const
 type Id = (typeof nodeIds)[number]
@@ -103,7 +104,10 @@ it.live(
       // An old leader sends a snapshot to a node that was upgraded.
       yield* admin.transferLeadership({ to: "n1" })
       yield* catchUpBySnapshot("n3", 1)
-      assert.strictEqual((yield* Effect.flip(current.Refund({ seat: 0 }))).reason._tag, "VersionNotActive")
+      assert.strictEqual(
+        specificOf((yield* Effect.flip(current.Refund({ seat: 0 }))).reason)._tag,
+        "VersionNotActive"
+      )
 
       // A node that is rolled back reads what the new binary has written, and gets a snapshot from a new leader.
       yield* admin.transferLeadership({ to: "n3" })
@@ -112,7 +116,7 @@ it.live(
       yield* deploy("n2", 1)
       yield* deploy("n1", 1)
       yield* Effect.retry(current.Refund({ seat: 0 }), {
-        while: ({ reason }) => reason._tag === "VersionNotActive",
+        while: ({ reason }) => specificOf(reason)._tag === "VersionNotActive",
         times: 10
       })
       yield* sell

@@ -1,5 +1,5 @@
 /** Users and their permissions on every API of real nodes. */
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import * as Methods from "@effect-raft/etcd/internal/protocol/Methods"
@@ -118,12 +118,13 @@ const tryMachine = Effect.fnUntraced(function* (lease: bigint) {
       onFailure: (error) => error
     })
     if (error === undefined) answered.push(_tag)
-    else expect(error.reason, _tag).toMatchObject({ _tag: "AccessDenied", kind: "PermissionDenied" })
+    else
+      expect(specificOf(error.reason), _tag).toMatchObject({ _tag: "AccessDenied", kind: "PermissionDenied" })
   }
   expect(answered).toEqual(["Revision", "AuthUser"])
   const everything = { range: { from: "", to: null }, after: 0, entries: "First", previous: true } as const
   const { reason } = yield* Effect.flip(Stream.runHead(machine.Watch(() => everything)))
-  expect(reason._tag).toBe("AccessDenied")
+  expect(specificOf(reason)._tag).toBe("AccessDenied")
   expect((yield* machine.Get({ key: "public/a" }))?.key).toBe("public/a")
 })
 

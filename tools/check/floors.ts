@@ -25,11 +25,12 @@ const floors = [
       "memory",
       "layer"
     ],
-    publicModules: ["CertificateRole", "Raft", "RaftError"]
+    publicModules: ["CertificateRole", "Raft"]
   },
   {
     name: "machines",
     folders: [
+      "errors",
       "model",
       "state",
       "definition",
@@ -42,7 +43,7 @@ const floors = [
       "backup",
       "host"
     ],
-    publicModules: ["BinaryCodec", "Caller", "Contract"]
+    publicModules: ["BinaryCodec", "Caller", "Contract", "RaftError"]
   },
   { name: "service", folders: ["ports", "http", "node", "server", "client", "layers"], publicModules: [] }
 ]

@@ -14,7 +14,7 @@ it.effect("the writes stop, the rows are copied, and the nodes run without the o
     yield* cluster.advance("2 seconds")
     const leader = yield* cluster.awaitLeader()
     const refused = yield* Effect.flip(cluster.remote(Stock, leader).Set({ item: "nail", count: 8 }))
-    assert.strictEqual(refused.reason._tag, "InvalidCommand")
+    assert.strictEqual(refused.reason._tag, "InvalidInput")
 
     yield* Effect.replicateEffect(copy, 2).pipe(
       Effect.provideService(FrozenStock, cluster.client(FrozenStock)),

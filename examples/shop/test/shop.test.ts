@@ -37,7 +37,7 @@ it.effect("only its guest sees an order, and not after a logout", () =>
     assert.lengthOf(yield* asAnn(shop.Orders()), 1)
     assert.lengthOf(yield* asBob(shop.Orders()), 0)
     yield* shop.EndSession({ guest: "ann" })
-    assert.nestedPropertyVal(yield* Effect.flip(asAnn(shop.Orders())), "reason._tag", "AccessDenied")
+    assert.nestedPropertyVal(yield* Effect.flip(asAnn(shop.Orders())), "reason._tag", "Denied")
   }).pipe(Effect.provide(Shop.layerMemory))
 )
 

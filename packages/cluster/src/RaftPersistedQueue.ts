@@ -22,7 +22,6 @@
  *
  * @since 0.1.0
  */
-import { RaftError } from "@effect-raft/core/RaftError"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -33,7 +32,7 @@ import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "./ClusterMachine.ts"
 import { jobId, runKey } from "./internal/machine/Message.ts"
-import { MessageTooLarge } from "./internal/machine/MessageError.ts"
+import { toTooLarge } from "./internal/machine/MessageError.ts"
 import { limited, toMillis } from "./internal/storage/Calls.ts"
 import * as QueueClaims from "./internal/queues/QueueClaims.ts"
 import type { OfferRequest, Outcome } from "./internal/queues/QueueRecords.ts"
@@ -139,9 +138,8 @@ const offerJob = Effect.fnUntraced(function* (
 
 /** `DurableQueue` repeats an offer after every error, for ever. A defect ends the workflow. */
 const dieIfTooLarge = (error: unknown): Effect.Effect<void> => {
-  if (!(error instanceof RaftError) || error.reason._tag !== "CommandTooLarge") return Effect.void
-  const { bytes, maxBytes } = error.reason
-  return Effect.die(new MessageTooLarge({ kind: "request", bytes, maxBytes }))
+  const tooLarge = toTooLarge("request", error)
+  return tooLarge === undefined ? Effect.void : Effect.die(tooLarge)
 }
 
 type TakeOptions = Parameters<PersistedQueue.PersistedQueueStore["Service"]["take"]>[0]

@@ -4,7 +4,7 @@
  * It needs only the state machine, as a node or as a client: neither the definitions of the workflows nor `Sharding`.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { OutcomeUnknown, RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, OutcomeUnknown, RaftError } from "@effect-raft/core/RaftError"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
@@ -162,7 +162,7 @@ export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.ef
           if (retried === 0) return error
           // The call has had an effect by now, so its error must not deny that.
           const detail = `only ${retried} of the ${children.length + 1} workflows were retried, so repeat the call: ${error.message}`
-          return new RaftError({ reason: new OutcomeUnknown({ detail }) })
+          return fromReason(new OutcomeUnknown({ detail }))
         })
     })
 

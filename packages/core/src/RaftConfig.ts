@@ -53,7 +53,7 @@ export interface RaftConfig {
    */
   readonly maxUncommittedBytes?: ByteSize.Input | undefined
   /**
-   * The size of one encoded command, at most 64 MiB. Larger ones fail with `CommandTooLarge`. Large commands delay
+   * The size of one encoded command, at most 64 MiB. Larger ones fail with `InvalidInput`. Large commands delay
    * heartbeats, so they need a longer `electionTimeout`. Default: 1 MiB.
    */
   readonly maxCommandBytes?: ByteSize.Input | undefined

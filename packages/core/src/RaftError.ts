@@ -1,68 +1,86 @@
 /**
  * The error of all calls to a group.
  *
- * There is one error type, `RaftError`, with a tagged `reason`, so that new reasons do not change signatures. Handle
- * one reason with `Effect.catchReason("RaftError", "NotLeader", ...)`. To handle all of them, you need only two
- * properties: `isRetryable` says whether the same call may succeed later, and `outcome` whether the command may have taken effect.
+ * There is one error type, `RaftError`, with a tagged `reason`. Handle one reason with
+ * `Effect.catchReason("RaftError", "Overloaded", ...)`. To handle all of them, you need only two properties: `isRetryable` says
+ * whether the same call may succeed later, and `outcome` whether the command may have taken effect.
+ *
+ * A reason has its own tag only if a caller would do something different about it. Four reasons are groups, whose `cause` says
+ * what exactly has happened: `InvalidInput`, `Denied`, `RolloutPending` and `NodeStopped`.
  *
  * @since 0.1.0
  */
-import * as Schema from "effect/Schema"
-import type { Outcome } from "./internal/raft/errors/Outcome.ts"
-import { RaftErrorReason } from "./internal/raft/errors/Reason.ts"
+import type { Compacted } from "./internal/machines/errors/Calls.ts"
+import type { RaftErrorReason, SpecificReason } from "./internal/machines/errors/Reasons.ts"
+import type { MembershipRejected, TransferFailed } from "./internal/raft/errors/Administration.ts"
+import * as Generic from "./internal/raft/errors/RaftError.ts"
 
 export {
-  Lagging,
-  MachineNotActive,
-  MigrationPending,
-  NoLeader,
-  NotLeader,
-  OutcomeUnknown,
-  Overloaded,
-  QueryStalled,
-  ApiMismatch,
-  Unreachable,
-  VersionNotActive
-} from "./internal/raft/errors/Unavailable.ts"
-export {
   AccessDenied,
-  AnswerTooLarge,
-  CommandFailed,
-  CommandTooLarge,
   Compacted,
   Forbidden,
-  InvalidArgument,
   InvalidCommand,
   InvalidQuery,
   InvalidReply,
   QueryTooExpensive,
   QuotaExceeded
-} from "./internal/raft/errors/Calls.ts"
+} from "./internal/machines/errors/Calls.ts"
+export { HistoryChanged, StateDiverged } from "./internal/machines/errors/Divergence.ts"
+export {
+  type Denied,
+  type InvalidInput,
+  type NodeStopped,
+  RaftErrorReason,
+  RaftErrorSchema,
+  type RolloutPending,
+  SpecificReason
+} from "./internal/machines/errors/Reasons.ts"
+export { AnswerTooLarge, QueryStalled, Unreachable } from "./internal/machines/errors/Remote.ts"
+export {
+  ApiMismatch,
+  MachineNotActive,
+  MigrationPending,
+  VersionNotActive
+} from "./internal/machines/errors/Rollout.ts"
 export {
   AlreadyAcknowledged,
   IdempotencyKeyReused,
   SessionExpired,
   StaleToken
-} from "./internal/raft/errors/Sessions.ts"
-export { MembershipRejected, TransferFailed } from "./internal/raft/errors/Administration.ts"
+} from "./internal/machines/errors/Sessions.ts"
 export {
   BinaryTooOld,
-  DuplicateNode,
   EngineMismatch,
   IncompatibleSchema,
+  MigrationChanged,
+  MigrationFailed
+} from "./internal/machines/errors/Stops.ts"
+export { MembershipRejected, TransferFailed } from "./internal/raft/errors/Administration.ts"
+export { CommandFailed, CommandTooLarge, InvalidArgument } from "./internal/raft/errors/Calls.ts"
+export { type ReasonGroup, specificOf } from "./internal/raft/errors/RaftError.ts"
+export type { Outcome } from "./internal/raft/errors/Reason.ts"
+export {
+  DuplicateNode,
   InvariantBroken,
   MachineFailure,
-  MigrationChanged,
-  MigrationFailed,
   ShuttingDown,
   StorageFailure
 } from "./internal/raft/errors/Stops.ts"
-export { HistoryChanged, StateDiverged } from "./internal/raft/errors/Divergence.ts"
-export type { Outcome } from "./internal/raft/errors/Outcome.ts"
-export { RaftErrorReason } from "./internal/raft/errors/Reason.ts"
+export {
+  Lagging,
+  NoLeader,
+  NotLeader,
+  OutcomeUnknown,
+  Overloaded
+} from "./internal/raft/errors/Unavailable.ts"
+export { messageOf } from "./internal/util/ErrorText.ts"
+
+/** Each is only in the type of one method: `changeMembership`, `transferLeadership` and `committed`. */
+type OtherReason = MembershipRejected | TransferFailed | Compacted
 
 /**
- * The error of all calls. `reason` says what has happened, and `outcome` whether the command may have taken effect.
+ * The error of all calls. `reason` says what has happened, and `outcome` whether the command may have taken effect. By
+ * default, `Reason` is what a method of a state machine can fail with.
  *
  * @example
  * ```ts
@@ -90,43 +108,35 @@ export { RaftErrorReason } from "./internal/raft/errors/Reason.ts"
  * @category errors
  * @since 0.1.0
  */
-export class RaftError extends Schema.TaggedError<RaftError>()("RaftError", { reason: RaftErrorReason }) {
-  override get message() {
-    return this.reason.message
-  }
+export type RaftError<Reason extends AnyReason = RaftErrorReason> = Generic.RaftError<Reason>
 
-  /** What a handler has thrown, with its stack trace. Only in the process that has run it; it is never sent to another. */
-  override get cause(): unknown {
-    return this.reason.cause
-  }
-
-  /** Whether the command may have taken effect. */
-  get outcome(): Outcome {
-    return this.reason.outcome
-  }
-
-  /**
-   * Whether the same call may succeed later or at another node. That does not make a retry safe: if `outcome` is "unknown",
-   * retry a command only with the `idempotencyKey` of its first attempt, or it may be applied twice.
-   */
-  get isRetryable(): boolean {
-    return this.reason.isRetryable
-  }
-}
+export const RaftError: {
+  readonly prototype: AnyRaftError
+  new <Reason extends AnyReason>(fields: { readonly reason: Reason }): RaftError<Reason>
+} = Generic.RaftError
 
 /**
- * The message of anything that was thrown. Shortened, because it may contain a whole value, and is sent to callers.
+ * The reasons of all methods, also of an operator's.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type AnyReason = RaftErrorReason | OtherReason
+
+/**
+ * The error of any method, also of an operator's.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type AnyRaftError = RaftError<AnyReason>
+
+/**
+ * Creates a `RaftError`, and puts the reason into its group if it has one.
  *
  * @category functions
  * @since 0.1.0
  */
-export const messageOf = (thrown: unknown): string =>
-  (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 2000)
-
-/**
- * Creates a `RaftError` from its reason.
- *
- * @category functions
- * @since 0.1.0
- */
-export const fromReason = (reason: RaftErrorReason): RaftError => new RaftError({ reason })
+export const fromReason: <Reason extends SpecificReason | OtherReason>(
+  reason: Reason
+) => RaftError<RaftErrorReason | Extract<Reason, OtherReason>> = Generic.fromReason

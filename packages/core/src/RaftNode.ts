@@ -16,14 +16,17 @@ import type { Caller } from "./Caller.ts"
 import type * as Raft from "./Raft.ts"
 import type { RaftConfig } from "./RaftConfig.ts"
 import type {
+  BinaryTooOld,
+  Compacted,
+  EngineMismatch,
+  HistoryChanged,
   IncompatibleSchema,
   MachineFailure,
-  BinaryTooOld,
-  EngineMismatch,
   MigrationChanged,
   MigrationFailed,
-  HistoryChanged,
-  RaftError
+  NodeStopped,
+  RaftError,
+  RaftErrorReason
 } from "./RaftError.ts"
 import type { QueryOptions } from "./internal/machines/definition/Definition.ts"
 import type {
@@ -111,6 +114,14 @@ export interface Options extends Omit<Raft.Options, "config"> {
 }
 
 /**
+ * What `RaftNode` and the `Raft` service have in common. Take this type in code that operates either kind of node.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Administration = Raft.Administration<Raft.NodeStatus, NodeStopped>
+
+/**
  * Why a node could not start.
  *
  * @category errors
@@ -137,7 +148,7 @@ export interface Of<Self> {
 }
 
 /**
- * One node of a group, with all its state machines. A method whose arguments do not match their types fails with `InvalidArgument`.
+ * One node of a group, with all its state machines. A method whose arguments do not match their types fails with `InvalidInput`.
  *
  * @example
  * ```ts
@@ -155,7 +166,7 @@ export interface Of<Self> {
  */
 export class RaftNode extends Context.Service<
   RaftNode,
-  Raft.Administration<RaftStatus> & {
+  Raft.Administration<RaftStatus, NodeStopped> & {
     /** The names of its state machines, in the order of the list. */
     readonly machineNames: ReadonlyArray<string>
 
@@ -167,7 +178,7 @@ export class RaftNode extends Context.Service<
     /**
      * Succeeds when this node can answer a linearizable query, for a readiness probe. Unlike `catchUp` it does not wait for a
      * running SQL migration, as long as queries are answered from the state before it. A node whose own release needs
-     * that migration fails with `MigrationPending`, and one that is being removed, or was, with `ShuttingDown`.
+     * that migration fails with `RolloutPending`, and one that is being removed, or was, with `NodeStopped`.
      */
     readonly ready: Effect.Effect<void, RaftError>
 
@@ -195,7 +206,7 @@ export class RaftNode extends Context.Service<
 
     /**
      * Removes an item from the schedule, and returns whether it was there. A job that is running is interrupted. Fails with
-     * `NotLeader` on other nodes, and with `InvalidArgument` for an item that is not `cancellable`.
+     * `NotLeader` on other nodes, and with `InvalidInput` for an item that is not `cancellable`.
      */
     readonly cancelScheduled: (id: string) => Effect.Effect<boolean, RaftError>
 
@@ -208,7 +219,7 @@ export class RaftNode extends Context.Service<
     /**
      * Keeps the selected items from starting until `resumeSchedule`, also under later leaders, and also those that are not
      * `cancellable`. Running jobs finish, and commands can still schedule items. Fails with `NotLeader` on other nodes, and with
-     * `InvalidArgument` for an unknown machine or name.
+     * `InvalidInput` for an unknown machine or name.
      */
     readonly pauseSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
 
@@ -216,15 +227,15 @@ export class RaftNode extends Context.Service<
     readonly resumeSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
 
     /**
-     * Deletes a state machine with its state and schedule, for good: its calls fail with `MachineNotActive`, and its name cannot
+     * Deletes a state machine with its state and schedule, for good: its calls fail with `RolloutPending`, and its name cannot
      * be used again. Each node then takes a snapshot, after which it starts without the machine in its list. Fails with
-     * `NotLeader` on other nodes, and with `InvalidArgument` for the last machine.
+     * `NotLeader` on other nodes, and with `InvalidInput` for the last machine.
      */
     readonly removeMachine: (name: string) => Effect.Effect<void, RaftError>
 
     /**
      * Lets the failed migration of a SQL machine run again, unedited, when a node with it next starts. Returns whether one had
-     * failed. Fails with `NotLeader` on other nodes, and with `InvalidArgument` for a machine without migrations.
+     * failed. Fails with `NotLeader` on other nodes, and with `InvalidInput` for a machine without migrations.
      */
     readonly retryMigration: (machine: string) => Effect.Effect<boolean, RaftError>
 
@@ -289,7 +300,7 @@ export interface MachineNode<State, Command, Methods = unknown> {
    */
   readonly committed: (options: {
     readonly from: number
-  }) => Stream.Stream<Committed<Logged<State, Command>>, RaftError>
+  }) => Stream.Stream<Committed<Logged<State, Command>>, RaftError<Compacted | RaftErrorReason>>
 
   /** @internal For `layerJobs`. */
   readonly "~runJobs": Scheduler["runJobs"]

@@ -4,16 +4,14 @@ import * as Effect from "effect/Effect"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as KvService from "../src/internal/KvService.ts"
 import * as Txn from "../src/Txn.ts"
-import { RaftError, Unreachable } from "@effect-raft/core/RaftError"
+import { fromReason, Unreachable } from "@effect-raft/core/RaftError"
 import type { RangeQuery } from "../src/internal/machine/RangeRequest.ts"
 
 it.effect("a deletion that fails after its first step says that keys may be gone", () =>
   Effect.gen(function* () {
     const machine = yield* KvMachine
     let steps = 0
-    const noLeader = Effect.fail(
-      new RaftError({ reason: new Unreachable({ waitedMillis: 1, detail: "no leader" }) })
-    )
+    const noLeader = Effect.fail(fromReason(new Unreachable({ waitedMillis: 1, detail: "no leader" })))
     const kv = KvService.make(
       {
         ...machine,

@@ -10,7 +10,7 @@
  *
  * @since 0.1.0
  */
-import type { Administration } from "@effect-raft/core/Raft"
+import type { Administration } from "@effect-raft/core/RaftNode"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -12,6 +12,7 @@ import * as Schema from "effect/Schema"
 import * as Patient from "../../../tools/vitest/Patient.ts"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { temporaryDirectory } from "../../../tests/support/Command.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 class Total extends StateMachine.Service<Total>()("test/Total", {
   state: Schema.Int,
@@ -53,7 +54,7 @@ it.live("a client that is a reader because it has no node's name can ask but not
       )
     const reports = yield* clientOf("reports")
     const { reason } = yield* Effect.flip(reports.Add())
-    assert.deepInclude(reason, { _tag: "Forbidden", role: "reader", needed: "writer" })
+    assert.deepInclude(specificOf(reason), { _tag: "Forbidden", role: "reader", needed: "writer" })
     yield* (yield* clientOf("n1")).Add()
     assert.strictEqual(yield* reports.Now(), 1)
   }).pipe(Effect.scoped, Effect.provide(NodeServices.layer))

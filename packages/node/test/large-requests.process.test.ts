@@ -9,6 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 class Length extends StateMachine.Service<Length>()("test/Length", {
   state: Schema.Int,
@@ -63,10 +64,10 @@ it.live.each([true, false])(
       const length = (yield* start({}, exactlyOnce)).at(-1)!
       const text = "x".repeat(20 * mebibyte)
       const { outcome, reason } = yield* Effect.flip(length.Add({ text }))
-      assert.strictEqual(reason._tag, "CommandTooLarge")
-      assert.strictEqual(reason._tag === "CommandTooLarge" && reason.maxBytes, mebibyte)
+      assert.strictEqual(specificOf(reason)._tag, "CommandTooLarge")
+      assert.deepInclude(specificOf(reason), { _tag: "CommandTooLarge", maxBytes: mebibyte })
       assert.strictEqual(outcome, "none")
-      assert.strictEqual((yield* Effect.flip(length.With({ text }))).reason._tag, "InvalidQuery")
+      assert.strictEqual(specificOf((yield* Effect.flip(length.With({ text }))).reason)._tag, "InvalidQuery")
       assert.strictEqual(yield* length.Add({ text: "x" }), 1)
     }).pipe(Effect.scoped)
 )

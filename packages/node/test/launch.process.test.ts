@@ -1,6 +1,6 @@
 /** `NodeRaft.launch` ends the process when its node has failed, so that the process can be started again. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { RaftError, StorageFailure } from "@effect-raft/core/RaftError"
+import { fromReason, type NodeStopped, RaftError, StorageFailure } from "@effect-raft/core/RaftError"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
@@ -65,8 +65,8 @@ it.live("a node that is stopped hands over its leadership before the application
 it.live("a node that fails while it is being stopped ends with that failure", () =>
   Effect.gen(function* () {
     const running = yield* Deferred.make<void>()
-    const failure = yield* Deferred.make<never, RaftError>()
-    const error = new RaftError({ reason: new StorageFailure({ detail: "EIO" }) })
+    const failure = yield* Deferred.make<never, RaftError<NodeStopped>>()
+    const error = fromReason(new StorageFailure({ detail: "EIO" })) as RaftError<NodeStopped>
     const failing = Layer.effect(
       RaftNode,
       Effect.acquireRelease(

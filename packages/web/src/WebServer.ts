@@ -6,7 +6,7 @@
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { RaftError } from "@effect-raft/core/RaftError"
+import { type AnyRaftError, RaftError } from "@effect-raft/core/RaftError"
 import { Drains } from "@effect-raft/core/unstable"
 import { defaultMaxConnections, makePortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
@@ -148,7 +148,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   }).pipe(Effect.mapError(toInvalidAddress))
 
   const { failPublicly } = Failures.make(report)
-  const toResponse = (error: RaftError) =>
+  const toResponse = (error: AnyRaftError) =>
     Effect.map(Effect.flip(failPublicly("A route", error)), Failures.toResponse)
 
   let isDraining = false

@@ -27,7 +27,7 @@ class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
 }) {}
 
 /** With a `reason`, `Echo` and the route `/own` fail with it. */
-const start = (reason?: RaftError.RaftErrorReason) => {
+const start = (reason?: RaftError.SpecificReason) => {
   const lines: Array<string> = []
   return Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Texts, { size: 1 })
@@ -79,7 +79,11 @@ for (const [what, path, text, loggers] of [
 
 for (const [reason, status, limit] of [
   [new RaftError.Overloaded({ bound: "maxQueuedRequests", limit: 1 }), 503, "maxQueuedRequests"],
-  [new RaftError.Overloaded({ bound: "idempotencyKeys", limit: 1 }), 429, "idempotencyKeys"],
+  [
+    new RaftError.Overloaded({ kind: "CallerQuota", bound: "idempotencyKeys", limit: 1 }),
+    429,
+    "idempotencyKeys"
+  ],
   [new RaftError.QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }), 400, "maxQueryRows"],
   [new RaftError.QuotaExceeded({ resource: "disk" }), 507, "quota"],
   [new RaftError.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: false }), 400, "maxAnswerBytes"],

@@ -7,9 +7,13 @@ import * as Failures from "../src/internal/Failures.ts"
 const migration = { machine: "app/secret", position: 2, name: "migration 2 (secret)", runningMillis: 41_200 }
 
 it.effect.each([
-  [new Overloaded({ bound: "commandWaitMillis", limit: 3000, migration }), 503, "none"],
+  [
+    new Overloaded({ kind: "Maintenance", bound: "commandWaitMillis", limit: 3000, maintenance: migration }),
+    503,
+    "none"
+  ],
   [new MigrationPending({ machine: migration.machine, migration }), 503, "none"],
-  [new OutcomeUnknown({ detail: "secret", migration }), 504, "unknown"]
+  [new OutcomeUnknown({ detail: "secret", maintenance: migration }), 504, "unknown"]
 ] as const)(
   "the error has the migration's number and time, no names, and the true outcome (%#)",
   ([reason, status, outcome]) =>

@@ -2,7 +2,6 @@
 import * as Errors from "@effect-raft/core/RaftError"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
-import { replyNotKept } from "@effect-raft/core/unstable"
 
 const [index, term] = [LogIndex.make(7), Term.make(2)]
 const [detail, machine] = ["the detail", "app/Shop"]
@@ -19,18 +18,31 @@ export const situations = {
   "the nodes refuse the client": new Errors.Unreachable({ waitedMillis: 0, detail }),
   "a query stalls its node": new Errors.QueryStalled({ detail }),
   "a lost reply": new Errors.OutcomeUnknown({ detail }),
-  "no reply during a migration": new Errors.OutcomeUnknown({ detail, migration }),
+  "no reply during a migration": new Errors.OutcomeUnknown({ detail, maintenance: migration }),
 
-  "a long queue": new Errors.Overloaded({ bound: "commandWaitMillis", limit: 3000 }),
-  "a flood": new Errors.Overloaded({ bound: "flood", limit: 0 }),
+  "a long queue": new Errors.Overloaded({ kind: "QueueTimeout", bound: "commandWaitMillis", limit: 3000 }),
+  "a flood": new Errors.Overloaded({ kind: "Flood", bound: "flood", limit: 0 }),
   "a limit of the node": new Errors.Overloaded({ bound: "maxQueuedRequests", limit: 10 }),
   "a full session": new Errors.Overloaded({ bound: "maxSessionReplies", limit: 10 }),
-  "too little CPU time": new Errors.Overloaded({ bound: "slowQueryCpuShare", limit: 10 }),
-  "a full disk": new Errors.Overloaded({ bound: "diskReserveBytes", limit: 2 ** 20 }),
-  "a refusal during a migration": new Errors.Overloaded({ bound: "commandWaitMillis", limit: 1, migration }),
-  "a caller's keys": new Errors.Overloaded({ bound: "idempotencyKeys", limit: 10 }),
-  "a caller's live queries": new Errors.Overloaded({ bound: "liveQueriesPerPage", limit: 10 }),
-  "a caller's answers": new Errors.Overloaded({ bound: "liveQueryBytesPerCaller", limit: 10 }),
+  "too little CPU time": new Errors.Overloaded({ kind: "Starved", bound: "slowQueryCpuShare", limit: 10 }),
+  "a full disk": new Errors.Overloaded({ kind: "DiskFull", bound: "diskReserveBytes", limit: 2 ** 20 }),
+  "a refusal during a migration": new Errors.Overloaded({
+    kind: "Maintenance",
+    bound: "commandWaitMillis",
+    limit: 1,
+    maintenance: migration
+  }),
+  "a caller's keys": new Errors.Overloaded({ kind: "CallerQuota", bound: "idempotencyKeys", limit: 10 }),
+  "a caller's live queries": new Errors.Overloaded({
+    kind: "CallerQuota",
+    bound: "liveQueriesPerPage",
+    limit: 10
+  }),
+  "a caller's answers": new Errors.Overloaded({
+    kind: "CallerQuota",
+    bound: "liveQueryBytesPerCaller",
+    limit: 10
+  }),
   "a full state": new Errors.QuotaExceeded({ resource: "disk" }),
 
   "an invalid argument": new Errors.InvalidArgument({ method: "snapshot", detail }),
@@ -48,7 +60,7 @@ export const situations = {
   "a handler throws": new Errors.CommandFailed(failed),
   "a handler exceeds a limit": new Errors.CommandFailed({ ...failed, isOverLimit: true }),
   "an invalid result": new Errors.CommandFailed({ ...failed, isApplied: true }),
-  "a reply that was not kept": new Errors.CommandFailed({ index, isApplied: true, detail: replyNotKept }),
+  "a reply that was not kept": new Errors.CommandFailed({ ...failed, isApplied: true, isReplyDropped: true }),
   "an unreadable reply": new Errors.InvalidReply({ command: "Hold", isApplied: true, detail }),
   "an unreadable error": new Errors.InvalidReply({ command: "Hold", isApplied: false, detail }),
   "a large reply": new Errors.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: true }),

@@ -2,7 +2,7 @@
  * What a caller is told in each situation, at every door. Programs decide by these codes, so they are a promise, however the
  * reasons are named and grouped. `codes.txt` is the table: change a row only on purpose.
  */
-import { fromReason, type RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, type RaftError, SpecificReason } from "@effect-raft/core/RaftError"
 import { JsonCall } from "@effect-raft/core/unstable"
 import type { EtcdError } from "@effect-raft/etcd/internal/protocol/EtcdError"
 import * as Backend from "@effect-raft/etcd/internal/services/Backend"
@@ -12,7 +12,7 @@ import * as ExitCode from "@effect-raft/node/internal/ExitCode"
 import * as NodeHttp from "@effect-raft/node/internal/http/ApiError"
 import * as WebFailures from "@effect-raft/web/internal/Failures"
 import { assert, it } from "@effect/vitest"
-import { Effect, Logger, Runtime } from "effect"
+import { Effect, Logger, Runtime, Schema } from "effect"
 import { readFileSync } from "node:fs"
 import { commandFailed } from "../../../packages/cli/src/client/Store.ts"
 import { situations } from "./Situations.ts"
@@ -50,10 +50,16 @@ const pinned = readFileSync(new URL("codes.txt", import.meta.url), "utf8")
   .split("\n")
   .map((line) => line.split("|").map((cell) => cell.trim()))
 
+/** The store never meets the reasons of an operator's methods, or of the feed of commands. */
+const isMethodReason = Schema.is(SpecificReason)
+const isOfStore = (column: string): boolean => /^store's|^etcd's write|^command/.test(column)
+
 it("every situation has the outcome, the statuses and the exit codes that the table gives it", () => {
   const rows = Object.entries(situations).map(([situation, reason]) => [
     situation,
-    ...Object.values(columns).map((column) => String(column(fromReason(reason))))
+    ...Object.entries(columns).map(([name, column]) =>
+      isOfStore(name) && !isMethodReason(reason) ? "-" : String(column(fromReason(reason) as RaftError))
+    )
   ])
   assert.deepStrictEqual([["situation", ...Object.keys(columns)], ...rows], pinned)
 })

@@ -21,6 +21,7 @@ import type { SchemaFrame } from "@effect-raft/transport-tcp/internal/frames/Sch
 import * as HandshakeFrames from "@effect-raft/transport-tcp/internal/peers/HandshakeFrames"
 import * as Option from "effect/Option"
 import { type Format, format } from "./Recorded.ts"
+import { encodeReason } from "@effect-raft/core/internal/machines/errors/Forwarded"
 
 /** A frame that `encode` writes and `decode` reads. */
 export const frame = <A>(example: A, { decode, encode }: SchemaFrame<A>): Format =>
@@ -252,6 +253,6 @@ export const formats: Readonly<Record<string, Format>> = {
     _tag: "ForwardReply",
     term,
     requestId: 9,
-    outcome: { _tag: "Failed", reason: new NotLeader({ leader: n2 }) }
+    outcome: { _tag: "Failed", reason: encodeReason(new NotLeader({ leader: n2 })) }
   })
 }

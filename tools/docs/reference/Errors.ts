@@ -1,55 +1,71 @@
 /** The reasons of `RaftError` and `KvError`. The advice is written here; the compiler demands one for each reason. */
 import { readdirSync } from "node:fs"
 import * as path from "node:path"
-import { RaftErrorReason } from "../../../packages/core/src/RaftError.ts"
+import * as RaftError from "../../../packages/core/src/RaftError.ts"
 import type { KvErrorReason } from "../../../packages/kv/src/KvError.ts"
 import { packages, read, summaryOf } from "./Source.ts"
 import { code, table } from "./Table.ts"
 
-type RaftTag = RaftErrorReason["_tag"]
+type Advice<Reason extends { readonly _tag: string }> = Record<Reason["_tag"], string>
+type Group = Extract<RaftError.RaftErrorReason, { readonly cause: RaftError.SpecificReason }>
 
-const raftAdvice: Record<RaftTag, string> = {
+const methodAdvice: Advice<RaftError.RaftErrorReason> = {
   NotLeader: "Retry at the leader.",
   NoLeader: "Check the quorum; retry.",
   Unreachable: "Check endpoints and certificates.",
   Lagging: "Use another node.",
-  ShuttingDown: "Use another node.",
-  Overloaded: "Retry with backoff and jitter. See [overload](../concepts/overload.md).",
-  QuotaExceeded: "Delete data, or raise the quota.",
+  NodeStopped: "Use another node.",
+  RolloutPending: "Finish the deploy; retry.",
+  Overloaded: "Retry with backoff and jitter. See [its kinds](#the-kinds-of-overloaded).",
   OutcomeUnknown:
     "Retry with the same idempotency key. Without one, first read whether the command was applied.",
   SessionExpired: "Read before you retry.",
-  AlreadyAcknowledged: "Fix the client.",
-  CommandTooLarge: "Split it.",
-  AnswerTooLarge: "Ask for less.",
-  InvalidCommand: "Fix the caller.",
-  InvalidQuery: "Fix the caller.",
-  InvalidReply: "Update the caller.",
-  ApiMismatch: "Finish the deploy; retry.",
-  QueryTooExpensive: "Add an index, or ask for less. If the disk is nearly full, free space.",
-  IdempotencyKeyReused: "Use a new key.",
-  QueryStalled: "Retry only a fast query.",
-  InvalidArgument: "Fix the caller.",
+  InvalidInput: "Fix the caller.",
+  Denied: "Check credentials and roles.",
+  QuotaExceeded: "Delete data, or raise the quota.",
   CommandFailed: "Fix the handler.",
-  Forbidden: "Use another certificate.",
-  AccessDenied: "Check credentials and roles.",
+  InvalidReply: "Update the caller.",
+  AnswerTooLarge: "Ask for less.",
+  QueryTooExpensive: "Add an index, or ask for less. If the disk is nearly full, free space.",
+  QueryStalled: "Retry only a fast query.",
+  StaleToken: "Stop the task.",
+  AlreadyAcknowledged: "Fix the client."
+}
+
+const causeAdvice: { readonly [G in Group as G["_tag"]]: Advice<G["cause"]> } = {
+  InvalidInput: {
+    InvalidArgument: "Fix the caller.",
+    InvalidCommand: "Fix the caller.",
+    InvalidQuery: "Fix the caller, or the handler.",
+    CommandTooLarge: "Split it.",
+    IdempotencyKeyReused: "Use a new key."
+  },
+  Denied: { AccessDenied: "Check credentials and roles.", Forbidden: "Use another certificate." },
+  RolloutPending: {
+    VersionNotActive: "Finish the upgrade.",
+    MachineNotActive: "Add the machine to the list of every node, or stop using it if it was removed.",
+    MigrationPending: "Retry.",
+    ApiMismatch: "Finish the deploy; retry."
+  },
+  NodeStopped: {
+    ShuttingDown: "Use another node.",
+    StorageFailure: "Fix the disk; restart.",
+    MachineFailure: "Fix the state machine.",
+    DuplicateNode: "Stop the copy.",
+    InvariantBroken: "Report it.",
+    BinaryTooOld: "Start a newer binary.",
+    MigrationFailed: "Correct it.",
+    MigrationChanged: "Undo the edit.",
+    EngineMismatch: "Follow the steps in the message.",
+    StateDiverged: "Start it with the majority's binary, or replace it.",
+    HistoryChanged: "Start only this node with the binary that the message names."
+  }
+}
+
+const otherAdvice: Advice<Exclude<RaftError.AnyReason, RaftError.RaftErrorReason>> = {
   MembershipRejected: "See `rejection`.",
   TransferFailed: "Check the status; retry.",
-  StaleToken: "Stop the task.",
-  MachineNotActive: "Add the machine to the list of every node, or stop using it if it was removed.",
-  VersionNotActive: "Finish the upgrade.",
-  Compacted: "Read the current state.",
-  StorageFailure: "Fix the disk; restart.",
-  MachineFailure: "Fix the state machine.",
-  MigrationPending: "Retry.",
-  MigrationFailed: "Correct it.",
-  MigrationChanged: "Undo the edit.",
-  EngineMismatch: "Follow the steps in the message.",
-  BinaryTooOld: "Start a newer binary.",
-  StateDiverged: "Start it with the majority's binary, or replace it.",
-  HistoryChanged: "Start only this node with the binary that the message names.",
-  DuplicateNode: "Stop the copy.",
-  InvariantBroken: "Report it."
+  Compacted: "Read the current state."
 }
 
 const fix = "Fix the request"
@@ -90,40 +106,60 @@ const kvAdvice: Record<KvErrorReason["_tag"], string> = {
   Refused: credentials
 }
 
-/** Asks the real getter, with two values of each field on which its result can depend. */
-const describe = (tag: RaftTag, property: "outcome" | "isRetryable"): string => {
-  const { prototype } = RaftErrorReason.members.find(({ identifier }) => identifier === tag)!
-  const [first, second] = [false, true].map((flag) => {
-    const fields = {
-      hasBegun: flag,
-      isApplied: flag,
-      isRemoved: flag,
-      waitedMillis: Number(flag),
-      rejection: { _tag: flag ? "ChangeInFlight" : "NotAMember" },
-      ...(tag === "SessionExpired" && { outcome: flag ? "unknown" : "none" })
-    }
-    return (Object.setPrototypeOf(fields, prototype) as RaftErrorReason)[property]
-  })
-  return first === second ? String(first) : "either"
+const causesOf = (tag: string): Record<string, string> | undefined => causeAdvice[tag as Group["_tag"]]
+
+/** Asks the real getter of the reason or of all its causes, with two values of each field on which its result can depend. */
+const describe = (tag: string, property: "outcome" | "isRetryable"): string => {
+  const values = Object.keys(causesOf(tag) ?? { [tag]: "" }).flatMap((name) =>
+    [false, true].map((flag) => {
+      const fields = {
+        hasBegun: flag,
+        isApplied: flag,
+        isRemoved: flag,
+        waitedMillis: Number(flag),
+        rejection: { _tag: flag ? "ChangeInFlight" : "NotAMember" },
+        ...(name === "SessionExpired" && { outcome: flag ? "unknown" : "none" })
+      }
+      const { prototype } = RaftError[name as RaftError.SpecificReason["_tag"]]
+      return String((Object.setPrototypeOf(fields, prototype) as RaftError.AnyReason)[property])
+    })
+  )
+  return new Set(values).size === 1 ? values[0]! : "either"
 }
 
-const folder = "core/src/internal/raft/errors"
+const files = ["raft", "machines"]
+  .map((floor) => `core/src/internal/${floor}/errors`)
+  .flatMap((folder) => readdirSync(path.join(packages, folder)).map((name) => `${folder}/${name}`))
 
+/** The last one, because `NodeStopped` has more causes above Raft than in it. */
 const findFile = (tag: string): string =>
-  readdirSync(path.join(packages, folder))
-    .map((name) => `${folder}/${name}`)
-    .find((file) => read(file).includes(`export class ${tag} `))!
+  files.findLast((file) => new RegExp(`export (class|type) ${tag} `).test(read(file)))!
 
-export const raftErrors = (): string =>
+const toTable = (heading: string, advice: Record<string, string>): string =>
   table(
-    ["reason", "outcome", "isRetryable", "meaning and what to do"],
-    Object.entries(raftAdvice).map(([tag, advice]) => [
-      code(tag),
-      describe(tag as RaftTag, "outcome"),
-      describe(tag as RaftTag, "isRetryable"),
-      `${summaryOf(findFile(tag), tag)} **${advice}**`
+    [heading, "outcome", "isRetryable", "meaning and what to do"],
+    Object.entries(advice).map(([tag, todo]) => [
+      causesOf(tag) === undefined ? code(tag) : `[${code(tag)}](#${tag.toLowerCase()})`,
+      describe(tag, "outcome"),
+      describe(tag, "isRetryable"),
+      `${summaryOf(findFile(tag), tag)} **${todo}**`
     ])
   )
+
+export const methodErrors = (): string => toTable("reason", methodAdvice)
+
+export const causes = (): string =>
+  Object.entries(causeAdvice)
+    .map(([group, advice]) => `#### ${group}\n\n${toTable("cause", advice)}`)
+    .join("\n\n")
+
+export const otherErrors = (): string => toTable("reason", otherAdvice)
+
+/** The list in the docstring of `Overloaded.kind`. */
+export const overloadKinds = (): string =>
+  read(findFile("Overloaded"))
+    .match(/- `\w+`: .*/g)!
+    .join("\n")
 
 export const kvErrors = (): string =>
   Array.from(

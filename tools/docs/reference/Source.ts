@@ -51,7 +51,7 @@ export const fieldsOf = (file: string, start: string) => {
 
 /** The first sentence of the docstring of an exported class. */
 export const summaryOf = (file: string, name: string): string =>
-  sentencesOf(find(file, new RegExp(String.raw`${docstring}\nexport class ${name}\b`)))[0]!
+  sentencesOf(find(file, new RegExp(String.raw`${docstring}\nexport (?:class|type) ${name}\b`)))[0]!
 
 /** The value of a constant that is written as arithmetic on numbers. It need not be exported. */
 export const constantOf = (file: string, name: string): number =>

@@ -1,7 +1,7 @@
 /** `pnpm docs:reference`: writes four pages of docs/reference from the sources. A test fails while one is out of date. */
 import { writeFileSync } from "node:fs"
 import * as path from "node:path"
-import { kvErrors, raftErrors } from "./Errors.ts"
+import { causes, kvErrors, methodErrors, otherErrors, overloadKinds } from "./Errors.ts"
 import { limits } from "./Limits.ts"
 import { metrics } from "./Metrics.ts"
 import { settings } from "./Settings.ts"
@@ -42,9 +42,42 @@ Calls fail with a [\`RaftError\`](../../packages/core/src/RaftError.ts), which h
 \`none\`, the command had no effect. With \`unknown\`, it may have, so a retry can apply it twice.
 
 \`isRetryable\` says whether the same call may succeed later or at another node. If the outcome is \`unknown\`, retry a
-command only with the \`idempotencyKey\` of its first attempt. In the table, "either" means that the reason's fields decide.
+command only with the \`idempotencyKey\` of its first attempt. In the tables, "either" means that the reason's fields decide.
+[Handle errors](../guides/web/handle-errors.md) shows the code.
 
-${raftErrors()}
+### The reasons of a state machine's methods
+
+A reason has its own tag only if a caller would do something different about it.
+
+${methodErrors()}
+
+### The causes of the four groups
+
+Four of those reasons stand for several situations. Their \`cause\` says which one it is, and has the details. Catch the group, as in
+\`Effect.catchReason("RaftError", "NodeStopped", ({ cause }) => …)\`. \`RaftError.specificOf(error.reason)\` returns the cause of a group,
+and any other reason itself. Logs, the \`reason\` in a node's HTTP responses and the other pages of these docs name the cause.
+
+${causes()}
+
+### The kinds of Overloaded
+
+\`kind\` says why a call was refused. \`bound\` names the [limit](limits.md), for people and for metrics.
+
+${overloadKinds()}
+
+With state machines, maintenance is a SQL migration. Over HTTP, \`CallerQuota\` is status 429, and every other kind is 503.
+[Overload](../concepts/overload.md) explains the queues.
+
+### The reasons of other methods
+
+Each of these reasons is only in the type of one method: \`changeMembership\`, \`transferLeadership\` and \`committed\`, in this order.
+A function that should accept their errors too takes an \`AnyRaftError\`.
+
+${otherErrors()}
+
+The methods of [the \`Raft\` service](../tutorials/build-a-service-on-raft.md) have fewer reasons. \`start\` fails with \`NotLeader\`,
+\`Overloaded\`, \`InvalidInput\` or \`NodeStopped\`, and \`readIndex\` with \`NoLeader\`, \`Overloaded\` or \`NodeStopped\`. Such a node stops only for
+the first five causes of \`NodeStopped\`.
 
 ## KvError
 

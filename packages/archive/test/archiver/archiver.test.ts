@@ -169,7 +169,7 @@ describe("the archiver", () => {
       yield* cluster.drive(Scope.close(scope, Exit.void))
       expect((yield* Archive.list(store))[0]!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
       expect(yield* cluster.drive(Effect.flip(Fiber.join(writer)))).toMatchObject({
-        reason: { _tag: "ShuttingDown" }
+        reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
       })
     })
   )
@@ -186,7 +186,9 @@ describe("the archiver", () => {
       const write = Context.get(cluster.app(follower), Chain).Add({ value: 1 })
       yield* cluster.drive(write)
       yield* cluster.drive(cluster.node(leader).transferLeadership({ to: follower }))
-      expect(yield* cluster.drive(Effect.flip(write))).toMatchObject({ reason: { _tag: "ShuttingDown" } })
+      expect(yield* cluster.drive(Effect.flip(write))).toMatchObject({
+        reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
+      })
     })
   )
 

@@ -12,6 +12,7 @@ import { run } from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 import * as Patient from "../../../../tools/vitest/Patient.ts"
 import { addressOf, expectDone, nodeAt, Notes, schema } from "../support/Notes.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 scenario("the backup of a state in SQLite becomes a plain SQLite file, and is restored", () =>
   Effect.gen(function* () {
@@ -57,7 +58,7 @@ scenario("status tells an operator why a migration has failed, until the operato
     const unique = { name: "unique", sql: "CREATE UNIQUE INDEX by_text ON notes (text)" }
     const Next = SqlMachine.Service<Notes>()(Notes.key, { migrations: [schema, unique] })
     const stopped = RaftNode.use(({ failure }) => Effect.flip(failure))
-    expect((yield* Effect.provide(stopped, nodeAt(place!, Next as never))).reason._tag).toBe(
+    expect(specificOf((yield* Effect.provide(stopped, nodeAt(place!, Next as never))).reason)._tag).toBe(
       "MigrationFailed"
     )
     yield* Effect.gen(function* () {
@@ -93,7 +94,7 @@ scenario("a node whose database cannot grow stops, and has every acknowledged co
       // The leader meets it while it evaluates the command, which therefore never reaches the log.
       expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({
         outcome: "none",
-        reason: { _tag: "StorageFailure" }
+        reason: { _tag: "NodeStopped", cause: { _tag: "StorageFailure" } }
       })
       expect((yield* Effect.flip((yield* RaftNode).failure)).message).toContain("disk is full")
     }).pipe(running)

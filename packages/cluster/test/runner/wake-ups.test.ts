@@ -1,5 +1,5 @@
 /** What wakes a runner that looks for messages only every 10 seconds. */
-import { NoLeader, RaftError, Unreachable } from "@effect-raft/core/RaftError"
+import { fromReason, NoLeader, Unreachable } from "@effect-raft/core/RaftError"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, it } from "@effect/vitest"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
@@ -75,7 +75,7 @@ it.effect("a runner reads a message a second after the read has failed that was 
           Effect.suspend(() => {
             if (!isFailing) return service.Unprocessed(...args)
             isFailing = false
-            return Effect.fail(new RaftError({ reason: new NoLeader({ waitedMillis: 1000 }) }))
+            return Effect.fail(fromReason(new NoLeader({ waitedMillis: 1000 })))
           }),
         service.Unprocessed
       )
@@ -143,7 +143,7 @@ it.effect("a runner processes delayed messages in time after its wall clock was 
 
 it.effect("a runner logs why it cannot follow new messages", () => {
   const lines: Array<string> = []
-  const refused = new RaftError({ reason: new Unreachable({ waitedMillis: 0, detail: "another cluster" }) })
+  const refused = fromReason(new Unreachable({ waitedMillis: 0, detail: "another cluster" }))
   const machine = Layer.effect(
     ClusterMachine,
     Effect.map(ClusterMachine, (service) => ({

@@ -1,5 +1,5 @@
 /** Messages at the limits of the log and of the options. */
-import { CommandTooLarge, OutcomeUnknown, RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, CommandTooLarge, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import { assert, it } from "@effect/vitest"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
 import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
@@ -30,9 +30,7 @@ const maxBytes = 10_000
 
 const rejection = (payload: unknown) => {
   const bytes = JSON.stringify(payload).length
-  return bytes > maxBytes
-    ? Effect.fail(new RaftError({ reason: new CommandTooLarge({ bytes, maxBytes }) }))
-    : undefined
+  return bytes > maxBytes ? Effect.fail(fromReason(new CommandTooLarge({ bytes, maxBytes }))) : undefined
 }
 
 /** A state machine whose log refuses large commands. */
@@ -109,10 +107,7 @@ it.effect.each([
 ] as const)(
   "a stream has each chunk once although the log answers $late late, or does not know the outcome",
   ({ config, late }) => {
-    const problems = [
-      Effect.sleep(late),
-      Effect.fail(new RaftError({ reason: new OutcomeUnknown({ detail: "test" }) }))
-    ]
+    const problems = [Effect.sleep(late), Effect.fail(fromReason(new OutcomeUnknown({ detail: "test" })))]
     const unreliable = Layer.effect(
       ClusterMachine,
       Effect.map(ClusterMachine, (service) => ({

@@ -1,12 +1,12 @@
 /** A retry of a workflow takes one command for each failed child, and one for the workflow. */
-import { Overloaded, RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, Overloaded } from "@effect-raft/core/RaftError"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import { layer, RaftWorkflows } from "../../src/RaftWorkflows.ts"
 
-const overloaded = new RaftError({ reason: new Overloaded({ bound: "commandWaitMillis", limit: 1 }) })
+const overloaded = fromReason(new Overloaded({ kind: "QueueTimeout", bound: "commandWaitMillis", limit: 1 }))
 
 it.effect.each([
   { refused: "first child", outcome: "none" },

@@ -1,5 +1,5 @@
 /** A workflow that was accepted ends, whatever the limits of the store. */
-import { CommandTooLarge, RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, CommandTooLarge, RaftError } from "@effect-raft/core/RaftError"
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -31,7 +31,7 @@ const limited =
   (payload: Payload): Effect.Effect<A, E | RaftError> => {
     const bytes = JSON.stringify(payload).length
     return bytes > maxCommandBytes
-      ? Effect.fail(new RaftError({ reason: new CommandTooLarge({ bytes, maxBytes: maxCommandBytes }) }))
+      ? Effect.fail(fromReason(new CommandTooLarge({ bytes, maxBytes: maxCommandBytes })))
       : command(payload)
   }
 

@@ -1,7 +1,6 @@
 /** The advice in the messages of errors. */
 import { expect, it } from "vitest"
-import * as Stops from "../../src/internal/raft/errors/Stops.ts"
-import { TransferFailed } from "../../src/internal/raft/errors/Administration.ts"
+import * as Errors from "../../src/RaftError.ts"
 import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
 import * as Membership from "../../src/internal/raft/model/Membership.ts"
 import { NodeId } from "../../src/internal/raft/model/NodeId.ts"
@@ -19,21 +18,28 @@ const fields = {
 }
 
 /** The type demands an entry for each reason that is added later. */
-const stops: Record<Exclude<keyof typeof Stops, "ShuttingDown">, ReadonlyArray<Error>> = {
-  StorageFailure: [new Stops.StorageFailure(fields)],
+const stops: Record<
+  Exclude<Errors.NodeStopped["cause"]["_tag"], "ShuttingDown"> | "IncompatibleSchema",
+  ReadonlyArray<Error>
+> = {
+  StorageFailure: [new Errors.StorageFailure(fields)],
   MachineFailure: [
-    new Stops.MachineFailure(fields),
-    new Stops.MachineFailure({ index, detail: withSteps("why", "Do this", "Do that") })
+    new Errors.MachineFailure(fields),
+    new Errors.MachineFailure({ index, detail: withSteps("why", "Do this", "Do that") })
   ],
-  DuplicateNode: [new Stops.DuplicateNode(fields)],
-  InvariantBroken: [new Stops.InvariantBroken(fields)],
-  BinaryTooOld: [new Stops.BinaryTooOld(fields)],
+  DuplicateNode: [new Errors.DuplicateNode(fields)],
+  InvariantBroken: [new Errors.InvariantBroken(fields)],
+  BinaryTooOld: [new Errors.BinaryTooOld(fields)],
   IncompatibleSchema: [{}, { firstVersion: 2 }, { importedMigrations: 2 }].map(
-    (more) => new Stops.IncompatibleSchema({ ...fields, ...more })
+    (more) => new Errors.IncompatibleSchema({ ...fields, ...more })
   ),
-  MigrationFailed: [new Stops.MigrationFailed(fields)],
-  MigrationChanged: [new Stops.MigrationChanged(fields)],
-  EngineMismatch: [new Stops.EngineMismatch({ ...fields, own: engine, needed: engine })]
+  MigrationFailed: [new Errors.MigrationFailed(fields)],
+  MigrationChanged: [new Errors.MigrationChanged(fields)],
+  EngineMismatch: [new Errors.EngineMismatch({ ...fields, own: engine, needed: engine })],
+  StateDiverged: [new Errors.StateDiverged({ ...fields, others: [nodeId] })],
+  HistoryChanged: [
+    new Errors.HistoryChanged({ ...fields, fromIndex: index, toIndex: index, others: [], isOutvoted: false })
+  ]
 }
 
 it.each(Object.entries(stops))("a node that stops with %s gives one list of numbered steps", (_, errors) => {
@@ -49,8 +55,8 @@ it("a learner that has never answered is not said to be catching up", () => {
 
 it("a transfer whose outcome is unknown is not said to have failed", () => {
   const failure = { to: nodeId, detail: "why" }
-  expect(new TransferFailed(failure).message).toContain("was not transferred")
-  expect(new TransferFailed({ ...failure, hasBegun: true }).message).toContain(
+  expect(new Errors.TransferFailed(failure).message).toContain("was not transferred")
+  expect(new Errors.TransferFailed({ ...failure, hasBegun: true }).message).toContain(
     "may not have been transferred"
   )
 })

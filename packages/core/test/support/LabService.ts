@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
 import { type ApplyMsg, Raft } from "../../src/Raft.ts"
+import { specificOf } from "../../src/RaftError.ts"
 
 export interface Options {
   /** How much a server applies between two of its snapshots: messages, or bytes of commands. Default: it takes none. */
@@ -90,7 +91,9 @@ export const make = ({ snapshotEvery }: Options) => {
       Raft.use((raft) => {
         states.set(raft.nodeId, { index: 0, commands: [] })
         return runApplier(raft).pipe(
-          Effect.catch((error) => (error.reason._tag === "ShuttingDown" ? Effect.void : Effect.die(error))),
+          Effect.catch((error) =>
+            specificOf(error.reason)._tag === "ShuttingDown" ? Effect.void : Effect.die(error)
+          ),
           Effect.catchDefect((defect) => Deferred.die(failed, defect)),
           Effect.forkScoped
         )

@@ -13,7 +13,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
 import { clientAttribute } from "../../src/internal/service/server/ClientService.ts"
-import type { RaftError } from "../../src/RaftError.ts"
+import type { AnyRaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { addressOf, type RemoteAccess, remoteAccessTo } from "./ClientTest.ts"
 
@@ -98,7 +98,7 @@ export const run = <A, E>(
   return exit.value
 }
 
-export type Call = (id: number) => Effect.Effect<unknown, RaftError>
+export type Call = (id: number) => Effect.Effect<unknown, AnyRaftError>
 
 export interface Result {
   readonly id: number

@@ -13,6 +13,7 @@ import { makeShared, sliceMillis } from "../../src/internal/util/TimeSlice.ts"
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
+import { specificOf } from "../../src/RaftError.ts"
 
 const count = 200
 
@@ -140,7 +141,9 @@ it.live(
         const before = workedMillis
         connection.take(ids.map((id) => ({ ...sent, id })))
         assert.isBelow(workedMillis - before, count / 2)
-        const reasons = answers.splice(0).map((answer) => "reason" in answer && answer.reason?._tag)
+        const reasons = answers
+          .splice(0)
+          .map((answer) => "reason" in answer && specificOf(answer.reason)?._tag)
         assert.deepStrictEqual([reasons.length, reasons[0], reasons.at(-1)], [count, refusal, "Overloaded"])
       }
     }).pipe(onSingleNode)

@@ -1,4 +1,4 @@
-import { RaftError, ShuttingDown } from "@effect-raft/core/RaftError"
+import { fromReason, ShuttingDown } from "@effect-raft/core/RaftError"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -15,7 +15,7 @@ const access = { requireRoot: () => Effect.void } as Partial<Access> as Access
 it.live("a change of the members or the leader that was made succeeds, although no read does any more", () =>
   Effect.gen(function* () {
     const { context, machine, nodeId, url } = yield* Nodes.one()
-    const read = () => Effect.fail(new RaftError({ reason: new ShuttingDown() }))
+    const read = () => Effect.fail(fromReason(new ShuttingDown()))
     const backend = yield* Backend.make.pipe(
       Effect.provideService(KvMachine.Node, { ...machine, read }),
       Effect.provideContext(context)

@@ -1,5 +1,5 @@
 /** Turns the failures of the state machine's methods, and invalid arguments, into a `KvError`. */
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as KvError from "../KvError.ts"
 import { maxOverheadBytes } from "./machine/KeyCodecs.ts"
@@ -12,8 +12,8 @@ export const fail = (reason: KvError.KvErrorReason): Effect.Effect<never, KvErro
 
 /** The error of a failed read, or of a write without effect. */
 export const ofRead = ({ message, reason }: RaftError): KvError.KvError => {
-  if (reason._tag === "Forbidden" || reason._tag === "AccessDenied" || reason._tag === "QuotaExceeded")
-    return because(reason)
+  if (reason._tag === "Denied") return because(reason.cause)
+  if (reason._tag === "QuotaExceeded") return because(reason)
   // The work of the store's queries is bounded, so none of them is the cause of a stall.
   if (reason.isRetryable || reason._tag === "QueryStalled")
     return because(new KvError.Unavailable({ detail: message, raft: reason }))
@@ -23,7 +23,7 @@ export const ofRead = ({ message, reason }: RaftError): KvError.KvError => {
 /** The error of a failed write. `valueBytes` is the size of its value, if it has one. */
 export const ofWrite = (error: RaftError | KvError.KvErrorReason, valueBytes?: number): KvError.KvError => {
   if (error._tag !== "RaftError") return because(error)
-  const { reason } = error
+  const reason = specificOf(error.reason)
   if (reason._tag === "OutcomeUnknown") {
     const { detail, index, term } = reason
     const position = { ...(index !== undefined && { index }), ...(term !== undefined && { term }) }

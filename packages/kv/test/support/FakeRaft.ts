@@ -6,7 +6,7 @@ import * as Backup from "@effect-raft/core/Backup"
 import * as Sender from "@effect-raft/core/internal/machines/model/Sender"
 import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import type { NodeStopped, RaftError } from "@effect-raft/core/RaftError"
 import { ClusterId, StoreId } from "@effect-raft/core/Identity"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
@@ -61,7 +61,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const { machine } = internals
   const instance = standalone(machine)
   const nodeId = NodeId.make(name)
-  const failure = Deferred.makeUnsafe<never, RaftError>()
+  const failure = Deferred.makeUnsafe<never, RaftError<NodeStopped>>()
   let applied = 0
 
   const status = (): RaftStatus => {
@@ -132,7 +132,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       clockSkewSeconds: 0,
       logAheadSeconds: 0
     },
-    stop: (error) => Effect.asVoid(Deferred.fail(failure, error)),
+    stop: (error) => Effect.asVoid(Deferred.fail(failure, error as RaftError<NodeStopped>)),
     layer: Layer.suspend(() => Fixture.layerWith(internals.makeMethods(channel), () => node))
   }
 

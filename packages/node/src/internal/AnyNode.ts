@@ -1,15 +1,15 @@
 /**
- * The admin API and `NodeRaft.launch` work on `Raft.Administration`, which both kinds of nodes have: a node with state
+ * The admin API and `NodeRaft.launch` work on `RaftNode.Administration`, which both kinds of nodes have: a node with state
  * machines (`RaftNode`), and one under a service of the user's own (`Raft`). These functions cover their differences.
  */
 import type * as Raft from "@effect-raft/core/Raft"
-import type { RaftNode } from "@effect-raft/core/RaftNode"
+import type { Administration, RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 
 export type AnyNode = RaftNode["Service"] | Raft.Raft["Service"]
 
-export const hasMachines = (node: Raft.Administration): node is RaftNode["Service"] => "~machines" in node
+export const hasMachines = (node: Administration): node is RaftNode["Service"] => "~machines" in node
 
 /**
  * Whether the node has applied all that was committed before the call. For a service, an entry is applied when the service

@@ -17,6 +17,7 @@ import * as Scope from "effect/Scope"
 import { existsSync, readdirSync } from "node:fs"
 import { join } from "node:path"
 import { Server } from "./http/Service.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const storeName = "dev-data"
 
@@ -93,7 +94,8 @@ const awaitReplay = (node: RaftNode.RaftNode["Service"]) =>
       while: ({ health }) => health.state === "MigrationPending" || health.migration !== undefined,
       schedule: Schedule.spaced("10 millis")
     }),
-    Effect.catch(({ reason }) =>
+    Effect.mapError(({ reason }) => specificOf(reason)),
+    Effect.catch((reason) =>
       reason._tag === "BinaryTooOld" ||
       reason._tag === "MachineFailure" ||
       reason._tag === "MigrationChanged" ||

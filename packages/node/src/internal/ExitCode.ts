@@ -5,7 +5,7 @@
  * a certificate's file or an archive may be there at the next attempt.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { HistoryChanged, RaftError, StateDiverged } from "@effect-raft/core/RaftError"
+import { HistoryChanged, RaftError, specificOf, StateDiverged } from "@effect-raft/core/RaftError"
 import { TransportError } from "@effect-raft/core/RaftTransport"
 import * as Config from "effect/Config"
 import * as Runtime from "effect/Runtime"
@@ -17,7 +17,7 @@ const wrongSetting = 2
 const stateDiverged = 5
 
 const codeOf = (error: unknown): number | undefined => {
-  const reason = error instanceof RaftError ? error.reason : error
+  const reason = error instanceof RaftError ? specificOf(error.reason) : error
   if (reason instanceof StateDiverged || reason instanceof HistoryChanged) return stateDiverged
   const isWrongSetting =
     error instanceof InvalidOptions ||

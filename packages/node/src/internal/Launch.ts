@@ -3,11 +3,11 @@
  */
 import { type NodeStatus, Raft } from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { IncompatibleSchema, RaftError } from "@effect-raft/core/RaftError"
+import { IncompatibleSchema, RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
-import { Drains, ErrorText, isStopReason } from "@effect-raft/core/unstable"
+import { Drains, ErrorText, isStop } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Config from "effect/Config"
 import * as Context from "effect/Context"
@@ -133,14 +133,14 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
   Effect.sync(() => {
     if (error instanceof Config.ConfigError) ErrorText.withoutStack(error.cause)
     if (!(error instanceof Error)) return
-    const reason = error instanceof RaftError ? error.reason : error
+    const reason = error instanceof RaftError ? specificOf(error.reason) : error
     if (
       error instanceof InvalidOptions ||
       error instanceof StorageError ||
       error instanceof TransportError ||
       error instanceof IncompatibleSchema ||
       // An unknown outcome means a bug in a handler or in the library, whose stack helps.
-      (isStopReason(reason) && reason.outcome === "none")
+      (isStop(reason) && reason.outcome === "none")
     )
       ErrorText.withoutStack(error)
   })

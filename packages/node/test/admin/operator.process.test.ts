@@ -98,7 +98,7 @@ describe("POST /membership", () => {
     it.live(`answers ${name}`, () =>
       serving(({ change, raft }) =>
         Effect.gen(function* () {
-          raft.failWith = new Reason.RaftError({ reason })
+          raft.failWith = Reason.fromReason(reason)
           const answer = yield* change(removeN2)
           assert.strictEqual(answer.status, status)
           assert.deepInclude(answer.json, json)

@@ -1,7 +1,7 @@
 /** The HTTP server on a node whose status and errors the test selects. Its members are `n1` and `n2`. */
 import { StoreId, ClusterId, NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import type { AnyRaftError, NodeStopped, RaftError } from "@effect-raft/core/RaftError"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -13,7 +13,7 @@ import { Total } from "./Total.ts"
 
 export interface FakeNode {
   /** The error of every call from now on, if any. */
-  failWith: RaftError | undefined
+  failWith: AnyRaftError | undefined
   leader: NodeId | null
   health: RaftNode.Health
   /** How often the server has waited for all committed writes. */
@@ -55,7 +55,7 @@ export const members = [
 /** Runs a test with its own server. */
 export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, name = "n1") => {
   const nodeId = NodeId.make(name)
-  const failure = Deferred.makeUnsafe<never, RaftError>()
+  const failure = Deferred.makeUnsafe<never, RaftError<NodeStopped>>()
   const raft: FakeNode = {
     failWith: undefined,
     leader: nodeId,
@@ -69,12 +69,13 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
     },
     catchUps: 0,
     changes: [],
-    stop: (error) => Effect.asVoid(Deferred.fail(failure, error))
+    stop: (error) => Effect.asVoid(Deferred.fail(failure, error as RaftError<NodeStopped>))
   }
   const orFail = <B, E, R>(effect: Effect.Effect<B, E, R>, record?: () => void) =>
-    Effect.suspend((): Effect.Effect<B, E | RaftError, R> => {
+    Effect.suspend((): Effect.Effect<B, E, R> => {
       record?.()
-      return raft.failWith === undefined ? effect : Effect.fail(raft.failWith)
+      // The test chooses a reason that the method can have.
+      return raft.failWith === undefined ? effect : Effect.fail(raft.failWith as E)
     })
   const node = Effect.map(
     // It waits for the election.

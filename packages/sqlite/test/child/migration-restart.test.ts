@@ -11,6 +11,7 @@ import * as Latch from "effect/Latch"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { dropPages, makeClub, newBook, oldBook } from "../support/Club.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const makeCounter = (step: number) =>
   StateMachine.Service<"Counter">()("test/Counter", {
@@ -164,7 +165,7 @@ it.effect("a restarted node whose own release needs the migration is not ready b
     yield* cluster.advance("10 seconds")
     expect(healthOf(n2)).toBe("MigrationPending")
     const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n2).ready))
-    expect(reason._tag).toBe("MigrationPending")
+    expect(specificOf(reason)._tag).toBe("MigrationPending")
     yield* finish
     yield* cluster.until("it is ready", () => isReady(n2))
   })
@@ -268,6 +269,6 @@ it.effect("a learner without recorded digests is ready in a migration, but is no
     const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n4).failure))
     yield* cluster.advance("1 second")
     expect(cluster.state(leader).membership.voters.map(({ id }) => id)).toEqual(voters)
-    expect(reason._tag).toBe("HistoryChanged")
+    expect(specificOf(reason)._tag).toBe("HistoryChanged")
   })
 )

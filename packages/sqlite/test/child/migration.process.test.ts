@@ -18,6 +18,7 @@ import * as FileCluster from "../support/FileCluster.ts"
 import { commitRow, temporaryDirectory, withSchema } from "../support/Files.ts"
 import * as Children from "../../../../tests/support/fixtures/SqlChildren.ts"
 import { books, dropPages, makeClub, newBook, oldBook } from "../support/Club.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const childProcess = process.getBuiltinModule("node:child_process")
 const Old = makeClub()
@@ -78,7 +79,7 @@ it.live("while the child has the write lock, a command and a backup wait, and al
     const replies = holdReplies("migrate")
     const upgraded = yield* deploy("n2", dropPages)
     yield* replies.reached(2)
-    expect((yield* Effect.flip(upgraded.node.ready)).reason._tag).toBe("MigrationPending")
+    expect(specificOf((yield* Effect.flip(upgraded.node.ready)).reason)._tag).toBe("MigrationPending")
     const waiting = yield* Effect.forkChild(
       Effect.all([club.Buy({ count: 1 }), Effect.scoped(node.backup)], { concurrency: 2 })
     )
@@ -145,7 +146,9 @@ it.live("a child that is killed stops its node, and is no failed migration", () 
     yield* replies.reached(1)
     process.kill(Children.of()[0]!, "SIGKILL")
     const { message, reason } = yield* Effect.flip(node.failure)
-    expect(`${reason._tag} ${message}`).toMatch(/^StorageFailure.*the child process was lost.*SIGKILL/)
+    expect(`${specificOf(reason)._tag} ${message}`).toMatch(
+      /^StorageFailure.*the child process was lost.*SIGKILL/
+    )
     replies.release()
     expect(yield* (yield* deploy("n1", dropPages)).club.Look()).toBe(newBook)
   })

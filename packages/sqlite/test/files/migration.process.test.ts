@@ -9,6 +9,7 @@ import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import * as FileCluster from "../support/FileCluster.ts"
 import { First, Indexed, Unique } from "../support/Notes.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const three = ["n1", "n2", "n3"]
 
@@ -54,7 +55,7 @@ it.live("a database that differs at its start is blamed on damage or SQLite, not
 
     const { failure } = Context.get(yield* cluster.start("n1", Indexed), RaftNode.RaftNode)
     const { message, reason } = yield* Effect.flip(failure)
-    assert.strictEqual(reason._tag, "StateDiverged")
+    assert.strictEqual(specificOf(reason)._tag, "StateDiverged")
     assert.match(message, /damaged.*versions? of SQLite/)
     assert.notInclude(message, "handler")
     // A node that fails its start check brings no migration.

@@ -2,7 +2,7 @@
 import * as Caller from "@effect-raft/core/Caller"
 import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import { AccessDenied } from "@effect-raft/core/RaftError"
+import { AccessDenied, specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { JsonCall } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
@@ -43,7 +43,8 @@ const requests: ReadonlyArray<ClientRequest> = [
   }
 ]
 
-const describeAnswer = (answer: ClientAnswer) => ("reason" in answer ? answer.reason._tag : answer._tag)
+const describeAnswer = (answer: ClientAnswer) =>
+  "reason" in answer ? specificOf(answer.reason)._tag : answer._tag
 
 clusterTestOf(Open)("a native client needs the role operator, and the log names it", { size: 1 }, (cluster) =>
   Effect.gen(function* () {

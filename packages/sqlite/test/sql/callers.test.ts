@@ -7,7 +7,7 @@ import {
   type ClientRequest,
   RaftClientTransport
 } from "@effect-raft/core/RaftClientTransport"
-import { RaftError } from "@effect-raft/core/RaftError"
+import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { describe, expect, it } from "@effect/vitest"
@@ -123,7 +123,8 @@ const client = (id: string, role?: Caller.Caller["role"]): Caller.Caller => ({ k
 
 const describeError = (error: unknown) => {
   if (!(error instanceof RaftError)) return String(error)
-  return error.reason._tag === "AccessDenied" ? error.reason.kind : error.reason._tag
+  const reason = specificOf(error.reason)
+  return reason._tag === "AccessDenied" ? reason.kind : reason._tag
 }
 
 /** Starts a node. With `remote`, the methods are those of a client that the node knows as that caller. */

@@ -230,7 +230,9 @@ it.effect(
       yield* write("SELECT * FROM stars")
       yield* write("INSERT INTO banned VALUES ('bob')")
       expect(runs).toBe(1)
-      expect(yield* cluster.drive(Fiber.join(bob!))).toMatchObject({ reason: { _tag: "AccessDenied" } })
+      expect(yield* cluster.drive(Fiber.join(bob!))).toMatchObject({
+        reason: { _tag: "Denied", cause: { _tag: "AccessDenied" } }
+      })
       yield* write("INSERT INTO stars VALUES (1)")
       expect(runs).toBe(2)
       expect((yield* Metric.snapshot).filter(({ id }) => id === "raft_live_query_runs_total")).toMatchObject([

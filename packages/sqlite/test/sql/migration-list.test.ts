@@ -12,6 +12,7 @@ import { vi } from "vitest"
 import { Database } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { define, First, Indexed, Unique } from "../support/Notes.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const quietly = Effect.provideService(References.MinimumLogLevel, "None")
 
@@ -184,7 +185,9 @@ it.effect("a machine that is being added waits for all members, which are ready 
     for (const id of ["n1", "n2"]) {
       yield* cluster.deploy(id, [Flag, Indexed])
       expect((yield* cluster.node(id).status).health.state).toBe("Healthy")
-      expect((yield* Effect.flip(cluster.at(Indexed, id).Count())).reason._tag).toBe("MachineNotActive")
+      expect(specificOf((yield* Effect.flip(cluster.at(Indexed, id).Count())).reason)._tag).toBe(
+        "MachineNotActive"
+      )
     }
     yield* cluster.deploy("n3", [Flag, Indexed])
     expect(yield* cluster.client(Indexed).Add()).toBe(1)

@@ -1,6 +1,6 @@
 /** Two releases of a SQL machine in one cluster, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as SharedQuerySets from "@effect-raft/core/internal/machines/live/SharedQuerySets"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as JsonCall from "@effect-raft/core/internal/service/http/JsonCall"
@@ -210,7 +210,7 @@ it.effect("a new client's query is answered by a new node, also a live one, and 
     assert.equal(yield* cluster.awaitLeader(), "n1")
     const atOldNodes = New.internals.makeMethods(yield* connect(["n1", "n2"]))
     expect(yield* cluster.drive(Effect.flip(atOldNodes.All({ limit: 1 })))).toMatchObject({
-      reason: { _tag: "ApiMismatch" }
+      reason: { _tag: "RolloutPending", cause: { _tag: "ApiMismatch" } }
     })
   })
 )
@@ -230,7 +230,7 @@ it.effect("a new web server's page moves to a new node, and without one only its
           Effect.forEach(results, ({ answer, label }) =>
             Effect.match(answer, {
               onSuccess: (text) => (latest[label] = text),
-              onFailure: (error) => (latest[label] = (error as RaftError).reason._tag)
+              onFailure: (error) => (latest[label] = specificOf((error as RaftError).reason)._tag)
             })
           )
         )
@@ -250,7 +250,10 @@ it.effect("a command that no release understands is refused without a handover",
     const { cluster, connect, term } = yield* start("n3")
     const before = yield* term
     const error = yield* cluster.drive(Effect.flip(Other.internals.makeMethods(yield* connect()).Unknown()))
-    expect(error).toMatchObject({ outcome: "none", reason: { _tag: "ApiMismatch", nodeId: "n1" } })
+    expect(error).toMatchObject({
+      outcome: "none",
+      reason: { _tag: "RolloutPending", cause: { _tag: "ApiMismatch", nodeId: "n1" } }
+    })
     assert.equal(yield* term, before)
   })
 )
@@ -260,7 +263,7 @@ it.effect("with one release, an unknown field is ignored and an unknown command 
     const { cluster, notes } = yield* start()
     yield* cluster.remote(New, "n1").Add(tagged)
     expect(yield* Effect.flip(cluster.remote(New, "n1").Added())).toMatchObject({
-      reason: { _tag: "InvalidCommand" }
+      reason: { _tag: "InvalidInput", cause: { _tag: "InvalidCommand" } }
     })
     assert.deepEqual(yield* notes, ["a"])
   })
@@ -314,7 +317,7 @@ it.effect(
       const refuse = (name: string) =>
         Effect.map(
           cluster.drive(Effect.flip(JsonCall.call([service], { name, payload: tagged }))),
-          (error) => [error.reason._tag, JsonCall.toStatus(error)]
+          (error) => [specificOf(error.reason)._tag, JsonCall.toStatus(error)]
         )
       for (const name of ["Add", "Added", "Dropped"])
         assert.deepEqual(yield* refuse(name), ["ApiMismatch", 503])

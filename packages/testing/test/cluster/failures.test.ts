@@ -14,6 +14,7 @@ import type * as Scope from "effect/Scope"
 import * as RaftTest from "../../src/RaftTest.ts"
 import * as Notebook from "../support/Notebook.ts"
 import { outcomeOf } from "../support/Notebook.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 const bug = Effect.suspend(() => Effect.die(new Error("my own bug")))
 
@@ -86,7 +87,7 @@ describe("a node that stops by itself", () => {
       yield* cluster.disk(leader).failNextWrite
       yield* cluster.node(leader).start(Notebook.bytes("a"))
       const { reason } = yield* cluster.drive(Effect.flip(cluster.node(leader).failure))
-      assert.strictEqual(reason._tag, "StorageFailure")
+      assert.strictEqual(specificOf(reason)._tag, "StorageFailure")
       yield* cluster.advance("1 second")
     })
   )

@@ -1,6 +1,6 @@
 /** Encoding and decoding of requests and answers, and the detection of damaged frames. */
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import { RaftErrorReason } from "@effect-raft/core/RaftError"
+import { SpecificReason } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { TraceParent } from "@effect-raft/core/internal/raft/model/Spans"
 import * as ClientFrame from "../../src/internal/clients/ClientFrame.ts"
@@ -34,9 +34,9 @@ const Request = Schema.Union([
 
 const Answer = Schema.Union([
   Schema.TaggedStruct("Done", { id: Id, bytes: Schema.Uint8Array }),
-  Schema.TaggedStruct("Failed", { id: Id, reason: RaftErrorReason, leaderAt: Schema.NullOr(Schema.String) }),
+  Schema.TaggedStruct("Failed", { id: Id, reason: SpecificReason, leaderAt: Schema.NullOr(Schema.String) }),
   Schema.TaggedStruct("Item", { id: Id, bytes: Schema.Uint8Array }),
-  Schema.TaggedStruct("End", { id: Id, reason: RaftErrorReason })
+  Schema.TaggedStruct("End", { id: Id, reason: SpecificReason })
 ])
 
 const frameOf = (type: number, frames: ReadonlyArray<ClientFrame.FrameItem>): Uint8Array => {

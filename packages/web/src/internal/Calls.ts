@@ -4,7 +4,6 @@ import type { Contract, Method } from "@effect-raft/core/Contract"
 import { RaftError } from "@effect-raft/core/RaftError"
 import {
   isNodeFault,
-  isStopReason,
   type JsonCall,
   type Machine,
   Payloads,
@@ -94,7 +93,7 @@ const toPublic = (error: unknown): unknown =>
 const isOutdated = (error: unknown) =>
   error instanceof RaftError &&
   error.isRetryable &&
-  (error.reason._tag === "Unreachable" || (!isStopReason(error.reason) && isNodeFault(error.reason)))
+  (error.reason._tag === "Unreachable" || (error.reason._tag !== "NodeStopped" && isNodeFault(error.reason)))
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 

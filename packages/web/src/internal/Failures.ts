@@ -1,6 +1,6 @@
 /** Turns a failure into what a web user may see of it, and tells operators the rest at a bounded rate. */
-import { messageOf, type RaftError, type RaftErrorReason } from "@effect-raft/core/RaftError"
-import { BoundedLog, ErrorText, JsonCall, migrationOf, replyNotKept } from "@effect-raft/core/unstable"
+import { type AnyRaftError, type AnyReason, messageOf, specificOf } from "@effect-raft/core/RaftError"
+import { BoundedLog, ErrorText, JsonCall, migrationOf } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ApiError } from "../ApiError.ts"
@@ -8,7 +8,7 @@ import * as Errors from "./Errors.ts"
 import type * as Refusals from "./Refusals.ts"
 
 /** The name of the node's limit that has refused a call, if one has. */
-const findLimit = (reason: RaftErrorReason): string | undefined => {
+const findLimit = (reason: AnyReason): string | undefined => {
   switch (reason._tag) {
     case "Overloaded":
     case "QueryTooExpensive":
@@ -25,10 +25,11 @@ const findLimit = (reason: RaftErrorReason): string | undefined => {
 }
 
 /** The cause of a 5xx can name addresses and data, so the caller, who may be anyone, does not get it. */
-const toApiError = (error: RaftError): ApiError => {
-  const { message, reason } = error
+const toApiError = (error: AnyRaftError): ApiError => {
+  const { message } = error
+  const reason = specificOf(error.reason)
   if (reason._tag === "AnswerTooLarge") return Errors.make(reason.isApplied ? 410 : 400, message)
-  if (reason._tag === "CommandFailed" && reason.detail === replyNotKept) return Errors.make(410)
+  if (reason._tag === "CommandFailed" && reason.isReplyDropped === true) return Errors.make(410)
   if (reason._tag === "CommandFailed" && reason.isOverLimit === true)
     return Errors.make(
       400,
@@ -71,7 +72,7 @@ export type Failures = ReturnType<typeof make>
 export const make = (report: Refusals.Report) => {
   const logError = BoundedLog.make("Error")
 
-  const failPublicly = Effect.fnUntraced(function* (name: string, error: RaftError) {
+  const failPublicly = Effect.fnUntraced(function* (name: string, error: AnyRaftError) {
     const shown: ApiError = { ...toApiError(error), outcome: error.outcome }
     const limit = findLimit(error.reason)
     if (limit !== undefined) yield* report(limit, `has refused a call (${name}): ${error.message}`)

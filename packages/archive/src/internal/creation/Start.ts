@@ -1,7 +1,7 @@
 /**
  * Starts a node whose data is in files, and starts it again after a restore. Restorer has the steps.
  */
-import { NoLeader, RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, NoLeader } from "@effect-raft/core/RaftError"
 import { RaftNode, type RaftStatus } from "@effect-raft/core/RaftNode"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -47,7 +47,7 @@ export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, r
   const restorer = Restorer.make(store, place)
   while (true) {
     let lacksVoters = yield* restorer.finish
-    const notReady = Effect.fail(new RaftError({ reason: new NoLeader({ waitedMillis: 0 }) }))
+    const notReady = Effect.fail(fromReason(new NoLeader({ waitedMillis: 0 })))
     const layer = makeNode((own) => ({
       ...own,
       // Without a cluster, `ready` would wait for a leader until it times out.

@@ -1,6 +1,7 @@
 /**
  * Why a message was refused. In the errors of Effect's cluster it is the `cause` of a `PersistenceError`.
  */
+import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 
 /** The stored messages take as much memory as they may. Replies are still accepted. */
@@ -35,6 +36,14 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
       "Store large data elsewhere, and send a reference to it"
     )
   }
+}
+
+/** `undefined` unless the nodes have refused the message's command for its size. */
+export const toTooLarge = (kind: MessageTooLarge["kind"], error: unknown): MessageTooLarge | undefined => {
+  const reason = error instanceof RaftError ? specificOf(error.reason) : undefined
+  return reason?._tag === "CommandTooLarge"
+    ? new MessageTooLarge({ kind, bytes: reason.bytes, maxBytes: reason.maxBytes })
+    : undefined
 }
 
 /** The request has another reply already, which stays. */

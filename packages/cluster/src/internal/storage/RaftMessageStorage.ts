@@ -41,7 +41,7 @@ import {
   type Request,
   runKey
 } from "../machine/Message.ts"
-import { MessageTooLarge, ShardLost } from "../machine/MessageError.ts"
+import { type MessageTooLarge, ShardLost, toTooLarge } from "../machine/MessageError.ts"
 import { addressKey, entityKey } from "../machine/Messages.ts"
 import { partsOf, toMillis } from "./Calls.ts"
 import * as EncodedMessage from "./EncodedMessage.ts"
@@ -273,11 +273,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
 const checkSize = (
   kind: MessageTooLarge["kind"],
   { cause }: PersistenceError | MalformedMessage
-): MessageTooLarge | undefined => {
-  if (!(cause instanceof RaftError) || cause.reason._tag !== "CommandTooLarge") return undefined
-  const { bytes, maxBytes } = cause.reason
-  return new MessageTooLarge({ kind, bytes, maxBytes })
-}
+): MessageTooLarge | undefined => toTooLarge(kind, cause)
 
 /** Whether the request completes a `DurableDeferred`, for example with the result of a job. */
 const isDeferredResult = ({ address, tag }: Envelope.PartialRequestEncoded): boolean =>

@@ -6,7 +6,7 @@
  * makes no further call. For the others that is a crash: its locks expire, and its work is replayed.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import { RaftError } from "@effect-raft/core/RaftError"
+import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as Cause from "effect/Cause"
 import type { PersistenceError } from "effect/cluster/ClusterError"
 import { Abandon } from "effect/cluster/ClusterSchema"
@@ -192,4 +192,4 @@ export class Shutdown {
 
 /** Whether the state machine cannot be reached, for example because the node has failed. */
 const isOutage = (error: unknown): boolean =>
-  error instanceof RaftError && error.reason._tag !== "CommandTooLarge"
+  error instanceof RaftError && specificOf(error.reason)._tag !== "CommandTooLarge"

@@ -7,8 +7,9 @@
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import type { CommandFailed, RaftErrorReason } from "../../RaftError.ts"
-import type { ProposeForwarded } from "./calls/Forwarding.ts"
+import type { CommandFailed } from "./errors/Calls.ts"
+import type { Stop } from "./errors/Reason.ts"
+import type { ForwardingApplication } from "./calls/Forwarding.ts"
 import type { ReadableIndex } from "./calls/Reads.ts"
 import type { RaftLog } from "./consensus/RaftLog.ts"
 import type { LogEntry } from "./model/LogEntry.ts"
@@ -36,8 +37,8 @@ export interface Application<Reply = void> {
    * may add its own fields to `meta`. Without this member, the application hands in snapshots itself (`Snapshotter.save`).
    */
   readonly snapshot?: (meta: SnapshotMeta) => CapturedSnapshot
-  /** On the leader: checks a command that a follower has forwarded, proposes it, and encodes its reply. Without it, those are dropped. */
-  readonly proposeForwarded?: ProposeForwarded
+  /** Lets followers forward commands to the leader. Without it, those messages are dropped. */
+  readonly forwarding?: ForwardingApplication
 
   /**
    * Loads the state when the node starts, if the application's own files are newer than the stored snapshot. It calls
@@ -58,7 +59,7 @@ export interface Application<Reply = void> {
   /** Gets each message that does not concern the rules. Returns `false` to leave it to Raft. */
   readonly onMessage?: (from: NodeId, message: RaftMessage) => boolean
   /** The node stops, and has answered its proposals. The application answers the calls that it holds itself. */
-  readonly onStop?: (reason: RaftErrorReason) => void
+  readonly onStop?: (reason: Stop) => void
 }
 
 export type ApplyResult<Reply> =

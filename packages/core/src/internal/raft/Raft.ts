@@ -24,7 +24,6 @@
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
-import { fromReason } from "../../RaftError.ts"
 import type { Application } from "./Application.ts"
 import * as AtLeader from "./calls/AtLeader.ts"
 import { isForwardingMessage } from "./calls/Forwarding.ts"
@@ -68,7 +67,7 @@ export const make = (options: Options, supervisor: Supervisor) =>
         const { membership, self } = node.state()
         return !Membership.isMember(membership, self) || autopilot.hooks?.isBeingRemoved(membership) === true
       },
-      changeMembership: (change) => Effect.mapError(calls.admin.changeMembership(change), fromReason),
+      changeMembership: calls.admin.changeMembership,
       connected: () => peersOf(node.state()).filter(peers.reachability.isConnected),
       send: (to, text) => void peers.send(to, { _tag: "Note", term: node.state().currentTerm, text })
     }
@@ -127,8 +126,8 @@ const readInbox = Effect.fnUntraced(function* (
       node.tracer.onEvent?.(event)
       if (message._tag === "Note" && isMember(node.state(), from)) autopilot.hooks?.onNote(from, message.text)
       if (application.onMessage?.(from, message) === true) continue
-      if (application.proposeForwarded && isForwardingMessage(message))
-        forwarder.onMessage(from, message, application.proposeForwarded)
+      if (application.forwarding && isForwardingMessage(message))
+        forwarder.onMessage(from, message, application.forwarding)
     }
   }
 })

@@ -9,7 +9,7 @@ import * as Effect from "effect/Effect"
 import { until } from "../util/Condition.ts"
 import type { AdminCalls } from "./calls/AdminCalls.ts"
 import type { ObservedNode } from "./calls/AtLeader.ts"
-import type { Applied, ForwardingNode, Outcome, PendingProposal } from "./calls/Proposals.ts"
+import type { ExplainWait, Applied, ForwardingNode, Outcome, PendingProposal } from "./calls/Proposals.ts"
 import type { NodeState } from "./consensus/NodeState.ts"
 import type { StoredIdentity } from "./model/ClusterIdentity.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
@@ -23,10 +23,11 @@ import type { LogStore, SnapshotStore, StoreOwner } from "./ports/RaftStorage.ts
 import type { Endpoint } from "./ports/RaftTransport.ts"
 import type { Raft } from "./Raft.ts"
 import type { BegunMigration, HealthMonitor } from "./trace/Health.ts"
-import type { RaftErrorReason } from "../../RaftError.ts"
+import type { ReadingNode } from "./calls/Reads.ts"
+import type { Reason } from "./errors/Reason.ts"
 
-/** `Reply` is that of the node's `Application`. */
-export interface RaftHandle<Reply> {
+/** `Reply` is that of the node's `Application`, and `Failure` are its reasons together with those of Raft. */
+export interface RaftHandle<Reply, Failure = Reason> {
   /** The names of the cluster, the group and this node. */
   readonly owner: StoreOwner
   /** The node's timeouts and limits. */
@@ -40,7 +41,7 @@ export interface RaftHandle<Reply> {
   /** A random number, so that no earlier run of the node has used it. */
   readonly randomNumber: () => number
   /** Forks the application's fibers, whose failure stops the node, and tells whether the node has stopped. */
-  readonly supervisor: Pick<Supervisor, "ended" | "fork" | "runFork" | "stopped">
+  readonly supervisor: Pick<Supervisor<Failure>, "ended" | "failure" | "fork" | "runFork" | "stopped">
 
   /** The state of the rules as of the last turn. It is immutable: each turn makes a new one. */
   readonly state: () => NodeState
@@ -68,9 +69,9 @@ export interface RaftHandle<Reply> {
   readonly identity: () => StoredIdentity
 
   /** Proposals, reads and transfers of leadership. */
-  readonly calls: ApplicationCalls<Reply>
+  readonly calls: ApplicationCalls<Reply, Failure>
   /** Waits for the outcomes of what `calls.submit` has begun. */
-  readonly proposals: SubmittedProposals<Reply>
+  readonly proposals: SubmittedProposals<Reply, Failure>
   /** The other nodes. */
   readonly peers: ApplicationPeers
 
@@ -84,6 +85,8 @@ export interface RaftHandle<Reply> {
   readonly setMigrationPending: (isPending: boolean) => void
   /** Reports the migration that the node runs, or its end, in the node's health and in the errors of the writes that wait. */
   readonly setRunningMigration: (migration: BegunMigration | undefined) => void
+  /** Lets the application add to the errors of writes that wait what holds them up. */
+  readonly explainWaits: (explain: ExplainWait) => void
   /** Saves the application's fields, such as digests for its next start. All others must be those of `identity`. */
   readonly saveIdentity: LogStore["saveIdentity"]
   /** The node is about to stop: from now on it refuses new proposals whenever it leads. */
@@ -106,9 +109,9 @@ export interface ReadonlyLatch {
   readonly whenOpen: <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
 }
 
-interface ApplicationCalls<Reply> {
+interface ApplicationCalls<Reply, Failure> {
   /** Proposes an entry on this node, and waits until it is applied. */
-  readonly propose: ForwardingNode<Reply>["propose"]
+  readonly propose: ForwardingNode<Reply, Failure>["propose"]
   /** Begins a proposal without waiting. The application may pass its own `offer`, to refuse it or to queue it first. */
   readonly submit: Calls["submit"]
   /** The default `offer`, which lets a command wait for room in the log. */
@@ -126,20 +129,20 @@ interface ApplicationCalls<Reply> {
   /** Counts other calls that the application has refused with `Overloaded`. */
   readonly countRefusals: Calls["countRefusals"]
   /** Forwards a command to the leader, and waits for the outcome. */
-  readonly forward: ForwardingNode<Reply>["forward"]
+  readonly forward: ForwardingNode<Reply, Failure>["forward"]
   /** Waits until the applied state is recent enough for a linearizable read. */
-  readonly confirmRead: Calls["confirmRead"]
+  readonly confirmRead: ReadingNode<Failure>["confirmRead"]
   /** Transfers leadership, and waits until this node knows the next leader. */
   readonly transferLeadership: AdminCalls["transferLeadership"]
 }
 
-export interface SubmittedProposals<Reply> {
+export interface SubmittedProposals<Reply, Failure = Reason> {
   /** Waits for the outcome of one proposal. */
-  readonly await: (proposal: PendingProposal) => Effect.Effect<Applied<Reply>, RaftErrorReason>
+  readonly await: (proposal: PendingProposal) => Effect.Effect<Applied<Reply>, Failure>
   /** Waits for several, and reports each outcome with the proposal's position as soon as it is known. */
   readonly awaitEach: (
     proposals: ReadonlyArray<PendingProposal>,
-    report: (position: number, outcome: Outcome<Reply>) => void
+    report: (position: number, outcome: Outcome<Reply, Failure>) => void
   ) => Effect.Effect<void>
 }
 
@@ -159,7 +162,7 @@ interface ApplicationPeers {
 }
 
 /** The node must be started with an `Application<Reply>`. */
-export const make = <Reply>(raft: Raft): RaftHandle<Reply> => {
+export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => {
   const { applier, calls, node, peers, snapshotter, statusWatch } = raft
   const { admission } = calls
   const handle: RaftHandle<unknown> = {
@@ -205,9 +208,10 @@ export const make = <Reply>(raft: Raft): RaftHandle<Reply> => {
     setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
     setMigrationPending: (isPending) => void (node.health.isMigrationPending = isPending),
     setRunningMigration: (migration) => void (node.health.migration = migration),
+    explainWaits: (explain) => void (node.waits.explain = explain),
     saveIdentity: (identity) => node.store.saveIdentity(identity),
     refuseProposals: calls.refuseProposals
   }
-  // Inside Raft a reply is opaque: the applier passes it from `apply` to the proposer. Here it gets its type back.
-  return handle as RaftHandle<Reply>
+  // Inside Raft a reply is opaque, and so is a reason of the application: it only passes them on. Here they get their types back.
+  return handle as RaftHandle<Reply, Failure>
 }

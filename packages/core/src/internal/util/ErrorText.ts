@@ -9,6 +9,15 @@ export const escape = (text: string): string =>
     found === "\n" ? "\\n" : `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`
   )
 
+/**
+ * The message of anything that was thrown. Shortened, because it may contain a whole value, and is sent to callers.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const messageOf = (thrown: unknown): string =>
+  (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 2000)
+
 /** The lines of a stack trace. V8 puts the message before them, which may imitate such lines. */
 export const listFrames = (thrown: unknown): ReadonlyArray<string> => {
   if (!(thrown instanceof Error) || typeof thrown.stack !== "string") return []

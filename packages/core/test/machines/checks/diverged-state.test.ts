@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clusterTestOf, virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 let copies = 0
 
@@ -55,7 +56,7 @@ clusterTestOf(Sum)(
 
       yield* Effect.repeat(addEverySecond(7), { times: 3 })
       const { reason } = yield* cluster.drive(Effect.flip(cluster.node(wrong).failure))
-      assert.strictEqual(reason._tag, "StateDiverged")
+      assert.strictEqual(specificOf(reason)._tag, "StateDiverged")
       yield* cluster.awaitLeader()
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== wrong)
       for (const nodeId of others)

@@ -10,6 +10,7 @@ import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { DiskState } from "../../../src/internal/machines/database/DiskState.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const bankWith = (deposit: (balance: number, amount: number) => number) => {
   class Bank extends StateMachine.Service<Bank>()("test/Bank", {
@@ -59,7 +60,7 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
     ready: (...nodeIds: ReadonlyArray<NodeId>) =>
       cluster.until("they are ready", () => nodeIds.every((nodeId) => healthOf(nodeId) === "Healthy")),
     failureOf: (nodeId: NodeId) =>
-      Effect.map(cluster.drive(Effect.flip(cluster.node(nodeId).failure)), ({ reason }) => reason)
+      Effect.map(cluster.drive(Effect.flip(cluster.node(nodeId).failure)), ({ reason }) => reason.cause)
   }
 })
 
@@ -167,7 +168,7 @@ describe.each([
       bank.cluster.network.configure({ requestDelayMillis: [150, 150], replyDelayMillis: [150, 150] })
       yield* bank.start(n3, WithFee)
       const reason = yield* bank.failureOf(n3)
-      assert.deepInclude(reason, { _tag: "HistoryChanged", machine: "test/Bank" })
+      assert.deepInclude(specificOf(reason), { _tag: "HistoryChanged", machine: "test/Bank" })
       assert.match(reason.message, /a different state than on n[12], n[12], a majority: a handler was edited/)
 
       yield* bank.deposit(1)

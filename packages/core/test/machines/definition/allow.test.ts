@@ -8,7 +8,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../src/Caller.ts"
 import type { ClientAnswer, ClientRequest } from "../../../src/RaftClientTransport.ts"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as Envelope from "../../../src/internal/machines/model/Envelope.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
@@ -47,7 +47,8 @@ const as = (name: string) => Effect.provideService(Caller.Current, { kind: "clie
 const isAllowed = (call: Effect.Effect<unknown, RaftError>): Effect.Effect<boolean, RaftError> =>
   Effect.matchEffect(call, {
     onSuccess: () => Effect.succeed(true),
-    onFailure: (error) => (error.reason._tag === "AccessDenied" ? Effect.succeed(false) : Effect.fail(error))
+    onFailure: (error) =>
+      specificOf(error.reason)._tag === "AccessDenied" ? Effect.succeed(false) : Effect.fail(error)
   })
 
 it.effect("a caller who may not do everything can use single methods, but not the whole state", () =>
@@ -233,7 +234,7 @@ it.effect("before the switch, a caller of a new or changed method gets VersionNo
       const { reason } = yield* Effect.flip(
         Effect.provideService(call, Caller.Current, { kind: "client", id: "bob" })
       )
-      assert.strictEqual(reason._tag, "VersionNotActive")
+      assert.strictEqual(specificOf(reason)._tag, "VersionNotActive")
     }
   })
 )

@@ -10,6 +10,7 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 import * as Codecs from "../../../src/internal/machines/definition/Codecs.ts"
 import type { AnySchemas } from "../../../src/internal/machines/definition/Machine.ts"
 import * as Variants from "../../../src/internal/machines/definition/Variants.ts"
+import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 
 class TooLow extends Schema.TaggedError<TooLow>()("TooLow", { atLeast: Schema.Int }) {}
 class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
@@ -59,9 +60,12 @@ const V1 = define(name, {
 
 const as = (user: string) => Effect.provideService(Caller.Current, Caller.web(user))
 
-/** The tag of a declared error, or of the reason of a `RaftError`. */
+/** The tag of a declared error, or of the specific reason of a `RaftError`. */
 const errorOf = <A, E extends { readonly _tag: string }>(call: Effect.Effect<A, E>) =>
-  Effect.map(Effect.flip(call), (error) => (error as { readonly reason?: E }).reason?._tag ?? error._tag)
+  Effect.map(
+    Effect.flip(call),
+    (error) => (error instanceof RaftError ? specificOf(error.reason) : error)._tag
+  )
 
 describe.each([
   ["old", V0],

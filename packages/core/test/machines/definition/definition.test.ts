@@ -5,6 +5,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 class LastSeen extends StateMachine.Service<LastSeen>()("test/LastSeen", {
   state: Schema.Int,
@@ -47,7 +48,7 @@ it.effect("a Struct as the payload keeps its checks", () =>
     const range = yield* Range
     yield* range.Set({ from: 1, to: 3 })
     const error = yield* Effect.flip(range.Set({ from: 3, to: 1 }))
-    assert.strictEqual(error.reason._tag, "InvalidCommand")
+    assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
     assert.deepStrictEqual(yield* range.state(), { from: 1, to: 3 })
   }).pipe(Effect.provide(Range.layerMemory))
 )

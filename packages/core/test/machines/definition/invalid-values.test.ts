@@ -6,7 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 
@@ -81,7 +81,7 @@ describe("a command that no node could read later", () => {
         for (const exactlyOnce of [true, false]) {
           const error = yield* cluster.drive(Effect.flip(call(values, { exactlyOnce })))
           const expected = what.includes("token") ? "InvalidArgument" : "InvalidCommand"
-          assert.strictEqual(error.reason._tag, expected, `${path}, exactlyOnce: ${exactlyOnce}`)
+          assert.strictEqual(specificOf(error.reason)._tag, expected, `${path}, exactlyOnce: ${exactlyOnce}`)
         }
       }
       assert.strictEqual(yield* lastIndex, before)
@@ -93,7 +93,7 @@ describe("a command that no node could read later", () => {
   it.effect.each(undecodableCalls)("is rejected in memory too: %s", ([, call]) =>
     Effect.gen(function* () {
       const error = yield* Effect.flip(call(yield* Values, {}))
-      assert.strictEqual(error.reason._tag, "InvalidCommand")
+      assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
     }).pipe(Effect.provide(Values.layerMemory))
   )
 })

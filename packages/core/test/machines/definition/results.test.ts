@@ -10,7 +10,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as Caller from "../../../src/Caller.ts"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
@@ -190,7 +190,7 @@ it.effect.each<readonly [message: string, allow: () => unknown]>([
       const error = yield* Effect.flip(
         Effect.provideService(call, Caller.Current, { kind: "client", id: "ann" })
       )
-      assert.strictEqual(error.reason._tag, "AccessDenied")
+      assert.strictEqual(specificOf(error.reason)._tag, "AccessDenied")
       assert.include(error.message, message)
     }
     yield* client.Add()

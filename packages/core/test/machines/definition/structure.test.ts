@@ -8,6 +8,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as BinaryCodec from "../../../src/BinaryCodec.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 interface Lines {
   all: Array<string>
@@ -105,7 +106,7 @@ describe("a stream", () => {
   it.effect("with an invalid payload fails with InvalidQuery", () =>
     Effect.gen(function* () {
       const lines = (yield* Chat).Lines(() => ({ from: -1 }))
-      assert.strictEqual((yield* Effect.flip(Stream.runDrain(lines))).reason._tag, "InvalidQuery")
+      assert.strictEqual(specificOf((yield* Effect.flip(Stream.runDrain(lines))).reason)._tag, "InvalidQuery")
     }).pipe(Effect.provide(Chat.layerMemory))
   )
 

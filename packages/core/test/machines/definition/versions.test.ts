@@ -11,6 +11,7 @@ import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.
 import * as UpgradeEntry from "../../../src/internal/machines/model/UpgradeEntry.ts"
 import * as ProposalCheck from "../../../src/internal/machines/replica/ProposalCheck.ts"
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 
@@ -106,7 +107,7 @@ describe("before the switch", () => {
         ])
           assert.deepInclude(
             yield* Effect.map(Effect.flip(call), (error) =>
-              error._tag === "RaftError" ? error.reason : error
+              error._tag === "RaftError" ? specificOf(error.reason) : error
             ),
             {
               _tag: "VersionNotActive",
@@ -197,7 +198,7 @@ describe("after the switch", () => {
           const before = yield* lastIndex
           for (const nodeId of cluster.nodeIds) {
             const error = yield* Effect.flip(cluster.remote(V0, nodeId).Clear())
-            assert.deepNestedInclude(error, { "reason._tag": "InvalidCommand", outcome: "none" })
+            assert.deepNestedInclude(error, { "reason.cause._tag": "InvalidCommand", outcome: "none" })
             assert.include(error.message, "version 1 of test/Versions does not accept the command Clear")
           }
           assert.strictEqual(yield* lastIndex, before)
@@ -261,7 +262,10 @@ describe("a command with another filter in the next version", () => {
       const cluster = yield* RaftTest.make(New, { size: 1, config: held })
       yield* cluster.awaitLeader()
       for (const methods of [cluster.client(New), cluster.at(New, "n1")])
-        assert.strictEqual((yield* Effect.flip(methods.Add({ by: 2 }))).reason._tag, "InvalidCommand")
+        assert.strictEqual(
+          specificOf((yield* Effect.flip(methods.Add({ by: 2 }))).reason)._tag,
+          "InvalidCommand"
+        )
     })
   )
 

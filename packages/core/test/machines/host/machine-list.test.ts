@@ -10,6 +10,7 @@ import * as Stream from "effect/Stream"
 import * as Backup from "../../../src/Backup.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { Orders } from "../../support/Orders.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const counter = <Self>(name: string) =>
   StateMachine.Service<Self>()(name, {
@@ -112,7 +113,11 @@ describe("a machine that is added", () => {
         yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership({ to }))
         yield* cluster.advance("1 second")
         const { outcome, reason } = yield* Effect.flip(cluster.at(Pears, "n2").Add({ by: 1 }))
-        assert.deepInclude(reason, { _tag: "MachineNotActive", machine: Pears.key, lacking: ["n3"] })
+        assert.deepInclude(specificOf(reason), {
+          _tag: "MachineNotActive",
+          machine: Pears.key,
+          lacking: ["n3"]
+        })
         assert.strictEqual(outcome, "none")
       }
       assert.strictEqual((yield* cluster.machineNode(Pears, "n1").status).state, "Waiting")

@@ -90,16 +90,19 @@ describe("the spans of a state machine", () => {
       isLeader: () => false,
       isMember: () => true,
       runFork: () => undefined,
+      explainWait: (reason) => reason,
       send: (_to, message) => {
         sent.push(message)
         return false
       }
     })
-    yield* follower.forward(NodeId.make("n2"), 1 as Term, {
-      kind: "Command",
-      machine: 1,
-      payload: new Uint8Array()
-    })
+    yield* Effect.flip(
+      follower.forward(NodeId.make("n2"), 1 as Term, {
+        kind: "Command",
+        machine: 1,
+        payload: new Uint8Array()
+      })
+    )
     return sent[0] as ForwardProposal
   }).pipe(Effect.withSpan("caller"))
 

@@ -9,6 +9,7 @@ import * as LiveQueries from "../../../src/internal/machines/live/LiveQueries.ts
 import * as QuerySets from "../../../src/internal/machines/live/QuerySets.ts"
 import { AppliedState } from "../../../src/internal/machines/model/AppliedState.ts"
 import type { Transition } from "../../../src/internal/machines/model/QuerySet.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const maxStepMillis = 100
 const banned = 13
@@ -60,7 +61,7 @@ const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
         const result = results.get(id)
         if (result === undefined || result instanceof Uint8Array)
           return result && machine.decodeAnswer("Get", result).value
-        return `${result.reason._tag}${result.hasEnded ? "" : ", stays"}`
+        return `${specificOf(result.reason)._tag}${result.hasEnded ? "" : ", stays"}`
       })
     /** Calls `next` until it has a transition, and `between` before each call. */
     const take = (between = constVoid) => {

@@ -7,6 +7,7 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 import type { LogEntry } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as UpgradeEntry from "../../../src/internal/machines/model/UpgradeEntry.ts"
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const define = StateMachine.Service<never>()
 const [name, state] = ["test/Deleted", Schema.Int]
@@ -96,7 +97,7 @@ it.effect(
       const { reason } = yield* Effect.flip(
         cluster.remote(Alone, yield* cluster.awaitLeader()).Add({ by: 1 })
       )
-      assert.deepInclude(reason, { _tag: "VersionNotActive", needed: 1, current: 0 })
+      assert.deepInclude(specificOf(reason), { _tag: "VersionNotActive", needed: 1, current: 0 })
     })
 )
 

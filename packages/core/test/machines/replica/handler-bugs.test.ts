@@ -4,7 +4,7 @@ import { expect, it } from "@effect/vitest"
 import { Cause, Context, Effect, Layer, Logger, Schema } from "effect"
 import { TestClock } from "effect/testing"
 import * as RemoteStreams from "../../../src/internal/machines/live/RemoteStreams.ts"
-import { RaftError } from "../../../src/RaftError.ts"
+import { RaftErrorSchema } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
 const payload = { text: Schema.String }
@@ -59,8 +59,8 @@ it.effect("a caller in the node's process sees machine, command and line, but ca
     expect(Cause.pretty(Cause.fail(ofCommand))).toContain("at the command Pay of test/Till")
     for (const error of [ofCommand, yield* Effect.flip(till.Price({ text: "tea" }))]) {
       expect(Cause.pretty(Cause.fail(error))).toMatch(frame)
-      const encoded = yield* Schema.encodeEffect(Schema.toCodecJson(RaftError))(error)
-      expect(JSON.stringify([encoded, error])).not.toMatch(/findPrice|cause/)
+      const encoded = yield* Schema.encodeEffect(Schema.toCodecJson(RaftErrorSchema))(error)
+      expect(JSON.stringify([encoded, error])).not.toMatch(/findPrice|stack/)
     }
   })
 )

@@ -12,6 +12,7 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import * as ReplicaStatus from "../../../src/internal/machines/replica/ReplicaStatus.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const state = Schema.Array(Schema.String)
 type Texts = typeof state.Type
@@ -193,7 +194,7 @@ for (const snapshotEveryEntries of [1_000_000, 3]) {
         yield* cluster.expectFailure("BinaryTooOld", first)
         yield* install(first!, Old)
         const error = yield* cluster.drive(Effect.flip(cluster.node(first!).failure))
-        assert.deepInclude(error.reason, { _tag: "BinaryTooOld", version: 1, supported: 0 })
+        assert.deepInclude(specificOf(error.reason), { _tag: "BinaryTooOld", version: 1, supported: 0 })
         assert.match(error.message, /with a binary that has version 1; its data is intact/)
         yield* install(first!, New)
         yield* cluster.advance("1 second")
@@ -236,7 +237,7 @@ rolling(
       yield* cluster.awaitLeader()
       const novel = WithNewCommand.internals.makeMethods(cluster.channel(first!)).Novel({ text: "new" })
       const error = yield* Effect.flip(cluster.drive(novel))
-      assert.nestedPropertyVal(error, "reason._tag", "VersionNotActive")
+      assert.nestedPropertyVal(error, "reason.cause._tag", "VersionNotActive")
       for (const nodeId of others) yield* install(nodeId, WithNewCommand)
       yield* cluster.advance("3 seconds")
       assert.strictEqual(yield* cluster.drive(novel), "new@1")

@@ -5,7 +5,7 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import { fromReason, OutcomeUnknown } from "../../../src/RaftError.ts"
+import { fromReason, OutcomeUnknown, specificOf } from "../../../src/RaftError.ts"
 import { decodeText, Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as LocalSessions from "../../support/LocalSessions.ts"
 import { intercept, makeProposer } from "../../support/LocalSessions.ts"
@@ -126,7 +126,7 @@ describe("Session.make", () => {
       const propose = yield* Scope.provide(makeProposer(local.channel), scope)
       yield* propose("a")
       yield* Scope.close(scope, Exit.void)
-      assert.strictEqual((yield* Effect.flip(propose("b"))).reason._tag, "ShuttingDown")
+      assert.strictEqual(specificOf((yield* Effect.flip(propose("b"))).reason)._tag, "ShuttingDown")
       assert.deepStrictEqual(
         local.records.map(({ _tag }) => _tag),
         ["Open", "Command", "Close"]
@@ -143,7 +143,7 @@ describe("Session.make", () => {
       )
       const call = yield* start(Effect.flip(propose("a")))
       yield* Scope.close(scope, Exit.void)
-      assert.strictEqual((yield* Fiber.join(call)).reason._tag, "ShuttingDown")
+      assert.strictEqual(specificOf((yield* Fiber.join(call)).reason)._tag, "ShuttingDown")
     })
   )
 })

@@ -8,7 +8,7 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { fromReason, NotLeader, type RaftError } from "../../../src/RaftError.ts"
+import { fromReason, NotLeader, type RaftError, specificOf } from "../../../src/RaftError.ts"
 import type { SessionId } from "../../../src/internal/raft/model/SessionId.ts"
 import * as Session from "../../../src/internal/machines/sessions/Session.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
@@ -364,5 +364,5 @@ clusterTest(
 /** A client that knows many nodes continues with the next one if a node is down. */
 const downIsNoLeader = <A>(call: Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> =>
   Effect.mapError(call, (error) =>
-    error.reason._tag === "ShuttingDown" ? fromReason(new NotLeader({ leader: null })) : error
+    specificOf(error.reason)._tag === "ShuttingDown" ? fromReason(new NotLeader({ leader: null })) : error
   )

@@ -8,7 +8,7 @@ import * as Fiber from "effect/Fiber"
 import * as Scheduler from "effect/Scheduler"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type AnyRaftError, specificOf } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as Transition from "../../../src/internal/raft/consensus/Transition.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
@@ -23,8 +23,8 @@ import {
 const firstIndex = LogIndex.plus(LogIndex.zero, 1)
 
 /** How a call ended: a reason's tag, or "value". */
-const ending = <A>(call: Effect.Effect<A, RaftError>): Effect.Effect<string> =>
-  Effect.match(call, { onFailure: (error) => error.reason._tag, onSuccess: () => "value" })
+const ending = <A>(call: Effect.Effect<A, AnyRaftError>): Effect.Effect<string> =>
+  Effect.match(call, { onFailure: (error) => specificOf(error.reason)._tag, onSuccess: () => "value" })
 
 type Calls = Readonly<Record<"propose" | "read" | "committed" | "changes", Fiber.Fiber<string>>>
 
@@ -32,7 +32,7 @@ type Calls = Readonly<Record<"propose" | "read" | "committed" | "changes", Fiber
 const callsAt = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.gen(function* () {
     const node = cluster.node(nodeId)
-    const start = <A>(call: Effect.Effect<A, RaftError>) =>
+    const start = <A>(call: Effect.Effect<A, AnyRaftError>) =>
       Effect.forkChild(ending(call), { startImmediately: true })
     return {
       propose: yield* start(cluster.methods(node.nodeId).Append({ text: "waiting" })),
@@ -137,7 +137,7 @@ clusterTest("a failed disk ends every call with StorageFailure", { size: 3 }, (c
       cluster.methods(node.nodeId).Append({ text: "late" }),
       node.read((journal) => journal.length)
     ]) {
-      assert.strictEqual(yield* ending(Effect.asVoid<unknown, RaftError, never>(call)), "StorageFailure")
+      assert.strictEqual(yield* ending(Effect.asVoid<unknown, AnyRaftError, never>(call)), "StorageFailure")
     }
   })
 )
@@ -380,7 +380,7 @@ clusterTest(
       for (const nodeId of cluster.nodeIds) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
       const [first, second] = yield* Effect.forEach(["first", "second"], (command) =>
         Effect.forkChild(cluster.methods(leader).Append({ text: command }), { startImmediately: true })
-      ) as Effect.Effect<[Fiber.Fiber<number, RaftError>, Fiber.Fiber<number, RaftError>]>
+      ) as Effect.Effect<[Fiber.Fiber<number, AnyRaftError>, Fiber.Fiber<number, AnyRaftError>]>
       yield* cluster.advance("10 millis")
       yield* Fiber.interrupt(first)
       for (const nodeId of cluster.nodeIds) yield* cluster.disk.release(cluster.ownerOf(nodeId))

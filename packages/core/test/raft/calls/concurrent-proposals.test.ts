@@ -5,6 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const journal = (all: ReadonlyArray<string>) => all
 
@@ -95,6 +96,9 @@ clusterTest("proposals after a shutdown fail without time passing", { size: 3 },
     const errors = yield* Effect.forEach(newCommands(50), (command) =>
       Effect.flip(propose(cluster, leader, command))
     )
-    assert.deepStrictEqual(new Set(errors.map(({ reason }) => reason._tag)), new Set(["ShuttingDown"]))
+    assert.deepStrictEqual(
+      new Set(errors.map(({ reason }) => specificOf(reason)._tag)),
+      new Set(["ShuttingDown"])
+    )
   })
 )

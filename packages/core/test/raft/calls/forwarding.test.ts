@@ -5,7 +5,7 @@ import {
   NotLeader,
   OutcomeUnknown,
   Overloaded,
-  type RaftErrorReason,
+  type SpecificReason,
   ShuttingDown,
   StorageFailure
 } from "../../../src/RaftError.ts"
@@ -15,6 +15,7 @@ import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import type { ForwardProposal, RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
+import { decodeReason, encodeReason } from "../../../src/internal/machines/errors/Forwarded.ts"
 
 const [sender, term] = [NodeId.make("n4"), 2 as Term]
 
@@ -29,7 +30,7 @@ const request = (requestId: number): ForwardProposal => ({
 
 /** A leader that sends its replies to `sent`. */
 const makeLeader = (
-  propose: Forwarder.ProposeForwarded,
+  propose: Forwarder.ForwardingApplication["propose"],
   {
     isMember,
     sent,
@@ -50,12 +51,13 @@ const makeLeader = (
     isLeader: () => true,
     isMember,
     runFork: (effect) => void Effect.runFork(effect),
-    send: (_to, message) => send(message)
+    send: (_to, message) => send(message),
+    explainWait: (reason) => reason
   })
   return {
     ...forwarder,
     onMessage: (from: NodeId, message: Forwarder.ForwardingMessage) =>
-      forwarder.onMessage(from, message, propose)
+      forwarder.onMessage(from, message, { propose, encodeReason, decodeReason })
   }
 }
 
@@ -76,7 +78,7 @@ it("a command that was refused because its sender was not a member stays refused
   )
 
   leader.onMessage(sender, request(7))
-  const outcome = { _tag: "Failed", reason: new NotLeader({ leader: null }) }
+  const outcome = { _tag: "Failed", reason: encodeReason(new NotLeader({ leader: null })) }
   expect(sent).toEqual([{ _tag: "ForwardReply", term, requestId: 7, outcome }])
 
   members.add(sender)
@@ -86,7 +88,7 @@ it("a command that was refused because its sender was not a member stays refused
   expect(proposed).toEqual([Uint8Array.of(8)])
 })
 
-it.each<{ readonly reason: RaftErrorReason; readonly sent: RaftErrorReason }>([
+it.each<{ readonly reason: SpecificReason; readonly sent: SpecificReason }>([
   {
     reason: new Overloaded({ bound: "maxUncommittedBytes", limit: 5 }),
     sent: new Overloaded({ bound: "maxUncommittedBytes", limit: 5 })
@@ -101,8 +103,15 @@ it.each<{ readonly reason: RaftErrorReason; readonly sent: RaftErrorReason }>([
   const sent: Array<RaftMessage> = []
   const leader = makeLeader(() => Effect.fail(reason), { isMember: () => true, sent })
   leader.onMessage(sender, request(1))
-  const outcome = { _tag: "Failed", reason: expected }
-  expect(sent).toEqual([{ _tag: "ForwardReply", term, requestId: 1, outcome }])
+  expect(sent).toMatchObject([{ _tag: "ForwardReply", term, requestId: 1, outcome: { _tag: "Failed" } }])
+  expect(decodeReason((sent[0] as { outcome: { reason: string } }).outcome.reason)).toEqual(expected)
+})
+
+it("a reason of a newer leader that this version does not know has an unknown outcome", () => {
+  expect(decodeReason('{"_tag":"FromTheFuture"}')).toMatchObject({
+    _tag: "OutcomeUnknown",
+    outcome: "unknown"
+  })
 })
 
 it("a reply that the transport does not take is replaced by one without it", () => {
@@ -117,7 +126,7 @@ it("a reply that the transport does not take is replaced by one without it", () 
   )
   leader.onMessage(sender, request(1))
   const detail = "the leader applied the command, but could not send its reply of 9 bytes"
-  const outcome = { _tag: "Failed", reason: new OutcomeUnknown({ ...entry, detail }) }
+  const outcome = { _tag: "Failed", reason: encodeReason(new OutcomeUnknown({ ...entry, detail })) }
   expect(sent).toEqual([{ _tag: "ForwardReply", term, requestId: 1, outcome }])
 })
 
@@ -129,7 +138,9 @@ it("a forwarded command has the term that its leader led, although a newer one h
     (message) => sent.push(message) === 0
   )
   const led = (term - 1) as Term
-  Effect.runSync(node.forward(sender, led, { kind: "Command", machine: 1, payload: new Uint8Array() }))
+  Effect.runSync(
+    Effect.flip(node.forward(sender, led, { kind: "Command", machine: 1, payload: new Uint8Array() }))
+  )
   expect(sent).toMatchObject([{ _tag: "ForwardProposal", term: led }])
 })
 
@@ -154,7 +165,7 @@ it("a forwarded command does not time out while earlier ones are answered, but d
   const [, second] = [1, 2, 3].map(() => Effect.runFork(Effect.flip(node.forward(sender, term, proposal))))
   const answer = (requestId: number, atMillis: number) => {
     nowMillis = atMillis
-    const outcome = { _tag: "Failed", reason: new NotLeader({ leader: null }) } as const
+    const outcome = { _tag: "Failed", reason: encodeReason(new NotLeader({ leader: null })) } as const
     node.onMessage(sender, { _tag: "ForwardReply", term, requestId, outcome })
   }
   answer(1, 2000)

@@ -5,7 +5,7 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Queue from "effect/Queue"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type CommandTooLarge, type RaftError, specificOf } from "../../../src/RaftError.ts"
 import { clusterTest, drainApplyCh, serviceClusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import type { JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 
@@ -125,8 +125,8 @@ clusterTest(
         const { reason, outcome } = yield* Effect.flip(
           cluster.methods(nodeId).Append({ text: "x".repeat(101) })
         )
-        assert.deepInclude(reason, { _tag: "CommandTooLarge", maxBytes: 100 })
-        if (reason._tag === "CommandTooLarge") assert.isAbove(reason.bytes, 100)
+        assert.deepInclude(specificOf(reason), { _tag: "CommandTooLarge", maxBytes: 100 })
+        assert.isAbove((specificOf(reason) as CommandTooLarge).bytes, 100)
         assert.strictEqual(outcome, "none")
       }
       assert.strictEqual(yield* cluster.at().Append({ text: "x".repeat(80) }), 0)
@@ -141,7 +141,7 @@ serviceClusterTest(
       const leader = yield* cluster.awaitLeader()
       for (const nodeId of cluster.nodeIds) {
         const { reason, outcome } = yield* Effect.flip(cluster.local(nodeId).start(new Uint8Array(101)))
-        assert.deepInclude(reason, { _tag: "CommandTooLarge", bytes: 101, maxBytes: 100 })
+        assert.deepInclude(specificOf(reason), { _tag: "CommandTooLarge", bytes: 101, maxBytes: 100 })
         assert.strictEqual(outcome, "none")
       }
       assert.strictEqual<number>((yield* cluster.local(leader).start(new Uint8Array(100))).index, 2)
@@ -155,7 +155,7 @@ clusterTest("a command that does not fit its schema fails with InvalidCommand", 
     const { reason, outcome, message } = yield* Effect.flip(
       cluster.methods(leader).Append({ text: notAString })
     )
-    assert.strictEqual(reason._tag, "InvalidCommand")
+    assert.strictEqual(specificOf(reason)._tag, "InvalidCommand")
     assert.strictEqual(outcome, "none")
     assert.match(message, /Expected (a )?string/)
     assert.deepStrictEqual(yield* cluster.read(journal), [])

@@ -11,6 +11,7 @@ import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const journal = (all: ReadonlyArray<string>) => all
 
@@ -134,7 +135,7 @@ clusterTest(
       )
       const errors = yield* cluster.drive(Fiber.joinAll(reads), withinRequestTimeout)
       assert.deepStrictEqual(
-        errors.map((error) => error.reason._tag),
+        errors.map((error) => specificOf(error.reason)._tag),
         ["NoLeader", "NoLeader"]
       )
       assert.isEmpty(errors.filter((error) => error.outcome !== "none"))
@@ -209,6 +210,6 @@ clusterTest("a stale read always succeeds immediately, and may return an old sta
     assert.deepStrictEqual(yield* stale(alone), ["old"])
 
     yield* cluster.stop(alone)
-    assert.strictEqual((yield* Effect.flip(stale(alone))).reason._tag, "ShuttingDown")
+    assert.strictEqual(specificOf((yield* Effect.flip(stale(alone))).reason)._tag, "ShuttingDown")
   })
 )

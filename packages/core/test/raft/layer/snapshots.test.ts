@@ -104,7 +104,7 @@ it.effect("a snapshot of an index that is committed, but not delivered, is refus
       )
     }
     for (const call of [snapshot(1.5, bytes("")), snapshot(-1, bytes("")), snapshot(2, "text" as never)])
-      assert.strictEqual((yield* reasonOf(call))._tag, "InvalidArgument")
+      assert.strictEqual((yield* reasonOf(call))._tag, "InvalidInput")
     assert.strictEqual(yield* baseOf(follower), 0)
     assert.deepEqual(yield* readUpTo(follower, 5), ["3 b", "4 c", "5 d"])
   })

@@ -5,6 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Queue from "effect/Queue"
 import * as Result from "effect/Result"
 import { bytes, reasonOf, startCluster } from "../../support/RaftServices.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 it.effect(
   "every node delivers the same entries in order, with the index and term that start has returned",
@@ -44,7 +45,7 @@ it.effect(
       const { follower, leader, local, propose } = yield* startCluster({ config: { maxCommandBytes: 3 } })
       assert.deepInclude(yield* reasonOf(local(follower).start(bytes("a"))), { _tag: "NotLeader", leader })
       const tooLarge = yield* reasonOf(local(leader).start(bytes("abcd")))
-      assert.deepInclude(tooLarge, { _tag: "CommandTooLarge", bytes: 4, maxBytes: 3 })
+      assert.deepInclude(specificOf(tooLarge), { _tag: "CommandTooLarge", bytes: 4, maxBytes: 3 })
       const invalid = yield* reasonOf(local(leader).start("a" as never))
       assert.match(invalid.message, /^Invalid argument of start: Expected Uint8Array/)
       assert.strictEqual((yield* propose(leader, "abc")).index, 2)
@@ -172,7 +173,9 @@ it.effect("when a node stops, a reader of applyCh and all later calls fail with 
     const callsOf = (nodeId: string) => {
       const { applyCh, readIndex, snapshot, start } = local(nodeId)
       const calls = [Queue.take(applyCh), start(bytes("a")), snapshot(1, bytes("s")), readIndex]
-      return Effect.forEach(calls, (call) => Effect.map(reasonOf<unknown>(call), ({ _tag }) => _tag))
+      return Effect.forEach(calls, (call) =>
+        Effect.map(reasonOf<unknown>(call), (reason) => specificOf(reason)._tag)
+      )
     }
     // With a message that still waits for its reader.
     yield* stop(follower)
@@ -182,8 +185,8 @@ it.effect("when a node stops, a reader of applyCh and all later calls fail with 
     const waiting = yield* Effect.forkChild(reasonOf(Queue.take(local(leader).applyCh)))
     yield* disk.failNextWrite(ownerOf(leader))
     yield* propose(leader, "a")
-    assert.strictEqual((yield* drive(reasonOf(local(leader).failure)))._tag, "StorageFailure")
-    assert.strictEqual((yield* Fiber.join(waiting))._tag, "StorageFailure")
+    assert.strictEqual(specificOf(yield* drive(reasonOf(local(leader).failure)))._tag, "StorageFailure")
+    assert.strictEqual(specificOf(yield* Fiber.join(waiting))._tag, "StorageFailure")
     assert.deepEqual(yield* callsOf(leader), Array(4).fill("StorageFailure"))
   })
 )

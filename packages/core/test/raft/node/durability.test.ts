@@ -13,6 +13,7 @@ import * as Term from "../../../src/internal/raft/model/Term.ts"
 import type { Fate } from "@effect-raft/testing/internal/disk/FaultyDisk"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 import * as FakeNode from "../../support/FakeNode.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const hang = (cluster: JournalCluster, ...nodeIds: ReadonlyArray<NodeId>) =>
   Effect.forEach(nodeIds, (nodeId) => cluster.disk.hang(cluster.ownerOf(nodeId)), { discard: true })
@@ -203,7 +204,7 @@ clusterTest("a follower whose disk failed stops, and the others continue", { siz
     yield* cluster.disk.failNextWrite(cluster.ownerOf(followers[0]))
     yield* cluster.at(leader).Append({ text: "x" })
     const failure = yield* cluster.drive(Effect.flip(cluster.node(followers[0]).failure))
-    assert.strictEqual(failure.reason._tag, "StorageFailure")
+    assert.strictEqual(specificOf(failure.reason)._tag, "StorageFailure")
     assert.strictEqual(yield* cluster.at(leader).Append({ text: "y" }), 1)
 
     // On a disk that works again it catches up.

@@ -5,7 +5,8 @@ import * as Logger from "effect/Logger"
 import * as References from "effect/References"
 import * as Scheduler from "effect/Scheduler"
 import * as Scope from "effect/Scope"
-import { type RaftErrorReason, StorageFailure } from "../../../src/RaftError.ts"
+import { StorageFailure } from "../../../src/RaftError.ts"
+import type { Stop } from "../../../src/internal/raft/errors/Reason.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as Supervisor from "../../../src/internal/raft/node/Supervisor.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -21,7 +22,7 @@ it.effect("the reason is logged, then callers are answered, then the resources a
     yield* Effect.addFinalizer(() => note("released")).pipe(Scope.provide(supervisor.scope))
     yield* supervisor.watch(() => note("answered"))
     yield* supervisor.fork("disk", Effect.fail(new StorageFailure({ detail: "no space left" })))
-    assert.strictEqual((yield* Effect.flip(supervisor.failure)).reason._tag, "StorageFailure")
+    assert.strictEqual((yield* Effect.flip(supervisor.failure))._tag, "StorageFailure")
     assert.match(order[0]!, /^logged Node n1 stops: .* its storage failed: no space left/)
     assert.deepStrictEqual(order.slice(1), ["answered", "released"])
   }).pipe(Effect.provide(Logger.layer([logger])))
@@ -39,7 +40,7 @@ it.effect("a defect in the fiber of a request stops the node", () =>
 /** Runs a cluster in which the first fiber with the name `victim` dies. Returns all names, and why nodes have stopped. */
 const runWithDefectIn = (victim: string | undefined) => {
   const names = new Set<string>()
-  const reasons: Array<RaftErrorReason> = []
+  const reasons: Array<Stop> = []
   // The runtime asks the scheduler before each step of a fiber, and takes an exception for a defect of that fiber.
   class Saboteur extends Scheduler.MixedScheduler {
     override shouldYield(fiber: Parameters<Scheduler.Scheduler["shouldYield"]>[0]): boolean {
@@ -50,7 +51,7 @@ const runWithDefectIn = (victim: string | undefined) => {
       return super.shouldYield(fiber)
     }
   }
-  const observe = () => ({ onStop: (reason: RaftErrorReason) => void reasons.push(reason) })
+  const observe = () => ({ onStop: (reason: Stop) => void reasons.push(reason) })
   return virtually(
     "defects",
     Effect.flatMap(TestCluster.make(Journal, { size: 3, seed: "defects", observe }), (cluster) =>
@@ -75,7 +76,7 @@ it.effect("a defect in any fiber of a node stops the node with that reason", () 
     )
     for (const name of names) {
       const [first] = (yield* runWithDefectIn(name)).reasons
-      assert.deepInclude(first, { _tag: "InvariantBroken", detail: `a bug in ${name}` }, name)
+      assert.deepInclude<unknown>(first, { _tag: "InvariantBroken", detail: `a bug in ${name}` }, name)
     }
   })
 )

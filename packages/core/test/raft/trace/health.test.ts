@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type AnyRaftError, specificOf } from "../../../src/RaftError.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { Backlog } from "../../../src/internal/raft/trace/Backlog.ts"
@@ -22,9 +22,9 @@ const healthOf = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.map(cluster.node(nodeId).status, ({ health }) => health)
 
 /** Reads a stream, and returns the reason of its failure. */
-const endOf = (stream: Stream.Stream<unknown, RaftError>) =>
+const endOf = (stream: Stream.Stream<unknown, AnyRaftError>) =>
   Effect.forkChild(
-    Effect.map(Effect.flip(Stream.runDrain(stream)), ({ reason }) => reason._tag),
+    Effect.map(Effect.flip(Stream.runDrain(stream)), ({ reason }) => specificOf(reason)._tag),
     { startImmediately: true }
   )
 

@@ -6,7 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as Feed from "../../../../../tests/support/fixtures/Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { addressOf, type Client, clientTestOf } from "../../support/ClientTest.ts"
@@ -200,7 +200,7 @@ feedTest("a request that the machine refuses fails with its message", { size: 1 
     const reading = yield* start(Effect.result(run))
     for (const command of ["a", Feed.poison, "b"]) yield* cluster.at().Append({ text: command })
     const ended = yield* cluster.drive(Fiber.join(reading))
-    assert.isTrue(Result.isFailure(ended) && ended.failure.reason._tag === "InvalidQuery")
+    assert.isTrue(Result.isFailure(ended) && specificOf(ended.failure.reason)._tag === "InvalidQuery")
     assert.deepStrictEqual(seen, ["a"])
   })
 )
@@ -252,7 +252,10 @@ feedTest("a subscription ends when its client is closed", { size: 1 }, (cluster,
     const reading = yield* start(Effect.flip(subscriber(client).run))
     yield* cluster.advance(100)
     yield* Scope.close(scope, Exit.void)
-    assert.strictEqual((yield* cluster.drive(Fiber.join(reading))).reason._tag, "ShuttingDown")
-    assert.strictEqual((yield* failureOf(cluster, subscriber(client).run)).reason._tag, "ShuttingDown")
+    assert.strictEqual(specificOf((yield* cluster.drive(Fiber.join(reading))).reason)._tag, "ShuttingDown")
+    assert.strictEqual(
+      specificOf((yield* failureOf(cluster, subscriber(client).run)).reason)._tag,
+      "ShuttingDown"
+    )
   })
 )

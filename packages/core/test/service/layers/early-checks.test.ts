@@ -32,7 +32,9 @@ it.effect("a command that `allow` denies only in its decoded form stays out of t
     const [{ Rename }, { status }] = [yield* Name, yield* RaftNode]
     yield* Rename({ name: "Ann" })
     const { lastIndex } = yield* status
-    expect(yield* Effect.flip(Rename({ name: "Admin" }))).toMatchObject({ reason: { _tag: "AccessDenied" } })
+    expect(yield* Effect.flip(Rename({ name: "Admin" }))).toMatchObject({
+      reason: { _tag: "Denied", cause: { _tag: "AccessDenied" } }
+    })
     expect(yield* status).toMatchObject({ lastIndex })
   }).pipe(Effect.provideService(Caller.Current, Caller.web("ann")), Effect.provide(node))
 )

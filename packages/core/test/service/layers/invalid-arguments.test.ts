@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type AnyRaftError, specificOf } from "../../../src/RaftError.ts"
 import type * as RaftNode from "../../../src/RaftNode.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
@@ -18,7 +18,7 @@ type Call = (
   node: RaftNode.RaftNode["Service"],
   counter: Counter["Service"],
   machineNode: (typeof Counter.Node)["Service"]
-) => Effect.Effect<unknown, RaftError>
+) => Effect.Effect<unknown, AnyRaftError>
 
 const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]> = [
   [
@@ -60,7 +60,7 @@ it.effect.each(calls)("%s fails with InvalidArgument, and the leader continues",
         call(cluster.node(leader), cluster.at(Counter, leader), cluster.machineNode(Counter, leader))
       )
     )
-    assert.deepStrictEqual([error.reason._tag, error.outcome], ["InvalidArgument", "none"])
+    assert.deepStrictEqual([specificOf(error.reason)._tag, error.outcome], ["InvalidArgument", "none"])
     assert.match(error.message, message)
     yield* cluster.at(Counter, leader).Add()
     assert.strictEqual(yield* cluster.awaitLeader(), leader)

@@ -11,6 +11,7 @@ import * as RaftTransport from "../../../src/RaftTransport.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as MemoryClientTransport from "../../../src/internal/service/ports/MemoryClientTransport.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const name = { name: Schema.String }
 
@@ -73,13 +74,13 @@ describe.each(Object.keys(layers))("%s", (where) => {
   test("a handler that throws, and an answer that does not match its schema, are typed errors", (names) =>
     Effect.gen(function* () {
       for (const call of [names.Throws(), names.Half(), Stream.runDrain(names.Throws.changes())])
-        assert.strictEqual((yield* Effect.flip(Effect.asVoid(call))).reason._tag, "InvalidQuery")
+        assert.strictEqual(specificOf((yield* Effect.flip(Effect.asVoid(call))).reason)._tag, "InvalidQuery")
     }))
 
   test("a command or query above maxCommandBytes is refused", (names) =>
     Effect.gen(function* () {
       const payload = { name: "x".repeat(1024 * 1024) }
-      assert.strictEqual((yield* Effect.flip(names.Add(payload))).reason._tag, "CommandTooLarge")
+      assert.strictEqual(specificOf((yield* Effect.flip(names.Add(payload))).reason)._tag, "CommandTooLarge")
       assert.match((yield* Effect.flip(names.Has(payload))).message, /query.* at most 1048576 are allowed/)
     }))
 })

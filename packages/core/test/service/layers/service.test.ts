@@ -11,6 +11,7 @@ import * as RemoteStreams from "../../../src/internal/machines/live/RemoteStream
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Bank, InsufficientFunds } from "../../support/Bank.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 /** The same program runs in a cluster and without one. */
 const transfers = Effect.gen(function* () {
@@ -64,7 +65,7 @@ describe("the service of a state machine", () => {
     Effect.gen(function* () {
       const bank = yield* Bank
       const error = yield* Effect.flip(bank.Deposit({ to: "ann", amount: 0.5 }))
-      assert.strictEqual(error.reason._tag, "InvalidCommand")
+      assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
       // As in a cluster, only the fields of the Schema arrive.
       const payload = { to: "ann", amount: 1, more: "x" }
       yield* bank.Deposit(payload)

@@ -15,6 +15,7 @@ import {
   RaftTransport,
   StateMachine
 } from "../../../src/index.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
@@ -121,7 +122,7 @@ describe("the first call", () => {
     Effect.gen(function* () {
       yield* startNodes(3, { maxMachineVersion: 0 })
       const { counter } = yield* startClient(["n1"])
-      assert.strictEqual((yield* Effect.flip(counter.Double())).reason._tag, "VersionNotActive")
+      assert.strictEqual(specificOf((yield* Effect.flip(counter.Double())).reason)._tag, "VersionNotActive")
     }))
 
   test("succeeds with layers that are merged, and built at the same time", () =>

@@ -7,6 +7,7 @@ import * as Stream from "effect/Stream"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const at = (index: number) => LogIndex.plus(LogIndex.zero, index)
 
@@ -188,7 +189,7 @@ clusterTest(
       yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
       yield* Effect.ignore(cluster.drive(cluster.methods(node.nodeId).Append({ text: "x" })))
 
-      assert.strictEqual((yield* cluster.drive(Fiber.join(watch))).reason._tag, "StorageFailure")
+      assert.strictEqual(specificOf((yield* cluster.drive(Fiber.join(watch))).reason)._tag, "StorageFailure")
       assert.deepStrictEqual(roles, ["Leader", "Shutdown"])
       assert.deepInclude(yield* node.status, { role: "Shutdown", leader: null })
     })

@@ -4,7 +4,7 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { ClientAnswer, ClientRequest, Capacity } from "../../../src/RaftClientTransport.ts"
-import { Overloaded } from "../../../src/RaftError.ts"
+import { Overloaded, specificOf } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { clientAttribute } from "../../../src/internal/service/server/ClientService.ts"
 import { leaderOf } from "../../../src/internal/raft/consensus/NodeState.ts"
@@ -234,7 +234,9 @@ clientTest(
 
 const awaitLeader = (otherThan: NodeId): ClientRequest => ({ _tag: "AwaitLeader", id: 7, otherThan })
 const placesIn = (answers: ReadonlyArray<ClientAnswer>) =>
-  answers.map((answer) => ("bytes" in answer ? new TextDecoder().decode(answer.bytes) : answer.reason._tag))
+  answers.map((answer) =>
+    "bytes" in answer ? new TextDecoder().decode(answer.bytes) : specificOf(answer.reason)._tag
+  )
 
 clientTest("a node that is not the leader answers AwaitLeader immediately", { size: 3 }, (cluster) =>
   Effect.gen(function* () {

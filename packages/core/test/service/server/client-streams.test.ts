@@ -10,6 +10,7 @@ import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as Feed from "../../../../../tests/support/fixtures/Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clientTestOf } from "../../support/ClientTest.ts"
+import { specificOf } from "../../../src/RaftError.ts"
 
 const feedTest = clientTestOf(Feed.Feed)
 
@@ -116,7 +117,7 @@ feedTest("a stream cannot be opened twice, and all end when the node stops", { s
     const { answers, subscribe } = connect(cluster)
     subscribe(1, 100)
     subscribe(1, 100)
-    assert.isTrue(answers[0]?._tag === "End" && answers[0].reason._tag === "InvalidQuery")
+    assert.isTrue(answers[0]?._tag === "End" && specificOf(answers[0].reason)._tag === "InvalidQuery")
     subscribe(2, 100)
     yield* cluster.stop(cluster.nodeIds[0]!)
     subscribe(3, 100)

@@ -3,7 +3,7 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
-import type { RaftError } from "../../../src/RaftError.ts"
+import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as Feed from "../../../../../tests/support/fixtures/Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clusterTestOf } from "../../../../../tests/support/ClusterTest.ts"
@@ -21,7 +21,7 @@ const subscribe = (cluster: FeedCluster, from = 0) =>
 const start = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { startImmediately: true })
 
 const failureOf = (run: Effect.Effect<unknown, RaftError>) =>
-  start(Effect.map(Effect.flip(run), ({ reason }) => reason._tag))
+  start(Effect.map(Effect.flip(run), ({ reason }) => specificOf(reason)._tag))
 
 feedTest("a program gets the items of its node in order, and closes the stream", { size: 1 }, (cluster) =>
   Effect.gen(function* () {

@@ -1,6 +1,6 @@
 /** What the services need of their node: the header of a response, whether there is a leader, and the store's errors in etcd's words. */
 import { isServing, RaftNode } from "@effect-raft/core/RaftNode"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { type AnyRaftError, type AnyReason, type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
 import * as Duration from "effect/Duration"
@@ -95,16 +95,13 @@ export const make = Effect.gen(function* () {
   }
 })
 
-export const ofRaft = ({ isRetryable, message, outcome, reason }: RaftError): EtcdError.EtcdError => {
+export const ofRaft = ({ isRetryable, message, outcome, reason }: AnyRaftError): EtcdError.EtcdError => {
   if (outcome === "unknown") return EtcdError.timedOut
-  return isRetryable ? ofUnavailable(reason._tag, message) : EtcdError.own("FailedPrecondition", message)
+  return isRetryable ? ofUnavailable(reason, message) : EtcdError.own("FailedPrecondition", message)
 }
 
-const ofUnavailable = (
-  reason: RaftError["reason"]["_tag"] | undefined,
-  message: string
-): EtcdError.EtcdError => {
-  switch (reason) {
+const ofUnavailable = (reason: AnyReason | undefined, message: string): EtcdError.EtcdError => {
+  switch (reason && specificOf(reason)._tag) {
     case "NoLeader":
       return EtcdError.noLeader
     case "NotLeader":
@@ -127,7 +124,7 @@ const denials = {
 export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
   switch (reason._tag) {
     case "Unavailable":
-      return ofUnavailable(reason.raft?._tag, message)
+      return ofUnavailable(reason.raft, message)
     case "OutcomeUnknown":
       return EtcdError.timedOut
     case "Compacted":

@@ -1,6 +1,6 @@
 /** The members. Only the leader changes them, so other nodes forward such a call to its etcd API. */
 import { Membership } from "@effect-raft/core/unstable"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import type { AnyRaftError } from "@effect-raft/core/RaftError"
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import * as EtcdClient from "../../EtcdClient.ts"
@@ -130,8 +130,8 @@ const parsePeer = (urls: ReadonlyArray<string>) => {
     : Effect.succeed({ nodeId, address })
 }
 
-const toEtcdError = (error: RaftError): EtcdError.EtcdError => {
-  if (error.reason._tag === "InvalidArgument") return EtcdError.own("InvalidArgument", error.message)
+const toEtcdError = (error: AnyRaftError): EtcdError.EtcdError => {
+  if (error.reason._tag === "InvalidInput") return EtcdError.own("InvalidArgument", error.message)
   if (error.reason._tag !== "MembershipRejected") return ofRaft(error)
   switch (error.reason.rejection._tag) {
     case "AlreadyMember":

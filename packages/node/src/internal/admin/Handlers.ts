@@ -2,7 +2,7 @@
  * The handlers for the node's status, metrics and backups, and for operators.
  */
 import type { NodeStatus } from "@effect-raft/core/Raft"
-import { NotLeader, RaftError } from "@effect-raft/core/RaftError"
+import { type AnyRaftError, fromReason, NotLeader, RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { JsonCall, Membership } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
@@ -56,8 +56,7 @@ const layerNode = ({ node, scrape, url }: Options) =>
     "node",
     Effect.fnUntraced(function* (handlers) {
       let failure: RaftError | undefined
-      yield* node.failure.pipe(
-        Effect.catch((error) => Effect.sync(() => void (failure = error))),
+      yield* Effect.catch(node.failure, (error) => Effect.sync(() => void (failure = error))).pipe(
         Effect.annotateLogs({ fiber: "health" }),
         Effect.forkScoped
       )
@@ -135,8 +134,9 @@ const reasonsOf = (refusals: NodeStatus["refusals"]): string =>
 
 /** Requests are not forwarded; other nodes answer with the leader's URL. */
 const layerOperator = ({ node, url }: Options) => {
-  const toFailure = (error: RaftError, part: "body" | "query" = "body") => {
-    const { message, outcome, reason } = error
+  const toFailure = (error: AnyRaftError, part: "body" | "query" = "body") => {
+    const { message, outcome } = error
+    const reason = specificOf(error.reason)
     // First, so that no reason can be mapped to "no effect" by mistake.
     if (outcome === "unknown") return ApiError.outcomeUnknown(error)
     switch (reason._tag) {
@@ -171,7 +171,7 @@ const layerOperator = ({ node, url }: Options) => {
   /** Only the leader knows why an upgrade has failed. */
   const readMachines = Effect.fnUntraced(function* ({ catchUp, status }: MachinesNode) {
     const { leader, role } = yield* status
-    if (role !== "Leader") return yield* new RaftError({ reason: new NotLeader({ leader }) })
+    if (role !== "Leader") return yield* fromReason(new NotLeader({ leader }))
     yield* catchUp
     return { machines: (yield* status).machines }
   })
@@ -214,7 +214,7 @@ const toCallFailure = (error: RaftError) => {
   const { message, outcome, reason } = error
   // The request is valid, but would fail again: its handler has thrown, or the machine is full or removed.
   return outcome === "none" && !error.isRetryable && JsonCall.toStatus(error) >= 500
-    ? ApiError.OperationRefused.make({ message, reason: reason._tag })
+    ? ApiError.OperationRefused.make({ message, reason: specificOf(reason)._tag })
     : ApiError.toFailure(error)
 }
 

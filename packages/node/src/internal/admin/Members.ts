@@ -5,6 +5,7 @@ import { Membership } from "@effect-raft/core/unstable"
 import type * as Raft from "@effect-raft/core/Raft"
 import { hasMachines } from "../AnyNode.ts"
 import type { Member } from "./Api.ts"
+import type { Administration } from "@effect-raft/core/RaftNode"
 
 /**
  * The members according to the status of a node, whose own URL is `url`. It knows the URLs of the others from their
@@ -14,7 +15,7 @@ import type { Member } from "./Api.ts"
  * @since 0.1.0
  */
 export const toMembers = (
-  node: Raft.Administration,
+  node: Administration,
   url: string,
   { membership, peers, refusals }: Pick<Raft.NodeStatus, "membership" | "peers" | "refusals">
 ): ReadonlyArray<Member> => {
@@ -46,7 +47,7 @@ export const toMembers = (
 }
 
 /** The URL of a node's HTTP API; `null` if unknown. */
-export const urlOf = (node: Raft.Administration, ownUrl: string, id: string): string | null => {
+export const urlOf = (node: Administration, ownUrl: string, id: string): string | null => {
   if (id === node.nodeId) return ownUrl
   return node.attributesOf(id)["http"] ?? null
 }

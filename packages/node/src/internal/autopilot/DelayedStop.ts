@@ -1,5 +1,5 @@
 /** Asks the other members whether this node can stop, and answers their questions. The rules are in `StopRules.ts`. */
-import type { Administration } from "@effect-raft/core/Raft"
+import type { Administration } from "@effect-raft/core/RaftNode"
 import { isServing } from "@effect-raft/core/RaftNode"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"

@@ -1,5 +1,5 @@
 /** Starts the fibers of a node's autopilot: one reads the source, one changes the members, and one answers nodes that want to stop. */
-import type { Administration } from "@effect-raft/core/Raft"
+import type { Administration } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { messageOf } from "@effect-raft/core/RaftError"
 import { toMillis } from "@effect-raft/core/unstable"

@@ -1,6 +1,6 @@
 /** The fiber that takes the steps of `Steps.ts` while its node leads, one at a time. */
-import type { Administration, NodeStatus } from "@effect-raft/core/Raft"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import type { NodeStatus } from "@effect-raft/core/Raft"
+import type { Administration } from "@effect-raft/core/RaftNode"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -55,7 +55,7 @@ export const make = Effect.fnUntraced(function* (
       return step.kind === "rebuild"
         ? "That has happened a short while ago too. Check that the node keeps its directory across restarts"
         : "The last transfer was a short while ago"
-    const taking: Effect.Effect<unknown, RaftError> =
+    const taking: Effect.Effect<unknown, { readonly message: string }> =
       step.kind === "handOver"
         ? node.transferLeadership({ to: step.nodeId })
         : node["~autopilot"].changeMembership(step.change)

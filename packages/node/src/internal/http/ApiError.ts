@@ -3,7 +3,7 @@
  * effect: `none` or `unknown`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
-import type { AccessDenied, RaftError } from "@effect-raft/core/RaftError"
+import { type AccessDenied, type AnyRaftError, specificOf } from "@effect-raft/core/RaftError"
 import { JsonCall } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -172,14 +172,15 @@ export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(Refu
  * @since 0.1.0
  */
 export const toFailure = (
-  error: RaftError
+  error: AnyRaftError
 ):
   | typeof BadRequest.Type
   | typeof CallFailed.Type
   | Denial
   | typeof Unavailable.Type
   | typeof OutcomeUnknown.Type => {
-  const { message, outcome, reason } = error
+  const { message, outcome } = error
+  const reason = specificOf(error.reason)
   if (outcome === "unknown") return outcomeUnknown(error)
   if (reason._tag === "AccessDenied") return toDenial(reason)
   const status = JsonCall.toStatus(error)
@@ -189,18 +190,18 @@ export const toFailure = (
     : CallFailed.make({ message })
 }
 
-export const outcomeUnknown = ({ message }: RaftError): typeof OutcomeUnknown.Type => ({
+export const outcomeUnknown = ({ message }: AnyRaftError): typeof OutcomeUnknown.Type => ({
   error: "OutcomeUnknown",
   message,
   outcome: "unknown"
 })
 
 /** The response to a failed read. */
-export const unavailable = ({ message, reason }: RaftError): typeof Unavailable.Type => ({
+export const unavailable = ({ message, reason }: AnyRaftError): typeof Unavailable.Type => ({
   error: "Unavailable",
   message,
   outcome: "none",
-  reason: reason._tag
+  reason: specificOf(reason)._tag
 })
 
 export const starting: typeof Unavailable.Type = {
@@ -220,6 +221,6 @@ export const NotLeader = apiError(421, "NotLeader", "Only the leader can do this
 /** 409: the leader refuses the request. */
 export const OperationRefused = apiError(409, "OperationRefused", "Refused; nothing was changed.", {
   outcome: Schema.tag("none"),
-  /** The tag of a `MembershipRejection`, or of a `RaftError`'s reason, such as `TransferFailed`. */
+  /** The tag of a `MembershipRejection`, or of a `RaftError`'s specific reason, such as `TransferFailed`. */
   reason: Schema.String
 })

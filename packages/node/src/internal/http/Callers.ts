@@ -3,7 +3,7 @@
  */
 import * as Caller from "@effect-raft/core/Caller"
 import type * as CertificateRole from "@effect-raft/core/CertificateRole"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { toCaller } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as Function from "effect/Function"
@@ -97,8 +97,10 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
   }
 }
 
-const toRefusal = (error: RaftError): Refusal =>
-  error.reason._tag === "AccessDenied" ? ApiError.toDenial(error.reason) : ApiError.unavailable(error)
+const toRefusal = (error: RaftError): Refusal => {
+  const reason = specificOf(error.reason)
+  return reason._tag === "AccessDenied" ? ApiError.toDenial(reason) : ApiError.unavailable(error)
+}
 
 /** Makes a browser ask for a password. */
 const challenge = { "www-authenticate": 'Basic realm="effect-raft", charset="UTF-8"' }

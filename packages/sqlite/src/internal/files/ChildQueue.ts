@@ -3,7 +3,7 @@
  * served while callers wait, and newer queries go first when callers give up.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import { Overloaded, type RaftErrorReason } from "@effect-raft/core/RaftError"
+import { Overloaded } from "@effect-raft/core/RaftError"
 import { AdmissionQueue } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -28,11 +28,6 @@ export interface Ticket {
   /** Waits for the turn, runs `work`, and passes the turn on. Call it at most once. */
   readonly run: <A, E>(work: Effect.Effect<A, E>) => Effect.Effect<A, E | Overloaded>
 }
-
-/** Whether this queue has refused the query. */
-export const isRefusal = (reason: RaftErrorReason): reason is Overloaded =>
-  reason._tag === "Overloaded" &&
-  (reason.bound === "slowQueryWaitMillis" || reason.bound === "maxSlowQueries")
 
 interface Turn {
   readonly begins: Deferred.Deferred<void, Overloaded>
@@ -77,7 +72,11 @@ export const make = Effect.gen(function* () {
     advance()
     const expire = Effect.sync(() => {
       if (!queue.remove(place)) return
-      const refusal = new Overloaded({ bound: "slowQueryWaitMillis", limit: Math.round(maxWaitMillis) })
+      const refusal = new Overloaded({
+        kind: "QueueTimeout",
+        bound: "slowQueryWaitMillis",
+        limit: Math.round(maxWaitMillis)
+      })
       Deferred.doneUnsafe(turn.begins, Effect.fail(refusal))
     })
     yield* Effect.forkScoped(Effect.delay(expire, maxWaitMillis), { startImmediately: true })

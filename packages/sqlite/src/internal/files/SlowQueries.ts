@@ -297,7 +297,7 @@ export const make = Effect.fnUntraced(function* (
   /** A query waits for its trial and for the child at the same time, so that the queue sees all of its wait. */
   const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, handler: Handler, slow: SlowStatement) {
     const ticket = yield* queue.enter(handler.timeoutMillis!, (limit) =>
-      host.countRefusals({ bound: "slowQueryWaitMillis", limit }, 1, describeCause)
+      host.countRefusals({ kind: "QueueTimeout", bound: "slowQueryWaitMillis", limit }, 1, describeCause)
     )
     const hashes = { withValues: Hash.string(slow.key), text: Hash.string(slow.prepared.text) }
     if (isWorthTrying(ticket, hashes)) {
@@ -327,9 +327,8 @@ export const make = Effect.fnUntraced(function* (
     new SlowQuery((host) =>
       Effect.tapError(finish(host, handler, slow), (reason) =>
         Effect.sync(() => {
-          if (reason._tag === "Overloaded" && reason.bound === Starvation.bound)
-            host.countRefusals(reason, 1, describeStarvation)
-          else if (ChildQueue.isRefusal(reason)) host.countRefusals(reason, 1, describeCause)
+          if (reason._tag !== "Overloaded" || reason.kind === "DiskFull") return
+          host.countRefusals(reason, 1, reason.kind === "Starved" ? describeStarvation : describeCause)
         })
       )
     )

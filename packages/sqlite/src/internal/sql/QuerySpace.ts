@@ -22,7 +22,7 @@ export const toFloorBytes = (freeBytes: number): number =>
 /** With less free space the child begins no sort, because that could fill the disk between two looks of `SpaceGuard`. */
 export const leastBytesForSort = diskReserveBytes / 4
 
-const exceeded = { bound: "diskReserveBytes", limit: diskReserveBytes }
+const exceeded = { bound: "diskReserveBytes", limit: diskReserveBytes } as const
 
 /** A query is not blamed for a disk that was within its reserve at the start. Another node may well answer it. */
 export const outOfSpace = (
@@ -30,7 +30,7 @@ export const outOfSpace = (
   method: { readonly method?: string } = {}
 ): Overloaded | QueryTooExpensive =>
   freeBytesAtStart < diskReserveBytes
-    ? new Overloaded(exceeded)
+    ? new Overloaded({ kind: "DiskFull", ...exceeded })
     : new QueryTooExpensive({ ...exceeded, ...method })
 
 /** Whether a statement has a sort or a temporary table, which SQLite moves into a file when it outgrows the cache. */

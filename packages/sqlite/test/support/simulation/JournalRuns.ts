@@ -4,7 +4,7 @@
  */
 import * as Caller from "@effect-raft/core/Caller"
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { Linearizability } from "@effect-raft/testing"
 import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
 import { makeRng, type Rng } from "@effect-raft/testing/internal/network/LinkFaults"
@@ -92,7 +92,7 @@ const callMethod = (
 /** Turns the errors that the model predicts into outputs. No fault makes a valid call invalid. */
 const toOutput = (error: RaftError | "Declined"): Effect.Effect<string, RaftError> => {
   if (error === "Declined") return Effect.succeed(error)
-  const { _tag } = error.reason
+  const { _tag } = specificOf(error.reason)
   if (_tag === "AccessDenied" || _tag === "IdempotencyKeyReused") return Effect.succeed(_tag)
   return _tag.startsWith("Invalid") ? Effect.die(error) : Effect.fail(error)
 }

@@ -1,6 +1,6 @@
 /** Restarts a node with a new release, and waits until it is known whether that release can run the cluster's log. */
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { RaftErrorReason } from "@effect-raft/core/RaftError"
+import type { SpecificReason } from "@effect-raft/core/RaftError"
 import type { StartError } from "@effect-raft/core/RaftNode"
 import { Membership } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
@@ -8,7 +8,7 @@ import * as Control from "./ClusterControl.ts"
 import { properties } from "./NodeFailures.ts"
 import type { Nodes } from "./Nodes.ts"
 
-type Refusal = Extract<RaftErrorReason, StartError>
+type Refusal = Extract<SpecificReason, StartError>
 
 /** A node may find these at its start, or only when the leader has sent it the rest of the log. */
 const refusals = {
@@ -20,7 +20,7 @@ const refusals = {
   MigrationFailed: true
 } satisfies Record<Refusal["_tag"], true>
 
-const isRefusal = (reason: RaftErrorReason | undefined): reason is Refusal =>
+const isRefusal = (reason: SpecificReason | undefined): reason is Refusal =>
   reason !== undefined && reason._tag in refusals
 
 export const restart = Effect.fnUntraced(function* (cluster: Nodes, nodeId: NodeId) {

@@ -3,7 +3,7 @@
  * nodes would carry on, and the test would pass.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { RaftErrorReason } from "@effect-raft/core/RaftError"
+import type { SpecificReason } from "@effect-raft/core/RaftError"
 import type { RaftTrace } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -19,7 +19,7 @@ export const properties = { breakdown: "Breakdown", app: "App", appStart: "App S
 /** One run of a node. */
 interface Run {
   hasStarted: boolean
-  stopped: RaftErrorReason | undefined
+  stopped: SpecificReason | undefined
   app: AppFailures | undefined
 }
 
@@ -33,7 +33,7 @@ export const make = ({ failures, reviews, trace }: Testbed, addressOf: (nodeId: 
   const unmet = new Set<{ readonly description: string }>()
   reviews.add((isLast) => runs.forEach(({ app }) => (isLast ? app?.conclude() : app?.review())))
 
-  const reportStop = (nodeId: NodeId, reason: RaftErrorReason | undefined): void => {
+  const reportStop = (nodeId: NodeId, reason: SpecificReason | undefined): void => {
     if (reason === undefined || reason._tag === "ShuttingDown") return
     const address = addressOf(nodeId)
     const detail = `${address} has stopped by itself with ${reason._tag}: ${reason.message}`
@@ -54,7 +54,8 @@ export const make = ({ failures, reviews, trace }: Testbed, addressOf: (nodeId: 
       const run: Run = { hasStarted: false, stopped: undefined, app: undefined }
       runs.set(nodeId, run)
       return {
-        onStop: (reason) => {
+        onStop: (stop) => {
+          const reason = stop as SpecificReason
           run.stopped = reason
           // A start that fails returns its reason to the test.
           if (run.hasStarted) reportStop(nodeId, reason)
@@ -62,7 +63,7 @@ export const make = ({ failures, reviews, trace }: Testbed, addressOf: (nodeId: 
       }
     },
 
-    stopReason: (nodeId: NodeId): RaftErrorReason | undefined => runs.get(nodeId)?.stopped,
+    stopReason: (nodeId: NodeId): SpecificReason | undefined => runs.get(nodeId)?.stopped,
 
     onStarted: (nodeId: NodeId): void => {
       const run = runs.get(nodeId)!

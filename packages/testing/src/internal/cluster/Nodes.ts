@@ -4,7 +4,7 @@ import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
-import type { RaftErrorReason } from "@effect-raft/core/RaftError"
+import type { SpecificReason } from "@effect-raft/core/RaftError"
 import type { StartError } from "@effect-raft/core/RaftNode"
 import type { LocalNode, NodeState, LocalChannel, MachineService } from "@effect-raft/core/unstable"
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
@@ -84,7 +84,7 @@ export interface AnyNodes<Handle> {
   /** Like `isUp`, but its start has finished. */
   readonly isRunning: (nodeId: NodeId) => boolean
   /** Why a node's latest run has stopped, by itself or on request; `undefined` if it has not. */
-  readonly stopReason: (nodeId: NodeId) => RaftErrorReason | undefined
+  readonly stopReason: (nodeId: NodeId) => SpecificReason | undefined
   /** A node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
   readonly local: (nodeId: NodeId) => Handle
   /** The state of a node after its last turn. */

@@ -85,4 +85,4 @@ const bodyBytes = (message: RaftMessage.RaftMessage): number => {
 const outcomeBytes = (outcome: RaftMessage.ForwardOutcome): number =>
   outcome._tag === "Applied"
     ? 2 * numberBytes + lengthBytes + outcome.reply.byteLength
-    : lengthBytes + outcome.reason.message.length
+    : lengthBytes + outcome.reason.length

@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schedule from "effect/Schedule"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import type { AnyRaftError } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { AnyNodes } from "../cluster/Nodes.ts"
@@ -304,7 +304,7 @@ const replaceDisk = (target: Target, disk: StoreOwner, whileDown: Effect.Effect<
 /** The cluster may refuse an operator's request or leave its outcome unknown. */
 const atLeader = (
   { cluster, operate }: Target,
-  ask: (node: Operated) => Effect.Effect<unknown, RaftError>
+  ask: (node: Operated) => Effect.Effect<unknown, AnyRaftError>
 ): Effect.Effect<void> => {
   const [leader] = cluster.leaders()
   return leader === undefined ? Effect.void : Effect.ignore(ask(operate(leader)))

@@ -9,7 +9,6 @@ import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import {
-  isStopReason,
   EntryResult,
   type RaftTrace,
   Session,
@@ -211,7 +210,7 @@ const atAnyNode = (
 }
 
 const asTransient = (error: RaftError): RaftError => {
-  if (!isStopReason(error.reason)) return error
+  if (error.reason._tag !== "NodeStopped") return error
   return fromReason(
     error.outcome === "none" ? new NotLeader({ leader: null }) : new OutcomeUnknown({ detail: error.message })
   )

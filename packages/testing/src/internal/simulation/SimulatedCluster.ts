@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
-import type { RaftErrorReason } from "@effect-raft/core/RaftError"
+import type { SpecificReason } from "@effect-raft/core/RaftError"
 import { RaftTrace } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -126,7 +126,7 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
 /** Faults and deploys stop nodes, and fail the start of applications. These reasons for a stop mean a bug. */
 const followsFromFault = ({ cause, property }: Incident): boolean => {
   if (property !== properties.breakdown) return property === properties.appStart
-  const { _tag, outcome } = cause as RaftErrorReason
+  const { _tag, outcome } = cause as SpecificReason
   return outcome !== "unknown" && _tag !== "StateDiverged" && _tag !== "HistoryChanged"
 }
 

@@ -7,7 +7,7 @@
 import * as Zlib from "node:zlib"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
 import { isProposalRequest, type ProposalRequest, rememberLast } from "@effect-raft/core/unstable"
-import { OutcomeUnknown, RaftErrorReason, Unreachable } from "@effect-raft/core/RaftError"
+import { OutcomeUnknown, SpecificReason, Unreachable } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -177,7 +177,7 @@ const nodeIdOf = (bytes: Uint8Array): NodeId => {
 // --- answers ------------------------------------------------------------------------------------------
 
 const Failure = Schema.Struct({
-  reason: RaftErrorReason,
+  reason: SpecificReason,
   /** The address at which the leader listens for clients; `null` if the node does not know it. */
   leaderAt: Schema.NullOr(Schema.String)
 })
@@ -185,7 +185,7 @@ const FailureJson = Schema.fromJsonString(Schema.toCodecJson(Failure))
 const encodeFailure = Schema.encodeSync(FailureJson)
 
 /** Under overload, thousands of requests in a row are refused for the same reason, and a refusal must be cheap. */
-const encodeReason = rememberLast((reason: RaftErrorReason) =>
+const encodeReason = rememberLast((reason: SpecificReason) =>
   utf8.encode(encodeFailure({ reason, leaderAt: null }))
 )
 const decodeFailure = rememberLast(Schema.decodeUnknownOption(FailureJson))
@@ -218,7 +218,7 @@ export const answerOf = (id: number, kind: number, bytes: Uint8Array): ClientAns
 }
 
 /** The reason for a failure that this version does not know. The outcome is still known from the kind. */
-const unknownReason = (kind: number, text: string): RaftErrorReason => {
+const unknownReason = (kind: number, text: string): SpecificReason => {
   const detail = `the node gave a reason that this version does not know: ${text.slice(0, 200)}`
   return kind === answerKinds.InDoubt
     ? new OutcomeUnknown({ detail })

@@ -23,7 +23,7 @@ import * as Membership from "../../raft/model/Membership.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { Captured, MachineDigests, RecordedDigests } from "../../raft/model/StateDigest.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
-import { databaseCause, describeCause, type V8Difference } from "../../raft/errors/Divergence.ts"
+import { databaseCause, describeCause, type V8Difference } from "../errors/Divergence.ts"
 import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 

@@ -21,7 +21,7 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import { HistoryChanged, type RaftErrorReason, StateDiverged } from "../../../RaftError.ts"
+import { HistoryChanged, type SpecificReason, StateDiverged } from "../../../RaftError.ts"
 import { until } from "../../util/Condition.ts"
 import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
@@ -51,7 +51,7 @@ export interface Peers
     Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds">,
     Pick<ConsistencyCheck.Options, "compareV8" | "database" | "requestCheck"> {
   /** A linearizable read: succeeds if this node applies everything that is committed within the request timeout. */
-  readonly catchUp: Effect.Effect<void, RaftErrorReason>
+  readonly catchUp: Effect.Effect<void, SpecificReason>
   readonly restoredIndex: () => number
 }
 

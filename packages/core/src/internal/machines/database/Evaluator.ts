@@ -9,7 +9,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
-import { OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
+import { OutcomeUnknown, type SpecificReason } from "../../../RaftError.ts"
 import { ProposalQueue, type QueueingNode } from "../../raft/calls/ProposalQueue.ts"
 import type { CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
 import * as Reasons from "../../raft/calls/Reasons.ts"
@@ -120,7 +120,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     /** Whether the entry has a command that must be evaluated. */
     accepts: (entry: CheckedEntry): boolean => entry.machine === node.replica.machine.id && hasCommand(entry),
     /** Adds a proposal to the waiting ones, or returns why it is refused. */
-    offer: (proposal: PendingProposal): RaftErrorReason | undefined => {
+    offer: (proposal: PendingProposal): SpecificReason | undefined => {
       const state = node.state()
       if (state.role._tag !== "Leader") return Reasons.refusal("NotLeader", state)
       const refusal = queue.add(proposal)
@@ -128,7 +128,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
       return refusal
     },
     /** The node stops, and has closed its mailbox. */
-    failAll: (reason: RaftErrorReason): void => {
+    failAll: (reason: SpecificReason): void => {
       node.refuse(evaluating, reason)
       queue.refuseAll(reason)
       const unknown = new OutcomeUnknown({ detail: "the node stopped before the command was applied" })

@@ -8,7 +8,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
-import { NotLeader, type RaftErrorReason } from "../../../RaftError.ts"
+import { NotLeader, type SpecificReason } from "../../../RaftError.ts"
 import type { AdminCalls } from "../../raft/calls/AdminCalls.ts"
 import type { ForwardingNode, Proposal } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
@@ -21,13 +21,13 @@ import * as Envelope from "../model/Envelope.ts"
 import type { Releases } from "./Releases.ts"
 
 /** Returns the checked proposal, or why it is refused. `from` is the node that has forwarded it. */
-export type Check = (proposal: Proposal, from?: NodeId) => Proposal | RaftErrorReason
+export type Check = (proposal: Proposal, from?: NodeId) => Proposal | SpecificReason
 
 interface Handover {
   /** The given `check`, which also refuses the commands that need another release. */
   readonly check: Check
   /** `undefined` if the message is no probe. A `NotLeader` that names the sender says that this node can take over. */
-  readonly answerProbe: (from: NodeId, message: ForwardProposal) => RaftErrorReason | undefined
+  readonly answerProbe: (from: NodeId, message: ForwardProposal) => SpecificReason | undefined
   readonly run: (
     calls: Pick<ForwardingNode, "forward"> & Pick<AdminCalls, "transferLeadership">
   ) => Effect.Effect<never>
@@ -95,10 +95,8 @@ export const make = Effect.fnUntraced(function* (options: {
     if (sender !== undefined) return Effect.succeedSome(sender)
     const probe = (voter: NodeId, { proposal, term }: Refused) =>
       forward(voter, term, proposal).pipe(
-        Effect.filterOrFail(
-          (outcome) =>
-            outcome._tag === "Failed" && outcome.reason._tag === "NotLeader" && outcome.reason.leader === self
-        ),
+        Effect.flip,
+        Effect.filterOrFail((reason) => reason instanceof NotLeader && reason.leader === self),
         Effect.as(voter)
       )
     const probes = releases

@@ -22,7 +22,8 @@ import {
   messageOf,
   Overloaded,
   QuotaExceeded,
-  RaftError
+  RaftError,
+  specificOf
 } from "../../../RaftError.ts"
 import { ByteSlab } from "../../util/ByteSlab.ts"
 import * as Envelope from "../model/Envelope.ts"
@@ -112,10 +113,11 @@ export const ofExit = (schemas: AnySchemas, format: Format): BinaryCodec.BinaryC
   const mayReturnViews = schemas.codecs?.success !== undefined
   return {
     encode: ({ isError, value }) => {
-      if (isError && value instanceof RaftError && value.reason._tag === "AccessDenied")
-        return Uint8Array.of(2, ...denial.encode(value.reason))
-      if (isError && value instanceof RaftError && value.reason._tag === "QuotaExceeded")
-        return Uint8Array.of(3, ...quotaExceeded.encode(value.reason))
+      if (isError && value instanceof RaftError) {
+        const reason = specificOf(value.reason)
+        if (reason._tag === "AccessDenied") return Uint8Array.of(2, ...denial.encode(reason))
+        if (reason._tag === "QuotaExceeded") return Uint8Array.of(3, ...quotaExceeded.encode(reason))
+      }
       const body = (isError ? error : success).encode(value)
       if (!(body instanceof Uint8Array)) throw notBytes("success", body)
       const bytes = new Uint8Array(1 + body.byteLength)

@@ -30,6 +30,7 @@ import * as SupportedVersion from "../replica/SupportedVersion.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as MachineRecovery from "./MachineRecovery.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 
 /** The options of a node. The caller has checked all ids. */
 export interface Options
@@ -48,12 +49,12 @@ export interface ArchiveObserver {
   readonly status: () => ArchiveStatus
 }
 
-export interface Host extends RaftHandle<Reply> {
+export interface Host extends RaftHandle<Reply, SpecificReason> {
   readonly replicas: Replicas
   /** The state on disk; absent if all states are in memory. */
   readonly disk: Recovered["disk"]
   /** What the node found in its store when it started. */
-  readonly recovered: RaftHandle<Reply>["recovered"] & Pick<Recovered, "digests" | "history">
+  readonly recovered: RaftHandle<Reply, SpecificReason>["recovered"] & Pick<Recovered, "digests" | "history">
   /** The version of V8 in this process, if it is known. */
   readonly v8: string | undefined
   /** The engine of the node's database, if it has one. */
@@ -118,7 +119,7 @@ export const recover = Effect.fnUntraced(function* (
 })
 
 /** Joins the recovered machines to the node that was made from their `raftOptions`. */
-export const make = (recovered: Recovered, raft: RaftHandle<Reply>): Host => {
+export const make = (recovered: Recovered, raft: RaftHandle<Reply, SpecificReason>): Host => {
   const { digests, disk, engine, history, lastScope, release, replicas, slowSteps, v8 } = recovered
   const { peers, state } = raft
   const { attributesOf } = peers

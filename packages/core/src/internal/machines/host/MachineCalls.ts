@@ -3,8 +3,8 @@
  * if that machine is a database, the evaluator runs its handler and proposes what that has written.
  */
 import * as Effect from "effect/Effect"
-import { CommandFailed, MachineNotActive, NotLeader, type RaftErrorReason } from "../../../RaftError.ts"
-import type { Application } from "../../raft/Application.ts"
+import { CommandFailed, MachineNotActive, NotLeader, type SpecificReason } from "../../../RaftError.ts"
+import type { ForwardingApplication } from "../../raft/calls/Forwarding.ts"
 import * as PendingCalls from "../../raft/calls/PendingCalls.ts"
 import type { CheckedEntry, ForwardingNode, Outcome } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
@@ -21,15 +21,15 @@ import { encodeApplied } from "../replica/Replies.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { Host } from "./Host.ts"
 import type { ExpireWrites } from "./MigrationReport.ts"
+import { decodeReason, encodeReason } from "../errors/Forwarded.ts"
 
-export interface MachineCalls
-  extends
-    Pick<ForwardingNode<Reply>, "forward" | "propose">,
-    Required<Pick<Application, "onStop" | "proposeForwarded">> {
+export interface MachineCalls extends Pick<ForwardingNode<Reply, SpecificReason>, "forward" | "propose"> {
+  readonly forwarding: ForwardingApplication
+  readonly onStop: (reason: SpecificReason) => void
   /** Proposes entries in one turn, and reports the outcome of each, by its position, as soon as it is known. */
   readonly proposeAll: (
     entries: ReadonlyArray<CheckedEntry>,
-    report: (position: number, outcome: Outcome<Reply>) => void
+    report: (position: number, outcome: Outcome<Reply, SpecificReason>) => void
   ) => Effect.Effect<void>
   /** Validates and decodes a proposal. Call it before `propose`. */
   readonly check: Handover.Check
@@ -52,7 +52,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
   })
 
   /** Why the machine of an entry does not exist. Only the leader knows whether all members have it. */
-  const checkMachine = ({ kind, machine: id }: CheckedEntry): RaftErrorReason | undefined => {
+  const checkMachine = ({ kind, machine: id }: CheckedEntry): SpecificReason | undefined => {
     const replica = replicas.get(id!)
     if (replica === undefined) return undefined
     const { lifecycle, machine } = replica
@@ -168,28 +168,34 @@ export const make = Effect.fnUntraced(function* (node: Host) {
     proposeAll,
     check,
     forward: (leader, term, proposal) =>
-      Effect.map(forward(leader, term, proposal), (outcome) => {
-        if (outcome._tag !== "Failed" || outcome.reason._tag !== "MachineNotActive") return outcome
+      Effect.mapError(forward(leader, term, proposal), (reason) => {
+        if (reason._tag !== "MachineNotActive") return reason
         // A leader that lacks the machine knows only its id.
-        const { isRemoved, lacking } = outcome.reason
-        return {
-          ...outcome,
-          reason: new MachineNotActive({ machine: replicaOf(proposal).machine.name, isRemoved, lacking })
-        }
+        const { isRemoved, lacking } = reason
+        return new MachineNotActive({ machine: replicaOf(proposal).machine.name, isRemoved, lacking })
       }),
-    proposeForwarded: (proposal, from, caller) => {
-      const checked = check(proposal, from)
-      if ("_tag" in checked) return Effect.fail(checked)
-      return Effect.flatMap(propose(checked, caller), (applied) => {
-        const reply = encodeApplied(replicaOf(checked).machine, applied)
-        return reply instanceof CommandFailed ? Effect.fail(reply) : Effect.succeed({ ...applied, reply })
-      })
+    forwarding: {
+      propose: (proposal, from, caller) => {
+        const checked = check(proposal, from)
+        if ("_tag" in checked) return Effect.fail(checked)
+        return Effect.flatMap(propose(checked, caller), (applied) => {
+          const reply = encodeApplied(replicaOf(checked).machine, applied)
+          return reply instanceof CommandFailed ? Effect.fail(reply) : Effect.succeed({ ...applied, reply })
+        })
+      },
+      encodeReason,
+      decodeReason
     },
     answerProbe: (from, message) => {
       const reason = handover?.answerProbe(from, message)
       if (reason === undefined) return false
       const { requestId, term } = message
-      peers.send(from, { _tag: "ForwardReply", term, requestId, outcome: { _tag: "Failed", reason } })
+      peers.send(from, {
+        _tag: "ForwardReply",
+        term,
+        requestId,
+        outcome: { _tag: "Failed", reason: encodeReason(reason) }
+      })
       return true
     },
     queued: () => calls.queue.size + (evaluator?.queue.size ?? 0),

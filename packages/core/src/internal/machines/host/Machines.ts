@@ -14,6 +14,7 @@ import type { Host } from "./Host.ts"
 import * as MachineApplier from "./MachineApplier.ts"
 import * as MachineCalls from "./MachineCalls.ts"
 import * as MachineSnapshots from "./MachineSnapshots.ts"
+import { withMigration } from "../errors/Migrations.ts"
 
 export const make = Effect.fnUntraced(function* (node: Host) {
   const calls = yield* MachineCalls.make(node)
@@ -23,13 +24,14 @@ export const make = Effect.fnUntraced(function* (node: Host) {
   const { tookEffect, ...applier } = MachineApplier.make(node, checks, onDisk, calls.expireWrites)
   const migrationRequests = yield* Migrator.makeRequests
   const checkEngines = EngineCheck.make(node.engine, node.peers)
+  node.explainWaits((reason) => withMigration(reason, node.health.runningMigration()))
 
   const application: Application<Reply> = {
     ...applier,
     snapshot: snapshots.snapshot,
     snapshotHints: snapshots.snapshotHints,
     copyForPeer: onDisk?.copyForPeer,
-    proposeForwarded: calls.proposeForwarded,
+    forwarding: calls.forwarding,
     onTurn: (turn) => {
       if (turn.before.role._tag === "Leader" && turn.after.role._tag !== "Leader") calls.onStepDown()
       onDisk?.onTurn()
@@ -43,7 +45,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       else checks.onMessage(from, message)
       return true
     },
-    onStop: calls.onStop
+    onStop: () => calls.onStop(node.supervisor.stopped()!)
   }
   return { application, calls, snapshots, checks, migrationRequests, tookEffect }
 })

@@ -2,11 +2,11 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import { AppliedState } from "../model/AppliedState.ts"
 import type { SlowQuery } from "../model/SlowQuery.ts"
-import { invalidQuery } from "../sessions/Channel.ts"
+import { toQueryFailure } from "../sessions/Channel.ts"
 import type { DiskSnapshots } from "./DiskSnapshots.ts"
 import type { Host } from "./Host.ts"
 
@@ -14,7 +14,7 @@ import type { Host } from "./Host.ts"
 export type FinishSlowQuery = <A>(
   slow: SlowQuery,
   ask: (view: AppliedState) => A
-) => Effect.Effect<A, RaftErrorReason>
+) => Effect.Effect<A, SpecificReason>
 
 /** How long a query waits for a commit that it can do without. */
 const optionalCommitMillis = 500
@@ -22,10 +22,9 @@ const optionalCommitMillis = 500
 export const make = (
   node: Host,
   onDisk: DiskSnapshots | undefined,
-  readApplied: ReadingNode["readApplied"]
+  readApplied: ReadingNode<SpecificReason>["readApplied"]
 ): FinishSlowQuery => {
   const { config, disk, replicas, supervisor } = node
-  const untilStopped = Effect.mapError(supervisor.ended, ({ reason }) => reason)
   let committing: Fiber.Fiber<void> | undefined
 
   /** The commit has a fiber of its own, because a caller's interruption must not end it halfway. */
@@ -54,7 +53,7 @@ export const make = (
         try {
           return Exit.succeed(ask(new AppliedState(state)))
         } catch (cause) {
-          return Exit.fail(invalidQuery(cause).reason)
+          return Exit.fail(toQueryFailure(cause))
         }
       },
       inTimeSlice: (work) => readApplied(work, replicas.onDisk!.checkRemoved),
@@ -62,6 +61,6 @@ export const make = (
       commitAgain: commitWithin(optionalCommitMillis),
       countRefusals: node.calls.countRefusals
     })
-    return Effect.raceFirst(finished, untilStopped)
+    return Effect.raceFirst(finished, supervisor.ended)
   }
 }

@@ -4,17 +4,17 @@
  */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 import { UnconfirmedRead } from "../sessions/Channel.ts"
 import type { Subscription } from "../model/Handler.ts"
 
 /** The result has no item until the read is confirmed, and throws {@link UnconfirmedRead} if that fails. */
 export type AfterCatchUp = <Item>(answers: Subscription<Item>, onReady: () => void) => Subscription<Item>
 
-type Outcome = Result.Result<void, RaftErrorReason>
+type Outcome = Result.Result<void, SpecificReason>
 
 export const make = (
-  catchUp: Effect.Effect<void, RaftErrorReason>,
+  catchUp: Effect.Effect<void, SpecificReason>,
   runFork: (effect: Effect.Effect<void>) => unknown
 ): AfterCatchUp => {
   let waiting = new Set<(outcome: Outcome) => void>()

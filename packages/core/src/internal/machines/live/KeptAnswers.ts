@@ -82,7 +82,7 @@ export class KeptAnswers {
     const { maxBytes } = this
     const limit = Math.floor(maxBytes * (caller?.id === null ? shares.anonymous : shares.caller))
     if (caller !== undefined && ownBytes > limit)
-      return new Overloaded({ bound: "liveQueryBytesPerCaller", limit })
+      return new Overloaded({ kind: "CallerQuota", bound: "liveQueryBytesPerCaller", limit })
     const availableBytes =
       ownBytes <= reserve.sharePerCaller * maxBytes ? maxBytes : (1 - reserve.share) * maxBytes
     return this.has(answer) || this.all.bytesWith(answer) <= availableBytes

@@ -21,7 +21,7 @@ import type { Structure } from "../definition/Definition.ts"
 import { isBuiltIn, type Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { Sender } from "../model/Sender.ts"
-import { AccessDenied, type Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
+import { AccessDenied, type Overloaded, type SpecificReason } from "../../../RaftError.ts"
 import { KeptAnswers } from "./KeptAnswers.ts"
 
 /** What a caller gets for a query: the encoded answer, or the refusal of its `allow` rule. */
@@ -44,7 +44,7 @@ export interface LiveQueries {
   /** Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. */
   readonly watch: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Watch
   /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
-  readonly run: (read: <A>(f: () => A) => Effect.Effect<A, RaftErrorReason>) => Effect.Effect<void>
+  readonly run: (read: <A>(f: () => A) => Effect.Effect<A, SpecificReason>) => Effect.Effect<void>
   /** How often each query has run for subscribers, by its name. */
   readonly runs: ReadonlyMap<string, number>
   /** The machine was removed, so `read` fails from now on. */

@@ -11,9 +11,9 @@ import {
   Lagging,
   Overloaded,
   QueryTooExpensive,
-  type RaftErrorReason
+  type SpecificReason
 } from "../../../RaftError.ts"
-import { isStopReason } from "../../raft/errors/Reason.ts"
+import { isStop } from "../../raft/errors/Reason.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import * as Authorization from "../definition/Authorization.ts"
 import type { Machine } from "../definition/Machine.ts"
@@ -22,7 +22,7 @@ import type { Subscription } from "../model/Handler.ts"
 import type { QueryResult, SetChange, Transition } from "../model/QuerySet.ts"
 import type { Sender } from "../model/Sender.ts"
 import * as Starvation from "../model/Starvation.ts"
-import { invalidQuery, UnconfirmedRead } from "../sessions/Channel.ts"
+import { toQueryFailure, UnconfirmedRead } from "../sessions/Channel.ts"
 import type { KeyTable } from "../sessions/KeyTable.ts"
 import type { AfterCatchUp } from "./FirstAnswers.ts"
 import type { LiveQueries, Watch } from "./LiveQueries.ts"
@@ -46,7 +46,7 @@ export interface Host {
 export interface QuerySet extends Subscription<Transition> {
   readonly change: (change: SetChange) => void
   /** Reports a failure for a query instead of adding it. */
-  readonly refuse: (id: number, reason: RaftErrorReason) => void
+  readonly refuse: (id: number, reason: SpecificReason) => void
   /** Whether a coming transition reports the watched key. */
   readonly isKeyIncluded: () => boolean
 }
@@ -109,7 +109,7 @@ export const make =
       member.close()
     }
 
-    const fail = (id: number, reason: RaftErrorReason): void => {
+    const fail = (id: number, reason: SpecificReason): void => {
       remove(id)
       results.set(id, { reason, hasEnded: true })
     }
@@ -122,7 +122,10 @@ export const make =
     const add = (id: number, query: Uint8Array): void => {
       remove(id)
       if (members.size >= maxQueries)
-        return refuse(id, new Overloaded({ bound: "liveQueriesPerPage", limit: maxQueries }))
+        return refuse(
+          id,
+          new Overloaded({ kind: "CallerQuota", bound: "liveQueriesPerPage", limit: maxQueries })
+        )
       let watch: Watch
       try {
         watch = host.liveQueries().watch(query, caller, () => {
@@ -130,7 +133,7 @@ export const make =
           onReady()
         })
       } catch (cause) {
-        return refuse(id, invalidQuery(cause).reason)
+        return refuse(id, toQueryFailure(cause))
       }
       const confirmation = host.afterCatchUp<true>({ next: () => true, close: watch.close }, onReady)
       const { close } = confirmation
@@ -188,8 +191,8 @@ export const make =
           outcome instanceof AccessDenied ? { reason: outcome, hasEnded: false } : outcome
         )
       } catch (cause) {
-        const { reason } = invalidQuery(cause)
-        if (isStopReason(reason)) throw cause
+        const reason = toQueryFailure(cause)
+        if (isStop(reason)) throw cause
         fail(member.id, reason)
       }
     }
@@ -255,7 +258,10 @@ export const make =
         if (answer === undefined) continue
         if (!seen.has(answer)) seen.add(answer)
         else if ((bytes += answer.byteLength) > maxRepeatedBytes)
-          fail(id, new Overloaded({ bound: "liveQueryBytesPerCaller", limit: maxRepeatedBytes }))
+          fail(
+            id,
+            new Overloaded({ kind: "CallerQuota", bound: "liveQueryBytesPerCaller", limit: maxRepeatedBytes })
+          )
       }
     }
 

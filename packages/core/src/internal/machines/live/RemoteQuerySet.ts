@@ -11,7 +11,7 @@ import * as Array from "effect/Array"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
-import { AnswerTooLarge, type RaftError, RaftErrorReason } from "../../../RaftError.ts"
+import { AnswerTooLarge, type RaftError, SpecificReason } from "../../../RaftError.ts"
 import * as Varints from "../definition/Varints.ts"
 import type { Subscription } from "../model/Handler.ts"
 import { keyPattern } from "../model/IdempotencyKey.ts"
@@ -33,7 +33,7 @@ const Part = Schema.TaggedStruct("Part", {
   failures: Schema.Array(
     Schema.Struct({
       id: Schema.Natural,
-      reason: Schema.fromJsonString(Schema.toCodecJson(RaftErrorReason)),
+      reason: Schema.fromJsonString(Schema.toCodecJson(SpecificReason)),
       hasEnded: Schema.Boolean
     })
   ),
@@ -83,7 +83,7 @@ function* encodeParts({ includedKey, index, results }: Transition, maxBytes: num
 
 export interface ServeOptions {
   /** Why this node must not take a query while the members have different releases. */
-  readonly checkExact: (query: Uint8Array) => RaftErrorReason | undefined
+  readonly checkExact: (query: Uint8Array) => SpecificReason | undefined
   readonly maxItemBytes: number
   readonly onReady: () => void
 }

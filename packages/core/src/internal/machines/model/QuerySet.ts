@@ -2,7 +2,7 @@
  * A query set is a group of live queries of one caller that change together, as those of a web page do. Its subscriber sends
  * changes to the set, and receives transitions. `live/QuerySets.ts` computes them in the node.
  */
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 
 /** The subscriber chooses the id of a query, and does not use it twice. */
 export type SetChange =
@@ -12,7 +12,7 @@ export type SetChange =
   | { readonly _tag: "WatchKey"; readonly key: string }
 
 export interface QueryFailure {
-  readonly reason: RaftErrorReason
+  readonly reason: SpecificReason
   /** `false` for a denial, which is a part of the state. After a limit or an exception, the query has left the set. */
   readonly hasEnded: boolean
 }

@@ -4,15 +4,15 @@
  */
 import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 import type { CountRefusals } from "../../raft/trace/Refusals.ts"
 
 /** What the node does for one slow query, whose answer is an `A`. */
 export interface QueryHost<A> {
   /** Checks the caller's access, and runs the handler, both on this state. */
-  readonly ask: (state: unknown) => Exit.Exit<A, RaftErrorReason>
+  readonly ask: (state: unknown) => Exit.Exit<A, SpecificReason>
   /** Runs `work` in the time slices that all reads share. */
-  readonly inTimeSlice: <B>(work: () => B) => Effect.Effect<B, RaftErrorReason>
+  readonly inTimeSlice: <B>(work: () => B) => Effect.Effect<B, SpecificReason>
   /** Has the files commit all that the first run could see. `false` if the node cannot commit at the moment. */
   readonly commit: Effect.Effect<boolean>
   /** Has the files commit even if nothing has changed, so that their `afterCommit` runs. It gives up after a short time. */
@@ -21,7 +21,7 @@ export interface QueryHost<A> {
   readonly countRefusals: CountRefusals
 }
 
-export type FinishQuery = <A>(host: QueryHost<A>) => Effect.Effect<A, RaftErrorReason>
+export type FinishQuery = <A>(host: QueryHost<A>) => Effect.Effect<A, SpecificReason>
 
 /** A run of a query was abandoned, because it would block the event loop. A live query never throws it. */
 export class SlowQuery extends Error {

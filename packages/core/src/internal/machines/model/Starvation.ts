@@ -21,7 +21,6 @@ export const readCpuMillis = (): number | undefined => {
   return usage && (usage.system + usage.user) / 1000
 }
 
-export const bound = "slowQueryCpuShare"
-
 /** It is retryable, because the query may well be answered later, or by another node. */
-export const toError = (timeoutMillis: number): Overloaded => new Overloaded({ bound, limit: timeoutMillis })
+export const toError = (timeoutMillis: number): Overloaded =>
+  new Overloaded({ kind: "Starved", bound: "slowQueryCpuShare", limit: timeoutMillis })

@@ -3,7 +3,7 @@
  * same handler can make another state after an upgrade of Node.js. A node records the version with its digests and announces
  * it to its peers, only to name it when states differ.
  */
-import type { V8Difference } from "../../raft/errors/Divergence.ts"
+import type { V8Difference } from "../errors/Divergence.ts"
 
 // oxlint-disable-next-line no-restricted-globals -- the version decides nothing, and appears only in messages
 const globals = globalThis as {

@@ -7,7 +7,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import { fromReason, Compacted, type RaftError } from "../../../RaftError.ts"
+import { Compacted, fromReason, type RaftError, type RaftErrorReason } from "../../../RaftError.ts"
 import * as RaftLog from "../../raft/consensus/RaftLog.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
@@ -43,7 +43,7 @@ export const from = (
   node: AppliedLog,
   machine: Machine,
   first: LogIndex.LogIndex
-): Stream.Stream<Committed<Tagged>, RaftError> =>
+): Stream.Stream<Committed<Tagged>, RaftError<Compacted | RaftErrorReason>> =>
   Stream.unfold(
     LogIndex.max(first, LogIndex.plus(LogIndex.zero, 1)),
     Effect.fnUntraced(function* (next: LogIndex.LogIndex) {

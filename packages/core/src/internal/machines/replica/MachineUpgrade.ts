@@ -11,7 +11,7 @@
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Result from "effect/Result"
-import { messageOf } from "../../../RaftError.ts"
+import { messageOf, type SpecificReason } from "../../../RaftError.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import * as SupportedVersion from "./SupportedVersion.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
@@ -22,7 +22,7 @@ import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import type { Admission } from "./Admission.ts"
 import type { Replicas } from "./Replicas.ts"
 
-interface UpgradingNode extends ProposingNode, ReadingNode {
+interface UpgradingNode extends ProposingNode, ReadingNode<SpecificReason> {
   readonly config: ResolvedConfig
   readonly admission: Admission
   readonly replicas: Replicas

@@ -9,7 +9,7 @@ import {
   MigrationPending,
   NoLeader,
   Overloaded,
-  type RaftErrorReason
+  type SpecificReason
 } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
@@ -18,6 +18,7 @@ import type { ReadonlyLatch } from "../../raft/RaftHandle.ts"
 import type { Admission } from "./Admission.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
+import { withMigration } from "../errors/Migrations.ts"
 
 export interface MigrationGate {
   /** The replica whose calls must wait. A node has at most one with migrations. */
@@ -25,12 +26,12 @@ export interface MigrationGate {
   /** Whether that machine is being added to a running cluster, and so waits for all members. */
   readonly isAdding: () => boolean
   /** Why a call of the pending replica is not answered now. */
-  readonly refusal: () => RaftErrorReason
+  readonly refusal: () => SpecificReason
   /** Waits until the gate is open, for at most the request timeout. */
-  readonly wait: Effect.Effect<void, RaftErrorReason>
+  readonly wait: Effect.Effect<void, SpecificReason>
   readonly open: () => void
   /** The node stops: ends all waits. */
-  readonly failAll: (reason: RaftErrorReason) => void
+  readonly failAll: (reason: SpecificReason) => void
 }
 
 interface GatedNode {
@@ -44,7 +45,7 @@ interface GatedNode {
 export const make = (node: GatedNode, replicas: Replicas, admission: Admission): MigrationGate => {
   const { maxQueuedRequests, requestTimeoutMillis } = node.config
   const replica = replicas.all.find(({ machine }) => machine.migrations !== undefined)
-  const opened = Deferred.makeUnsafe<void, RaftErrorReason>()
+  const opened = Deferred.makeUnsafe<void, SpecificReason>()
   const startIndex = node.state().commitIndex
   let waiting = 0
 
@@ -53,17 +54,19 @@ export const make = (node: GatedNode, replicas: Replicas, admission: Admission):
   const isAdding = () => gate.pending !== undefined && hasCaughtUp() && admission.isWaiting(gate.pending)
   const findLacking = () => (isAdding() ? admission.lacking(replica!.machine) : [])
 
-  const refusal = (): RaftErrorReason => {
+  const refusal = (): SpecificReason => {
     const machine = replica!.machine.name
     const lacking = findLacking()
     if (lacking.length > 0) return new MachineNotActive({ machine, isRemoved: false, lacking })
     const migration = node.health.runningMigration()
-    const cause = migration && { migration }
     if (waiting >= maxQueuedRequests)
-      return new Overloaded({ bound: "maxQueuedRequests", limit: maxQueuedRequests, ...cause })
+      return withMigration(
+        new Overloaded({ bound: "maxQueuedRequests", limit: maxQueuedRequests }),
+        migration
+      )
     return NodeState.leaderOf(node.state()) === null
       ? new NoLeader({ waitedMillis: requestTimeoutMillis })
-      : new MigrationPending({ machine, ...cause })
+      : new MigrationPending({ machine, ...(migration && { migration }) })
   }
 
   const wait: MigrationGate["wait"] = Effect.suspend(() => {

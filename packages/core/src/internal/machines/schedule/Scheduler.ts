@@ -27,6 +27,7 @@ import * as JobRunner from "./JobRunner.ts"
 import { toProposal } from "./ScheduleEntry.ts"
 import { countCrash, toLastError } from "./ScheduleRules.ts"
 import { type Filter, matches } from "./ScheduleTable.ts"
+import { CommandFailed } from "../../../RaftError.ts"
 
 export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNode, "confirmRead"> {
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
@@ -120,7 +121,7 @@ export const make = (
     yield* node.proposeAll(entries, (position, outcome) => {
       if (Exit.isSuccess(outcome)) return
       const reason = Option.getOrUndefined(Exit.findErrorOption(outcome))
-      if (reason?._tag !== "CommandFailed") isRefused = true
+      if (!(reason instanceof CommandFailed)) isRefused = true
       else if (machine.kind !== "Disk") {
         const report = { id: items[position]!.id, error: toLastError(reason.detail) }
         errorReports.push(attempts.proposeAsLeader(term, { _tag: "ErrorReported", ...report }))

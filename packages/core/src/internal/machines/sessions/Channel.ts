@@ -19,7 +19,7 @@ import {
   QueryTooExpensive,
   messageOf,
   type RaftError,
-  type RaftErrorReason,
+  type SpecificReason,
   ApiMismatch,
   StorageFailure,
   VersionNotActive
@@ -112,29 +112,29 @@ export const invalidCommand = (cause: unknown): RaftError =>
 
 /** What a live query throws if its node could not confirm that it is up to date. */
 export class UnconfirmedRead extends Error {
-  readonly reason: RaftErrorReason
+  readonly reason: SpecificReason
 
-  constructor(reason: RaftErrorReason) {
+  constructor(reason: SpecificReason) {
     super(reason.message)
     this.reason = reason
   }
 }
 
 /** Why a query has thrown. After a `StorageFailure` the node stops, and a client asks another one. */
-export const invalidQuery = (cause: unknown): RaftError => {
-  if (cause instanceof UnconfirmedRead) return fromReason(cause.reason)
-  if (cause instanceof StorageError) return fromReason(new StorageFailure({ detail: cause.message }))
-  return fromReason(
-    cause instanceof AccessDenied ||
-      cause instanceof Forbidden ||
-      cause instanceof Overloaded ||
-      cause instanceof QueryTooExpensive ||
-      cause instanceof ApiMismatch ||
-      cause instanceof VersionNotActive
-      ? cause
-      : LocalCause.attach(new InvalidQuery({ detail: messageOf(cause) }), cause)
-  )
+export const toQueryFailure = (cause: unknown): SpecificReason => {
+  if (cause instanceof UnconfirmedRead) return cause.reason
+  if (cause instanceof StorageError) return new StorageFailure({ detail: cause.message })
+  return cause instanceof AccessDenied ||
+    cause instanceof Forbidden ||
+    cause instanceof Overloaded ||
+    cause instanceof QueryTooExpensive ||
+    cause instanceof ApiMismatch ||
+    cause instanceof VersionNotActive
+    ? cause
+    : LocalCause.attach(new InvalidQuery({ detail: messageOf(cause) }), cause)
 }
+
+export const invalidQuery = (cause: unknown): RaftError => fromReason(toQueryFailure(cause))
 
 /**
  * Like `Effect.try`, but runs `code` at once, so that `Effect.flatMapEager` continues without a step of the fiber. Only for

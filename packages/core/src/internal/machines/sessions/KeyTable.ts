@@ -173,10 +173,8 @@ export class KeyTable {
   }
 }
 
-const refuse = (limit: number) => encodeKeyError(new Overloaded({ bound: "idempotencyKeys", limit }))
-
-/** The `detail` of a `CommandFailed` that no exception has caused. It is replicated, so it must not change. */
-export const replyNotKept = "its reply was too large to be kept for a retry"
+const refuse = (limit: number) =>
+  encodeKeyError(new Overloaded({ kind: "CallerQuota", bound: "idempotencyKeys", limit }))
 
 /** Without the failure's own message, which may differ between nodes. These texts are replicated, so they must not change. */
 const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | CommandFailed): Uint8Array =>
@@ -185,7 +183,8 @@ const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | Comma
       ? new CommandFailed({
           index,
           isApplied: isSuccess(answer),
-          detail: replyNotKept
+          isReplyDropped: true,
+          detail: "its reply was too large to be kept for a retry"
         })
       : new CommandFailed({
           index,

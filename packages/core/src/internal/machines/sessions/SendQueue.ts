@@ -15,7 +15,7 @@ import { flooded } from "../../raft/calls/ProposalQueue.ts"
 import { rememberLast } from "../../util/RememberLast.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { CountRefusals } from "../../raft/trace/Refusals.ts"
-import { withMigration } from "../../raft/errors/Reason.ts"
+import { withMigration } from "../errors/Migrations.ts"
 import type { RunningMigration } from "../../raft/model/RunningMigration.ts"
 import type { Deadline } from "./Deadline.ts"
 
@@ -50,7 +50,7 @@ export class SendQueue {
     this.host = host
     this.limit = new ConcurrencyLimit(host.nowMillis)
     this.waiting = new AdmissionQueue((limit) =>
-      host.countRefusals({ bound: "sessionWaitMillis", limit }, 1, describeCause)
+      host.countRefusals({ kind: "QueueTimeout", bound: "sessionWaitMillis", limit }, 1, describeCause)
     )
   }
 
@@ -99,7 +99,7 @@ export class SendQueue {
     if (overdue.length > 0) {
       const refusal = this.refuse(
         overdue.length,
-        new Overloaded({ bound: "sessionWaitMillis", limit: timeoutMillis })
+        new Overloaded({ kind: "QueueTimeout", bound: "sessionWaitMillis", limit: timeoutMillis })
       )
       TimeSlice.inChunks(overdue, runFork, (chunk) =>
         chunk.forEach((turn) => Deferred.doneUnsafe(turn, refusal))

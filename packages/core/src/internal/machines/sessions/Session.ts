@@ -18,8 +18,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
-import type { RaftErrorReason } from "../../../RaftError.ts"
-import { awaitsRollout, isStopReason, migrationOf, withMigration } from "../../raft/errors/Reason.ts"
+import { migrationOf, withMigration } from "../errors/Migrations.ts"
 import {
   AlreadyAcknowledged,
   fromReason,
@@ -27,9 +26,11 @@ import {
   type Outcome,
   OutcomeUnknown,
   Overloaded,
-  type RaftError,
+  RaftError,
+  type RaftErrorReason,
   SessionExpired,
   ShuttingDown,
+  type SpecificReason,
   StaleToken
 } from "../../../RaftError.ts"
 import type { Channel, ProposeOptions } from "./Channel.ts"
@@ -40,7 +41,7 @@ import * as Monotonic from "../../../Monotonic.ts"
 import * as Refusals from "../../raft/trace/Refusals.ts"
 import { SendQueue } from "./SendQueue.ts"
 import { Sequences } from "./Sequences.ts"
-import type { Request, SessionAnswer } from "./SessionRecord.ts"
+import type { Request, SessionAnswer, SessionBound } from "./SessionRecord.ts"
 
 /** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
 export interface NodeChannel extends Channel {
@@ -173,7 +174,8 @@ const openSession = (
             queue.obstacle = error
             queue.migration = latestMigration(error, queue.migration)
             // The group never refuses the lowest command because of `maxSessionReplyBytes`, so the others can wait for it.
-            if (!isOutOfReplyBytes(error) || sequence === acknowledgedBelow) return Effect.fail(error)
+            if (!isFull(error.reason, "maxSessionReplyBytes") || sequence === acknowledgedBelow)
+              return Effect.fail(error)
             sequences.refused(sequence, acknowledgedBelow)
             return attempt
           })
@@ -361,7 +363,7 @@ export const send = <R extends Request>(
       : Effect.fail(fromReason(toReason(answer, record)))
   )
 
-const toReason = (answer: SessionAnswer, record: Request): RaftErrorReason => {
+const toReason = (answer: SessionAnswer, record: Request): SpecificReason => {
   if (answer._tag === "Full") return new Overloaded({ bound: answer.bound, limit: answer.limit })
   if (answer._tag === "Failed") return answer.reason
   if (answer._tag === "Expired" && record._tag !== "Open")
@@ -413,7 +415,7 @@ const retry = <A>(
       Effect.mapError((error) => deadline.withTotalWait(error)),
       Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error)),
       Effect.mapError((error) =>
-        migration === undefined ? error : fromReason(withMigration(error.reason, migration))
+        migration === undefined ? error : new RaftError({ reason: withMigration(error.reason, migration) })
       )
     )
   })
@@ -435,18 +437,19 @@ const retryAfter = <A>(
 /** A session retries what is retryable, unless that needs another node, another session, or a wait that would hold up its later commands. */
 const shouldRetry = ({ reason }: RaftError): boolean =>
   reason.isRetryable &&
-  !isStopReason(reason) &&
-  !awaitsRollout(reason) &&
+  reason._tag !== "NodeStopped" &&
+  // A leader that cannot decode a command soon hands over to a release that can.
+  (reason._tag !== "RolloutPending" || reason.cause._tag === "ApiMismatch") &&
   reason._tag !== "SessionExpired" &&
   // At `maxSessionReplies`, the command has already waited for room.
-  (reason._tag !== "Overloaded" || reason.bound !== "maxSessionReplies")
+  !isFull(reason, "maxSessionReplies")
 
 /** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
 const isFinal = ({ reason }: RaftError): boolean =>
   reason._tag === "StaleToken" || reason._tag === "CommandFailed"
 
-const isOutOfReplyBytes = ({ reason }: RaftError): boolean =>
-  reason._tag === "Overloaded" && reason.bound === "maxSessionReplyBytes"
+const isFull = (reason: RaftErrorReason, bound: SessionBound): boolean =>
+  reason._tag === "Overloaded" && reason.bound === bound
 
 const unknownOutcome = (error: RaftError): RaftError => {
   if (error.outcome === "unknown") return error

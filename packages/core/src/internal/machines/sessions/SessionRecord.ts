@@ -54,7 +54,7 @@ const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes
 
 /** The limit that was reached, by its name in `RaftConfig`. */
 const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSessionReplyBytes"])
-type SessionBound = typeof SessionBound.Type
+export type SessionBound = typeof SessionBound.Type
 
 /** The answer of the session table to a `Session` entry. It is the same on every node. */
 export const SessionAnswer = Schema.TaggedUnion({

@@ -7,13 +7,9 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import {
-  MembershipRejected,
-  NotLeader,
-  OutcomeUnknown,
-  type RaftErrorReason,
-  TransferFailed
-} from "../../../RaftError.ts"
+import { MembershipRejected, TransferFailed } from "../errors/Administration.ts"
+import type { Reason } from "../errors/Reason.ts"
+import { NotLeader, OutcomeUnknown } from "../errors/Unavailable.ts"
 import type { Endpoint } from "../ports/RaftTransport.ts"
 import type { Action, MembershipAppended, TransferRefusal } from "../consensus/Action.ts"
 import type { MembershipRequested, TransferRequested } from "../consensus/Event.ts"
@@ -26,21 +22,21 @@ import type { Term } from "../model/Term.ts"
 
 export interface AdminCalls {
   /** Changes the membership if this node is the leader. Ends when the change is committed. */
-  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftErrorReason>
+  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, Reason>
   /** Transfers leadership to `to`, or to the best successor. Ends when this node knows the next leader. */
-  readonly transferLeadership: (to: NodeId | null) => Effect.Effect<NodeId, RaftErrorReason>
+  readonly transferLeadership: (to: NodeId | null) => Effect.Effect<NodeId, Reason>
   /** A membership change is in this leader's log, and other nodes may get it. Call it before the log is written. */
   readonly onAppended: (action: MembershipAppended) => void
   /** Call it after every turn: ends the calls that are complete. */
   readonly onTurn: (before: NodeState, after: NodeState, actions: ReadonlyArray<Action>) => void
   /** The node stops. */
-  readonly failAll: (reason: RaftErrorReason) => void
+  readonly failAll: (reason: Reason) => void
 }
 
 export interface Options {
   readonly config: ResolvedConfig
   /** Adds a request to the mailbox, or returns why it is refused. */
-  readonly enqueue: (event: MembershipRequested | TransferRequested) => RaftErrorReason | undefined
+  readonly enqueue: (event: MembershipRequested | TransferRequested) => Reason | undefined
   readonly endpoint: Endpoint
   /** The peers whose handshakes fail. */
   readonly refusals: () => Refusals
@@ -194,7 +190,7 @@ const rejected = (
   reason: "NotLeader" | MembershipRejection,
   state: NodeState,
   { refusals }: Options
-): RaftErrorReason => {
+): Reason => {
   if (reason === "NotLeader") return new NotLeader({ leader: leaderOf(state) })
   // The rules see only that the learner has no entries, not why.
   const refusal =
@@ -220,7 +216,7 @@ interface TransferBegun {
 
 /** A call that waits for the outcome of a request. `begun` is known when the request is in effect. */
 interface PendingRequest<Begun, A> {
-  readonly outcome: Deferred.Deferred<A, RaftErrorReason>
+  readonly outcome: Deferred.Deferred<A, Reason>
   begun: Begun | undefined
 }
 
@@ -240,8 +236,8 @@ class PendingRequests<Begun, A> {
   /** Passes a request to the rules and waits for its outcome. */
   run(request: {
     readonly event: (requestId: number) => MembershipRequested | TransferRequested
-    readonly onTimeout: (begun: Begun | undefined) => RaftErrorReason
-  }): Effect.Effect<A, RaftErrorReason> {
+    readonly onTimeout: (begun: Begun | undefined) => Reason
+  }): Effect.Effect<A, Reason> {
     return Effect.suspend(() => {
       const { config, enqueue } = this.options
       const requestId = this.nextId++
@@ -265,14 +261,14 @@ class PendingRequests<Begun, A> {
     if (pending !== undefined) pending.begun = begun
   }
 
-  end(requestId: number, outcome: Effect.Effect<A, RaftErrorReason>): void {
+  end(requestId: number, outcome: Effect.Effect<A, Reason>): void {
     const pending = this.byId.get(requestId)
     this.byId.delete(requestId)
     if (pending !== undefined) Deferred.doneUnsafe(pending.outcome, outcome)
   }
 
   /** Ends the requests for which `outcomeOf` returns an outcome. */
-  endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, RaftErrorReason> | undefined): void {
+  endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, Reason> | undefined): void {
     for (const [requestId, { begun }] of Array.from(this.byId)) {
       const outcome = outcomeOf(begun)
       if (outcome !== undefined) this.end(requestId, outcome)

@@ -9,20 +9,21 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import { NoLeader, type NotLeader, type RaftErrorReason } from "../../../RaftError.ts"
+import type { Reason } from "../errors/Reason.ts"
+import { NoLeader, NotLeader } from "../errors/Unavailable.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
-/** What these calls need to know about their node. */
-export interface ObservedNode {
+/** What these calls need to know about their node. `Failure` are the reasons of Raft and of its application. */
+export interface ObservedNode<Failure = Reason> {
   /** The state as of the last turn. */
   readonly state: () => NodeState.NodeState
   /** The monotonic clock, in milliseconds. */
   readonly nowMillis: () => number
   /** Why the node has stopped; `undefined` while it runs. */
-  readonly stopped: () => RaftErrorReason | undefined
+  readonly stopped: () => Failure | undefined
   /**
    * Completes at the next change of the status after this call, or at `dueMillis` of the monotonic clock. Call it in the
    * same step that has looked at the state; otherwise a change in between is missed.
@@ -69,16 +70,16 @@ export const makeStatusWatch = (
  * Runs `attempt` at the leader of the current term, and retries it when it fails with `NotLeader`. The request timeout
  * begins at `beganMillis`, or now if that is not given.
  */
-export const atLeader = <A>(
-  node: ObservedNode,
-  attempt: (leader: NodeId, term: Term) => Effect.Effect<A, RaftErrorReason>,
+export const atLeader = <A, Failure>(
+  node: ObservedNode<Failure>,
+  attempt: (leader: NodeId, term: Term) => Effect.Effect<A, Failure>,
   beganMillis?: number
-): Effect.Effect<A, RaftErrorReason> =>
+): Effect.Effect<A, Failure | NoLeader> =>
   Effect.suspend(() => {
     const { heartbeatIntervalMillis, requestTimeoutMillis } = node.state().config
     const deadlineMillis = (beganMillis ?? node.nowMillis()) + requestTimeoutMillis
 
-    const tryNow: Effect.Effect<A, RaftErrorReason> = Effect.suspend(() => {
+    const tryNow: Effect.Effect<A, Failure | NoLeader> = Effect.suspend(() => {
       const reason = node.stopped()
       if (reason !== undefined) return Effect.fail(reason)
       const state = node.state()
@@ -89,7 +90,7 @@ export const atLeader = <A>(
     })
 
     /** The node `tried` does not lead: waits for another leader, or for a heartbeat interval. */
-    const tryLater = (tried: NodeId | null): Effect.Effect<A, RaftErrorReason> => {
+    const tryLater = (tried: NodeId | null): Effect.Effect<A, Failure | NoLeader> => {
       const nowMillis = node.nowMillis()
       if (nowMillis >= deadlineMillis)
         return Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
@@ -104,4 +105,4 @@ export const atLeader = <A>(
     return tryNow
   })
 
-const isNotLeader = (reason: RaftErrorReason): reason is NotLeader => reason._tag === "NotLeader"
+const isNotLeader = (reason: unknown): boolean => reason instanceof NotLeader

@@ -8,9 +8,8 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type * as Tracer from "effect/Tracer"
-import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
-import type { EntryId } from "../model/LogEntry.ts"
-import { isNodeFault, withMigration } from "../errors/Reason.ts"
+import type { Reason } from "../errors/Reason.ts"
+import { NotLeader, OutcomeUnknown } from "../errors/Unavailable.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type {
   ForwardAbandoned,
@@ -20,19 +19,24 @@ import type {
   ForwardReply,
   RaftMessage
 } from "../model/RaftMessage.ts"
-import type { RunningMigration } from "../model/RunningMigration.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import type { ForwardDedup } from "./ForwardDedup.ts"
 import { PendingCalls } from "./PendingCalls.ts"
-import type { ForwardingNode, Proposal } from "./Proposals.ts"
+import type { Applied, ExplainWait, ForwardingNode, Proposal } from "./Proposals.ts"
 
-/** Proposes a command that `from` has forwarded, and waits for its encoded reply. `caller` is the span of that call. */
-export type ProposeForwarded = (
-  proposal: Proposal,
-  from: NodeId,
-  caller: Tracer.AnySpan | undefined
-) => Effect.Effect<EntryId & { readonly reply: Uint8Array }, RaftErrorReason>
+/** What an application needs to provide so that commands can be forwarded. */
+export interface ForwardingApplication {
+  /** On the leader: checks and proposes a command of `from`, and waits for its encoded reply. `caller` is the span of that call. */
+  readonly propose: (
+    proposal: Proposal,
+    from: NodeId,
+    caller: Tracer.AnySpan | undefined
+  ) => Effect.Effect<Applied<Uint8Array>, Reason>
+  /** Only the application knows all reasons, its own and those of Raft, so it encodes them. Neither function throws. */
+  readonly encodeReason: (reason: Reason) => string
+  readonly decodeReason: (text: string) => Reason
+}
 
 export interface Forwarder {
   /**
@@ -40,7 +44,7 @@ export interface Forwarder {
    * candidate would refuse the command, but could accept a copy of the message after it has won.
    */
   readonly forward: ForwardingNode["forward"]
-  readonly onMessage: (from: NodeId, message: ForwardingMessage, propose: ProposeForwarded) => void
+  readonly onMessage: (from: NodeId, message: ForwardingMessage, application: ForwardingApplication) => void
   /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
   readonly expire: (sinceMillis: number) => void
   /** When the timeout of the oldest pending command has begun. */
@@ -66,7 +70,7 @@ export const isForwardingMessage = (message: RaftMessage): message is Forwarding
 interface ForwardedCommand {
   readonly leader: NodeId
   readonly sentMillis: number
-  readonly outcome: Deferred.Deferred<ForwardOutcome, OutcomeUnknown>
+  readonly outcome: Deferred.Deferred<Applied<Uint8Array>, Reason>
 }
 
 export const make = (options: {
@@ -81,7 +85,7 @@ export const make = (options: {
   /** Starts a fiber in the Scope of the node. */
   readonly runFork: (effect: Effect.Effect<void>) => void
   readonly send: (to: NodeId, message: RaftMessage) => boolean
-  readonly runningMigration?: () => RunningMigration | undefined
+  readonly explainWait: ExplainWait
 }): Forwarder => {
   const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
   /** At the leader: the commands of each peer that have had to wait for the log, with the functions that drop them. */
@@ -99,9 +103,9 @@ export const make = (options: {
     term,
     { kind, machine, payload }
   ) {
-    const outcome = yield* Deferred.make<ForwardOutcome, OutcomeUnknown>()
+    const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
     // The caller may have been preempted since it looked at the node. Nothing would end its call now.
-    if (hasStopped) return notAccepted
+    if (hasStopped) return yield* notAccepted
     // Registered first, because with a transport in memory the reply may arrive before `send` returns.
     const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
     const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
@@ -109,7 +113,7 @@ export const make = (options: {
     const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
     // A message that was dropped before it was sent certainly had no effect.
     return yield* Effect.ensuring(
-      isSent ? Deferred.await(outcome) : Effect.succeed(notAccepted),
+      isSent ? Deferred.await(outcome) : Effect.fail(notAccepted),
       Effect.sync(() => {
         waiting.take(requestId)
         if (isSent && !Deferred.isDoneUnsafe(outcome))
@@ -119,15 +123,28 @@ export const make = (options: {
   })
 
   /** Only a reply from the node to which the command was sent counts. */
-  const onReply = (from: NodeId, { outcome, requestId }: ForwardReply): void => {
+  const onReply = (
+    from: NodeId,
+    { outcome, requestId }: ForwardReply,
+    application: ForwardingApplication
+  ): void => {
     const command = waiting.get(requestId)
     if (command?.leader !== from) return
     if (waiting.size > 1 && waiting.oldest() === command) progressMillis = options.nowMillis()
-    Deferred.doneUnsafe(command.outcome, Effect.succeed(outcome))
+    Deferred.doneUnsafe(
+      command.outcome,
+      outcome._tag === "Applied"
+        ? Effect.succeed(outcome)
+        : Effect.fail(application.decodeReason(outcome.reason))
+    )
   }
 
-  const onRequest = (from: NodeId, message: ForwardProposal, propose: ProposeForwarded): void => {
+  const onRequest = (from: NodeId, message: ForwardProposal, application: ForwardingApplication): void => {
     const { kind, machine, payload, requestId, term } = message
+    const failed = (reason: Reason): ForwardOutcome => ({
+      _tag: "Failed",
+      reason: application.encodeReason(reason)
+    })
     const reply = (outcome: ForwardOutcome): boolean =>
       options.send(from, { _tag: "ForwardReply", term: options.currentTerm(), requestId, outcome })
     const onWait = (abandon: () => void): void => {
@@ -136,20 +153,24 @@ export const make = (options: {
     }
     const resolve = (outcome: ForwardOutcome): void => {
       queued.get(from)?.delete(requestId)
-      if (!reply(outcome) && outcome._tag === "Applied") reply(withoutReply(outcome))
+      if (!reply(outcome) && outcome._tag === "Applied") reply(failed(withoutReply(outcome)))
     }
     const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
     const decision = options.dedup.check({ from, requestId, term, currentTerm, isLeader })
     if (decision === "Ignore") return
     // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
     // the membership is checked after the command was recorded.
-    if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
+    if (decision === "Refuse" || !options.isMember(from)) return resolve(failed(notAccepted))
     return options.runFork(
       Effect.match(
-        propose({ kind, machine, payload, onWait }, from, Spans.fromTraceParent(message.traceParent)),
+        application.propose(
+          { kind, machine, payload, onWait },
+          from,
+          Spans.fromTraceParent(message.traceParent)
+        ),
         {
           onSuccess: (applied) => resolve({ _tag: "Applied", ...applied }),
-          onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
+          onFailure: (reason) => resolve(failed(reason))
         }
       )
     )
@@ -164,12 +185,8 @@ export const make = (options: {
   const failUnknown = ({ leader, outcome }: ForwardedCommand): void =>
     void Deferred.doneUnsafe(outcome, Effect.fail(noReply(leader)))
 
-  /** All nodes run a migration at about the same time, so this node's own is the likely cause of the silence. */
   const failOverdue = ({ leader, outcome }: ForwardedCommand): void =>
-    void Deferred.doneUnsafe(
-      outcome,
-      Effect.fail(withMigration(noReply(leader), options.runningMigration?.()))
-    )
+    void Deferred.doneUnsafe(outcome, Effect.fail(options.explainWait(noReply(leader))))
 
   return {
     forward,
@@ -182,10 +199,10 @@ export const make = (options: {
       const oldest = waiting.oldest()
       return oldest && Math.max(oldest.sentMillis, progressMillis)
     },
-    onMessage: (from, message, propose) => {
-      if (message._tag === "ForwardProposal") onRequest(from, message, propose)
+    onMessage: (from, message, application) => {
+      if (message._tag === "ForwardProposal") onRequest(from, message, application)
       else if (message._tag === "ForwardAbandoned") onAbandoned(from, message.requestId)
-      else if (message._tag === "ForwardReply") onReply(from, message)
+      else if (message._tag === "ForwardReply") onReply(from, message, application)
       // The caller of the named command may have left meanwhile. If an older one is missing there, its message was lost.
       else if (waiting.oldest()?.leader === from && message.requestId <= waiting.oldestId)
         progressMillis = options.nowMillis()
@@ -213,29 +230,14 @@ export const make = (options: {
   }
 }
 
-/**
- * The reason that the sender gets for a failed command. If the leader cannot serve it, this is `NotLeader` when the outcome is
- * `"none"`, so that the sender tries the next leader, and otherwise `OutcomeUnknown`.
- */
-const reasonForSender = (reason: RaftErrorReason): RaftErrorReason => {
-  if (!isNodeFault(reason) || reason._tag === "NotLeader" || reason._tag === "OutcomeUnknown") return reason
-  return reason.outcome === "none"
-    ? new NotLeader({ leader: null })
-    : new OutcomeUnknown({ detail: `the leader has stopped: ${reason.message}` })
-}
-
 /** Without it, the sender would wait for a reply that is too large for the transport. */
-const withoutReply = ({
-  index,
-  reply,
-  term
-}: Extract<ForwardOutcome, { _tag: "Applied" }>): ForwardOutcome => {
+const withoutReply = ({ index, reply, term }: Applied<Uint8Array>): OutcomeUnknown => {
   const detail = `the leader applied the command, but could not send its reply of ${reply.byteLength} bytes`
-  return { _tag: "Failed", reason: new OutcomeUnknown({ index, term, detail }) }
+  return new OutcomeUnknown({ index, term, detail })
 }
 
 /** The command is certainly not in the log, so the sender can try again. */
-const notAccepted: ForwardOutcome = { _tag: "Failed", reason: new NotLeader({ leader: null }) }
+const notAccepted = new NotLeader({ leader: null })
 
 const noReply = (leader: NodeId) =>
   new OutcomeUnknown({ detail: `the command was forwarded to ${leader}, which did not reply` })

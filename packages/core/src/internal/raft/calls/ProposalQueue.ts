@@ -6,7 +6,8 @@
  * sessions and leases of those who are already there. The lanes in which commands wait get equal shares of the leader's time
  * (fair queuing), so a lane that needs less than its share never grows, and none can starve another.
  */
-import { Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
+import type { Reason } from "../errors/Reason.ts"
+import { Overloaded } from "../errors/Unavailable.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { CountRefusals } from "../trace/Refusals.ts"
 import { AdmissionQueue } from "./AdmissionQueue.ts"
@@ -19,11 +20,7 @@ export interface QueueingNode {
   readonly nowMillis: () => number
   readonly countRefusals: CountRefusals
   /** Fails proposals that are not in the log. With `cause`, the warning says why they have waited. */
-  readonly refuse: (
-    proposals: ReadonlyArray<PendingProposal>,
-    reason: RaftErrorReason,
-    cause?: () => string
-  ) => void
+  readonly refuse: (proposals: ReadonlyArray<PendingProposal>, reason: Reason, cause?: () => string) => void
   /** Why the log does not advance, unless its entries are simply too many. */
   readonly describeBlockedLog: () => string | undefined
 }
@@ -35,7 +32,7 @@ export const maxWaitTimeouts = 4
 export const callerGaveUp = new Overloaded({ bound: "callerPatience", limit: 0 })
 
 /** An error costs more than the rest of a refusal, so all queues share this one in a flood (see `AdmissionQueue`). */
-export const flooded = new Overloaded({ bound: "flood", limit: 0 })
+export const flooded = new Overloaded({ kind: "Flood", bound: "flood", limit: 0 })
 
 interface Lane {
   readonly queue: AdmissionQueue<PendingProposal>
@@ -59,7 +56,7 @@ export class ProposalQueue implements TimedCalls {
   }
 
   /** Adds a proposal, or returns why it is refused. */
-  add(proposal: PendingProposal): RaftErrorReason | undefined {
+  add(proposal: PendingProposal): Overloaded | undefined {
     const { config, nowMillis } = this.node
     const lane = this.laneOf(proposal)
     if (lane.bytes >= config.maxUncommittedBytes)
@@ -99,7 +96,7 @@ export class ProposalQueue implements TimedCalls {
     return proposal
   }
 
-  refuseAll(reason: RaftErrorReason): void {
+  refuseAll(reason: Reason): void {
     this.refuseUntil(Number.POSITIVE_INFINITY, reason)
   }
 
@@ -114,7 +111,10 @@ export class ProposalQueue implements TimedCalls {
     if (this.size === 0) return
     const extraMillis = this.movedMillis > sinceMillis ? this.extraMillis : 0
     const limit = this.node.config.requestTimeoutMillis + extraMillis
-    this.refuseUntil(sinceMillis - extraMillis, new Overloaded({ bound: "commandWaitMillis", limit }))
+    this.refuseUntil(
+      sinceMillis - extraMillis,
+      new Overloaded({ kind: "QueueTimeout", bound: "commandWaitMillis", limit })
+    )
   }
 
   private get extraMillis(): number {
@@ -126,7 +126,11 @@ export class ProposalQueue implements TimedCalls {
     const lane = this.lanes.get(key)
     if (lane !== undefined) return lane
     const onDropped = (limit: number) =>
-      this.node.countRefusals({ bound: "commandWaitMillis", limit }, 1, this.describeCause)
+      this.node.countRefusals(
+        { kind: "QueueTimeout", bound: "commandWaitMillis", limit },
+        1,
+        this.describeCause
+      )
     return this.lanes.set(key, { queue: new AdmissionQueue(onDropped), bytes: 0, workMillis: 0 }).get(key)!
   }
 
@@ -139,7 +143,7 @@ export class ProposalQueue implements TimedCalls {
     )
   }
 
-  private refuseUntil(arrivedMillis: number, reason: RaftErrorReason): void {
+  private refuseUntil(arrivedMillis: number, reason: Reason): void {
     const lanes = Array.from(this.lanes.values())
     this.refuse(
       lanes.flatMap(({ queue }) => queue.expire(arrivedMillis)),
@@ -148,7 +152,7 @@ export class ProposalQueue implements TimedCalls {
   }
 
   /** The counts are updated first, because a refusal runs its caller, which may add its next command. */
-  private refuse(proposals: ReadonlyArray<PendingProposal>, reason: RaftErrorReason): void {
+  private refuse(proposals: ReadonlyArray<PendingProposal>, reason: Reason): void {
     for (const proposal of proposals) this.release(proposal)
     if (proposals.length > 0) this.node.refuse(proposals, reason, this.describeCause)
   }

@@ -4,15 +4,14 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
+import { identity } from "effect/Function"
 import type * as Tracer from "effect/Tracer"
-import { OutcomeUnknown, type RaftErrorReason } from "../../../RaftError.ts"
-import { withMigration } from "../errors/Reason.ts"
+import type { Reason } from "../errors/Reason.ts"
+import { type NoLeader, OutcomeUnknown } from "../errors/Unavailable.ts"
 import type { EntryId, NewEntry, ProposalKind } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { MachineId } from "../model/MachineId.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { ForwardOutcome } from "../model/RaftMessage.ts"
-import type { RunningMigration } from "../model/RunningMigration.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
@@ -49,7 +48,7 @@ export interface Applied<Reply = unknown> extends EntryId {
   readonly reply: Reply
 }
 
-export type Outcome<Reply = unknown> = Exit.Exit<Applied<Reply>, RaftErrorReason>
+export type Outcome<Reply = unknown, Failure = Reason> = Exit.Exit<Applied<Reply>, Failure>
 
 /** An entry that is proposed. Besides commands, the application may propose kinds of its own. */
 export interface PendingProposal extends CheckedEntry {
@@ -59,7 +58,7 @@ export interface PendingProposal extends CheckedEntry {
   /** With "Appended", the call ends without a reply when the entry is in this leader's log. */
   readonly until: "Appended" | "Applied"
   /** It is also done when the caller does not wait any more. */
-  readonly outcome: Deferred.Deferred<Applied, RaftErrorReason>
+  readonly outcome: Deferred.Deferred<Applied, Reason>
   /** Known as soon as the entry is in this leader's log. */
   index: LogIndex.LogIndex | undefined
   /** Set if it has had to wait. Tells its queue that the caller has given up. */
@@ -67,42 +66,41 @@ export interface PendingProposal extends CheckedEntry {
 }
 
 /** A node that accepts proposals. */
-export interface ProposingNode<Reply = unknown> {
+export interface ProposingNode<Reply = unknown, Failure = Reason> {
   /**
    * Proposes an entry on this node and waits. Interruption drops an entry that still waits in front of the log; any other
    * may still be applied. `caller` is the caller's span.
    */
-  readonly propose: (
-    entry: CheckedEntry,
-    caller?: Tracer.AnySpan
-  ) => Effect.Effect<Applied<Reply>, RaftErrorReason>
+  readonly propose: (entry: CheckedEntry, caller?: Tracer.AnySpan) => Effect.Effect<Applied<Reply>, Failure>
 }
 
 /** A node that can also forward proposals to the leader. */
-export interface ForwardingNode<Reply = unknown> extends ProposingNode<Reply>, ObservedNode {
-  /** Forwards a command to the leader of `term`, and waits for the outcome. */
+export interface ForwardingNode<Reply = unknown, Failure = Reason>
+  extends ProposingNode<Reply, Failure>, ObservedNode<Failure> {
+  /** Forwards a command to the leader of `term`, and waits for its encoded reply. */
   readonly forward: (
     leader: NodeId,
     term: Term,
     proposal: Proposal
-  ) => Effect.Effect<ForwardOutcome, OutcomeUnknown>
+  ) => Effect.Effect<Applied<Uint8Array>, Failure>
 }
 
 /**
  * Proposes an entry to the current leader, and waits until it is applied. If another node leads, the entry is forwarded,
  * and the reply arrives as bytes.
  */
-export const propose = <Reply>(
-  node: ForwardingNode<Reply>,
+export const propose = <Reply, Failure>(
+  node: ForwardingNode<Reply, Failure>,
   proposal: Proposal
-): Effect.Effect<Applied<Reply | Uint8Array>, RaftErrorReason> =>
-  atLeader(node, (leader, term): Effect.Effect<Applied<Reply | Uint8Array>, RaftErrorReason> =>
+): Effect.Effect<Applied<Reply | Uint8Array>, Failure | NoLeader> =>
+  atLeader(node, (leader, term): Effect.Effect<Applied<Reply | Uint8Array>, Failure> =>
     leader === node.state().self
       ? node.propose(proposal, Spans.current())
-      : Effect.flatMap(node.forward(leader, term, proposal), (outcome) =>
-          outcome._tag === "Failed" ? Effect.fail(outcome.reason) : Effect.succeed(outcome)
-        )
+      : node.forward(leader, term, proposal)
   )
+
+/** Adds to the failure of a write that has waited for too long what the application knows about the cause. */
+export type ExplainWait = (reason: Reason) => Reason
 
 /** What the proposals of one turn have in common. One object for all of them saves memory. */
 interface AppendedTurn {
@@ -126,10 +124,10 @@ export class AppendedProposals implements TimedCalls {
   readonly durations = new Durations()
   /** How long it will take to apply them, also those whose callers have left. */
   workMillis = 0
-  private readonly runningMigration: (() => RunningMigration | undefined) | undefined
+  private readonly explainWait: ExplainWait
 
-  constructor(runningMigration?: () => RunningMigration | undefined) {
-    this.runningMigration = runningMigration
+  constructor(explainWait: ExplainWait = identity) {
+    this.explainWait = explainWait
   }
 
   get size(): number {
@@ -157,7 +155,7 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /** Waits for the outcome of a proposal. */
-  await(proposal: PendingProposal): Effect.Effect<Applied, RaftErrorReason> {
+  await(proposal: PendingProposal): Effect.Effect<Applied, Reason> {
     return Effect.onInterrupt(Deferred.await(proposal.outcome), () => this.abandon(proposal))
   }
 
@@ -237,7 +235,7 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /** Fails proposals that are not in the log. */
-  refuse(proposals: ReadonlyArray<PendingProposal>, reason: RaftErrorReason): void {
+  refuse(proposals: ReadonlyArray<PendingProposal>, reason: Reason): void {
     this.outcomes.none += proposals.length
     for (const { outcome } of proposals) Deferred.doneUnsafe(outcome, Effect.fail(reason))
   }
@@ -274,7 +272,7 @@ export class AppendedProposals implements TimedCalls {
     this.byIndex
       .takeWhile(({ turn }) => turn.appendedMillis <= sinceMillis)
       .forEach((appended) =>
-        this.failUnknown(appended, "it was not applied within the request timeout", this.runningMigration?.())
+        this.failUnknown(appended, "it was not applied within the request timeout", this.explainWait)
       )
   }
 
@@ -289,12 +287,12 @@ export class AppendedProposals implements TimedCalls {
   private failUnknown(
     { index, proposal, turn }: AppendedProposal,
     detail: string,
-    migration?: RunningMigration
+    explain: ExplainWait = identity
   ): void {
     this.outcomes.unknown += 1
     this.workMillis -= proposal.workMillis
     const unknown = new OutcomeUnknown({ index, term: turn.term, detail })
-    Deferred.doneUnsafe(proposal.outcome, Effect.fail(withMigration(unknown, migration)))
+    Deferred.doneUnsafe(proposal.outcome, Effect.fail(explain(unknown)))
   }
 }
 

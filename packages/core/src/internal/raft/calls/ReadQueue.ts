@@ -4,7 +4,7 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { Overloaded } from "../../../RaftError.ts"
+import { Overloaded } from "../errors/Unavailable.ts"
 import type * as TimeSlice from "../../util/TimeSlice.ts"
 import type { CountRefusals } from "../trace/Refusals.ts"
 import { AdmissionQueue } from "./AdmissionQueue.ts"
@@ -31,17 +31,17 @@ export const make = (
   }
 ): ReadQueue => {
   const { countRefusals, nowMillis } = node
-  const bound = "queryWaitMillis"
+  const waited = { kind: "QueueTimeout", bound: "queryWaitMillis" } as const
   const limit = maxWaitTimeouts * node.timeoutMillis
   const queue = new AdmissionQueue<Deferred.Deferred<void, Overloaded>>((waitedMillis) =>
-    countRefusals({ bound, limit: waitedMillis }, 1, describeCause)
+    countRefusals({ ...waited, limit: waitedMillis }, 1, describeCause)
   )
   let isScheduled = false
 
   const serve = (): void => {
     for (const turn of queue.expire(nowMillis() - limit)) {
-      countRefusals({ bound, limit }, 1, describeCause)
-      Deferred.doneUnsafe(turn, Effect.fail(new Overloaded({ bound, limit })))
+      countRefusals({ ...waited, limit }, 1, describeCause)
+      Deferred.doneUnsafe(turn, Effect.fail(new Overloaded({ ...waited, limit })))
     }
     if (queue.size > 0) Deferred.doneUnsafe(queue.take()!.call, Effect.void)
     isScheduled = queue.size > 0

@@ -3,7 +3,8 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { NoLeader, type RaftErrorReason } from "../../../RaftError.ts"
+import type { Reason } from "../errors/Reason.ts"
+import { NoLeader } from "../errors/Unavailable.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import type { MachineId } from "../model/MachineId.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
@@ -21,26 +22,26 @@ export interface Options {
  */
 export type ReadableIndex = (machine?: MachineId) => number
 
-type Check = () => RaftErrorReason | undefined
+type Check<Failure> = () => Failure | undefined
 
 /** A node that can confirm reads. */
-export interface ReadingNode extends ObservedNode {
+export interface ReadingNode<Failure = Reason> extends ObservedNode<Failure> {
   /** Waits until the applied state is recent enough for a linearizable read, and returns the read index. */
-  readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, RaftErrorReason>
+  readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, Failure>
   /**
    * Calls `f`, which reads the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
    * the node has stopped, or with what `check` returns just before.
    */
-  readonly readApplied: <A>(f: () => A, check?: Check) => Effect.Effect<A, RaftErrorReason>
+  readonly readApplied: <A>(f: () => A, check?: Check<Failure>) => Effect.Effect<A, Failure>
 }
 
 /** Calls `f` when the read is confirmed. */
-export const read = <A>(
-  node: ReadingNode,
+export const read = <A, Failure extends Reason>(
+  node: ReadingNode<Failure>,
   f: () => A,
   options: Options,
-  check?: Check
-): Effect.Effect<A, RaftErrorReason> =>
+  check?: Check<Failure>
+): Effect.Effect<A, Failure | NoLeader> =>
   Effect.suspend(() => {
     const beganMillis = node.nowMillis()
     const readApplied = () => node.readApplied(f, check)
@@ -54,8 +55,8 @@ export const read = <A>(
   })
 
 /** Retries a read until the request timeout of its first attempt. */
-export const confirmAtNextLeader = (
-  node: Omit<ReadingNode, "readApplied">,
+export const confirmAtNextLeader = <Failure>(
+  node: Omit<ReadingNode<Failure>, "readApplied">,
   options: Options,
   beganMillis: number
 ) => {
@@ -72,7 +73,7 @@ interface PendingRead {
   readonly beganMillis: number
   readonly machine: MachineId | undefined
   /** Succeeds with the read index. */
-  readonly confirmed: Deferred.Deferred<LogIndex, RaftErrorReason>
+  readonly confirmed: Deferred.Deferred<LogIndex, Reason>
 }
 
 /** Reads that a quorum has confirmed, and that wait until the entry at `readIndex` is applied. */
@@ -81,7 +82,7 @@ interface ConfirmedReads {
   readonly readIds: ReadonlyArray<number>
 }
 
-const end = (read: PendingRead | undefined, outcome: Effect.Effect<LogIndex, RaftErrorReason>): void => {
+const end = (read: PendingRead | undefined, outcome: Effect.Effect<LogIndex, Reason>): void => {
   if (read !== undefined) Deferred.doneUnsafe(read.confirmed, outcome)
 }
 
@@ -110,10 +111,10 @@ export class PendingReads {
   /** Registers a read and waits. `enqueue` passes its id to the rules, or returns why it is refused. */
   run(
     beganMillis: number,
-    enqueue: (readId: number) => RaftErrorReason | undefined,
+    enqueue: (readId: number) => Reason | undefined,
     machine?: MachineId
-  ): Effect.Effect<LogIndex, RaftErrorReason> {
-    const confirmed = Deferred.makeUnsafe<LogIndex, RaftErrorReason>()
+  ): Effect.Effect<LogIndex, Reason> {
+    const confirmed = Deferred.makeUnsafe<LogIndex, Reason>()
     const readId = this.byId.add({ beganMillis, confirmed, machine })
     const refusal = enqueue(readId)
     if (refusal !== undefined) this.fail([readId], refusal)
@@ -158,7 +159,7 @@ export class PendingReads {
     this.confirmed = this.confirmed.filter(({ readIds }) => readIds.some((readId) => this.has(readId)))
   }
 
-  fail(readIds: ReadonlyArray<number>, reason: RaftErrorReason): void {
+  fail(readIds: ReadonlyArray<number>, reason: Reason): void {
     for (const readId of readIds) end(this.byId.take(readId), Effect.fail(reason))
   }
 
@@ -175,7 +176,7 @@ export class PendingReads {
     return this.byId.oldest()?.beganMillis
   }
 
-  failAll(reason: RaftErrorReason): void {
+  failAll(reason: Reason): void {
     for (const read of this.byId.takeWhile(() => true)) end(read, Effect.fail(reason))
   }
 }

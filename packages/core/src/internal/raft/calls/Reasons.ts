@@ -2,7 +2,7 @@
  * What callers and operators are told about decisions of the rules.
  */
 import * as Effect from "effect/Effect"
-import { NotLeader, Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
+import { NotLeader, Overloaded } from "../errors/Unavailable.ts"
 import type {
   CandidateClockAhead,
   PeerLostEntries,
@@ -13,7 +13,7 @@ import * as NodeState from "../consensus/NodeState.ts"
 import { formatSkew } from "../model/NodeStatus.ts"
 
 /** Why the rules refused proposals. */
-export const refusal = (reason: ProposalRefusal, state: NodeState.NodeState): RaftErrorReason => {
+export const refusal = (reason: ProposalRefusal, state: NodeState.NodeState): NotLeader | Overloaded => {
   switch (reason) {
     case "NotLeader":
       return new NotLeader({ leader: NodeState.leaderOf(state) })

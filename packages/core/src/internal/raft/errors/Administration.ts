@@ -2,7 +2,7 @@
 import * as Schema from "effect/Schema"
 import { describe, MembershipRejection } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
-import type { Outcome } from "./Outcome.ts"
+import { type Outcome, Temporary } from "./Reason.ts"
 
 /** The tags of the rejections that soon end by themselves. */
 export const temporaryRejections: ReadonlySet<string> = new Set<MembershipRejection["_tag"]>([
@@ -17,18 +17,14 @@ export const temporaryRejections: ReadonlySet<string> = new Set<MembershipReject
  * @category errors
  * @since 0.1.0
  */
-export class MembershipRejected extends Schema.TaggedError<MembershipRejected>()("MembershipRejected", {
+export class MembershipRejected extends Temporary<MembershipRejected>()("MembershipRejected", {
   rejection: MembershipRejection
 }) {
   override get message() {
     return `The membership was not changed: ${describe(this.rejection)}`
   }
 
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
+  override get isRetryable(): boolean {
     return temporaryRejections.has(this.rejection._tag)
   }
 }
@@ -39,7 +35,7 @@ export class MembershipRejected extends Schema.TaggedError<MembershipRejected>()
  * @category errors
  * @since 0.1.0
  */
-export class TransferFailed extends Schema.TaggedError<TransferFailed>()("TransferFailed", {
+export class TransferFailed extends Temporary<TransferFailed>()("TransferFailed", {
   to: Schema.NullOr(NodeId),
   detail: Schema.String,
   /** The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown". */
@@ -53,11 +49,11 @@ export class TransferFailed extends Schema.TaggedError<TransferFailed>()("Transf
     return `Leadership ${verb} transferred${target}: ${this.detail}`
   }
 
-  get outcome(): Outcome {
+  override get outcome(): Outcome {
     return this.hasBegun === true ? "unknown" : "none"
   }
 
-  get isRetryable(): boolean {
+  override get isRetryable(): boolean {
     return this.hasBegun === true || this.isTemporary === true
   }
 }

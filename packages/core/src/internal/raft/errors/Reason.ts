@@ -1,147 +1,72 @@
-/** All reasons, and the groups of them that tell where and when a retry can succeed. */
+/**
+ * What all reasons of a `RaftError` have in common, and their base classes.
+ *
+ * Inside a node and on the wire, a failure is one specific reason, such as `StorageFailure`. Raft defines only those that it
+ * creates itself, and carries those of its application without looking at them. `RaftError.ts` sorts them into groups for a caller.
+ */
+import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
-import {
-  Lagging,
-  MachineNotActive,
-  MigrationPending,
-  NoLeader,
-  NotLeader,
-  OutcomeUnknown,
-  Overloaded,
-  QueryStalled,
-  ApiMismatch,
-  Unreachable,
-  VersionNotActive
-} from "./Unavailable.ts"
-import {
-  AccessDenied,
-  AnswerTooLarge,
-  CommandFailed,
-  CommandTooLarge,
-  Compacted,
-  Forbidden,
-  InvalidArgument,
-  InvalidCommand,
-  InvalidQuery,
-  InvalidReply,
-  QueryTooExpensive,
-  QuotaExceeded
-} from "./Calls.ts"
-import { AlreadyAcknowledged, IdempotencyKeyReused, SessionExpired, StaleToken } from "./Sessions.ts"
-import { MembershipRejected, TransferFailed } from "./Administration.ts"
-import {
-  BinaryTooOld,
-  DuplicateNode,
-  EngineMismatch,
-  InvariantBroken,
-  MachineFailure,
-  MigrationChanged,
-  MigrationFailed,
-  ShuttingDown,
-  StorageFailure
-} from "./Stops.ts"
-import { HistoryChanged, StateDiverged } from "./Divergence.ts"
-import type { RunningMigration } from "../model/RunningMigration.ts"
 
 /**
- * The reasons of a `RaftError`, to be told apart by `_tag`.
+ * Whether a command may have taken effect. `none`: it has not and will not. `unknown`: it may have, or may still.
  *
  * @category models
  * @since 0.1.0
  */
-export const RaftErrorReason = Schema.Union([
-  NotLeader,
-  NoLeader,
-  OutcomeUnknown,
-  Overloaded,
-  CommandTooLarge,
-  InvalidCommand,
-  Forbidden,
-  MembershipRejected,
-  TransferFailed,
-  InvalidQuery,
-  AnswerTooLarge,
-  Unreachable,
-  SessionExpired,
-  AlreadyAcknowledged,
-  StaleToken,
-  VersionNotActive,
-  MachineNotActive,
-  Compacted,
-  ShuttingDown,
-  StorageFailure,
-  CommandFailed,
-  MachineFailure,
-  BinaryTooOld,
-  StateDiverged,
-  HistoryChanged,
-  DuplicateNode,
-  InvariantBroken,
-  Lagging,
-  AccessDenied,
-  InvalidArgument,
-  QueryTooExpensive,
-  QueryStalled,
-  QuotaExceeded,
-  ApiMismatch,
-  InvalidReply,
-  MigrationPending,
-  MigrationFailed,
-  MigrationChanged,
-  IdempotencyKeyReused,
-  EngineMismatch
-])
-export type RaftErrorReason = typeof RaftErrorReason.Type
+export type Outcome = "none" | "unknown"
 
-const stopReasons = [
-  ShuttingDown,
-  StorageFailure,
-  MachineFailure,
-  DuplicateNode,
-  InvariantBroken,
-  BinaryTooOld,
-  MigrationFailed,
-  MigrationChanged,
-  EngineMismatch,
-  StateDiverged,
-  HistoryChanged
-] as const
-
-/** Whether a node has stopped for this reason, so that a retry can succeed only at another one. */
-export const isStopReason = (reason: unknown): reason is InstanceType<(typeof stopReasons)[number]> =>
-  stopReasons.some((Reason) => reason instanceof Reason)
-
-/** Whether the node that was asked is the obstacle, so that another node may serve the call at once. */
-export const isNodeFault = (reason: RaftErrorReason): boolean =>
-  isStopReason(reason) ||
-  [NotLeader, NoLeader, Lagging, OutcomeUnknown, MigrationPending].some((Reason) => reason instanceof Reason)
-
-/** The running migration because of which a call has failed. */
-export const migrationOf = (reason: RaftErrorReason): RunningMigration | undefined =>
-  reason._tag === "Overloaded" || reason._tag === "OutcomeUnknown" || reason._tag === "MigrationPending"
-    ? reason.migration
-    : undefined
-
-/** Names a running migration as the cause of a write that has waited for too long. The kind and the outcome stay the same. */
-export function withMigration(reason: Overloaded, migration: RunningMigration | undefined): Overloaded
-export function withMigration(reason: OutcomeUnknown, migration: RunningMigration | undefined): OutcomeUnknown
-export function withMigration(
-  reason: RaftErrorReason,
-  migration: RunningMigration | undefined
-): RaftErrorReason
-export function withMigration(
-  reason: RaftErrorReason,
-  migration: RunningMigration | undefined
-): RaftErrorReason {
-  if (migration === undefined) return reason
-  if (reason._tag === "Overloaded")
-    return new Overloaded({ bound: reason.bound, limit: reason.limit, migration })
-  if (reason._tag !== "OutcomeUnknown") return reason
-  const { detail, index, term } = reason
-  const position = index === undefined || term === undefined ? {} : { index, term }
-  return new OutcomeUnknown({ ...position, detail, migration })
+export interface Traits<Group> {
+  /** Whether the command may have taken effect. */
+  readonly outcome: Outcome
+  /** Whether the same call may succeed later or at another node. */
+  readonly isRetryable: boolean
+  /** The tag of the reason whose `cause` this one is, if a caller treats it like several others. */
+  readonly group: Group
 }
 
-/** Whether a retry has to wait for a rollout, which can take much longer than a call. */
-export const awaitsRollout = (reason: RaftErrorReason): boolean =>
-  [VersionNotActive, MachineNotActive, MigrationPending].some((Reason) => reason instanceof Reason)
+/** Why a call has failed or a node has stopped: a reason of Raft's, or of its application's. */
+export interface Reason<Group = string | undefined> extends Traits<Group> {
+  readonly _tag: string
+  readonly message: string
+  readonly cause?: unknown
+}
+
+/**
+ * Creates a base class that is used like `Schema.TaggedError`. Its reasons say that the call had no effect, so one for which that
+ * is not certain must override `outcome`.
+ */
+export const makeBase =
+  <const Group extends string | undefined>(
+    group: Group,
+    { isRetryable }: { readonly isRetryable: boolean }
+  ) =>
+  <Self>() =>
+  <Tag extends string, const Fields extends Schema.Struct.Fields>(tag: Tag, fields: Fields) => {
+    const Base = Schema.TaggedError<Self, Traits<Group>>()(tag, fields)
+    Object.defineProperties((Base as { readonly prototype: object }).prototype, {
+      outcome: { value: "none", writable: true },
+      isRetryable: { value: isRetryable },
+      group: { value: group }
+    })
+    return Base
+  }
+
+/** The same call may succeed later or at another node. */
+export const Temporary = makeBase(undefined, { isRetryable: true })
+
+/** The same call would fail again. */
+export const Permanent = makeBase(undefined, { isRetryable: false })
+
+/** The caller has to correct its call. */
+export const Invalid = makeBase("InvalidInput", { isRetryable: false })
+
+/** A node has stopped. Its calls are retryable, because another node may serve them. */
+export const Stop = makeBase("NodeStopped", { isRetryable: true })
+
+export interface Stop extends Reason<"NodeStopped"> {
+  /** The node's layer fails with this reason, and its caller reports it, so the node does not log it. */
+  readonly failsStart?: boolean
+}
+
+export const isStop = (value: unknown): value is Stop =>
+  Predicate.hasProperty(value, "group") && value.group === "NodeStopped"

@@ -1,10 +1,9 @@
-/** Why a node stops or does not start. Its calls end with that reason, and are retryable because another node may serve them. */
+/** Why Raft stops a node. Its calls end with that reason. */
 import * as Schema from "effect/Schema"
 import { hasSteps, replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
-import { NodeId } from "../model/NodeId.ts"
-import { Engine } from "../model/Snapshot.ts"
-import type { Outcome } from "./Outcome.ts"
+import type { ReasonGroup } from "./RaftError.ts"
+import { type Outcome, Stop } from "./Reason.ts"
 
 /**
  * The node is shutting down or has stopped. The call had no effect.
@@ -12,17 +11,9 @@ import type { Outcome } from "./Outcome.ts"
  * @category errors
  * @since 0.1.0
  */
-export class ShuttingDown extends Schema.TaggedError<ShuttingDown>()("ShuttingDown", {}) {
+export class ShuttingDown extends Stop<ShuttingDown>()("ShuttingDown", {}) {
   override get message() {
     return "The node is shutting down"
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
   }
 }
 
@@ -32,7 +23,7 @@ export class ShuttingDown extends Schema.TaggedError<ShuttingDown>()("ShuttingDo
  * @category errors
  * @since 0.1.0
  */
-export class StorageFailure extends Schema.TaggedError<StorageFailure>()("StorageFailure", {
+export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
   detail: Schema.String
 }) {
   override get message() {
@@ -40,14 +31,6 @@ export class StorageFailure extends Schema.TaggedError<StorageFailure>()("Storag
     return hasSteps(cause)
       ? cause
       : withSteps(cause, "Fix that cause, and keep the directory as it is", "Start the node again")
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
   }
 }
 
@@ -57,7 +40,7 @@ export class StorageFailure extends Schema.TaggedError<StorageFailure>()("Storag
  * @category errors
  * @since 0.1.0
  */
-export class MachineFailure extends Schema.TaggedError<MachineFailure>()("MachineFailure", {
+export class MachineFailure extends Stop<MachineFailure>()("MachineFailure", {
   index: LogIndex,
   detail: Schema.String
 }) {
@@ -67,17 +50,13 @@ export class MachineFailure extends Schema.TaggedError<MachineFailure>()("Machin
     return withSteps(
       cause,
       "Keep all directories as they are, and leave the nodes that still run as they are",
-      "If the cause is on this server, such as a full disk, a locked database or too little memory, remove it and start this node again",
+      "If the cause is on this server, such as a full disk, a locked file or too little memory, remove it and start this node again",
       "If the cause is in the code, every node stops at this entry, and no node can skip it: start them with a build that can apply it"
     )
   }
 
-  get outcome(): Outcome {
+  override get outcome(): Outcome {
     return "unknown"
-  }
-
-  get isRetryable(): boolean {
-    return true
   }
 }
 
@@ -87,7 +66,7 @@ export class MachineFailure extends Schema.TaggedError<MachineFailure>()("Machin
  * @category errors
  * @since 0.1.0
  */
-export class DuplicateNode extends Schema.TaggedError<DuplicateNode>()("DuplicateNode", {
+export class DuplicateNode extends Stop<DuplicateNode>()("DuplicateNode", {
   detail: Schema.String
 }) {
   override get message() {
@@ -98,14 +77,6 @@ export class DuplicateNode extends Schema.TaggedError<DuplicateNode>()("Duplicat
       'If it should replace the first one, do the same, and then remove the first one ("effect-raft member remove")'
     )
   }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
-  }
 }
 
 /**
@@ -114,7 +85,7 @@ export class DuplicateNode extends Schema.TaggedError<DuplicateNode>()("Duplicat
  * @category errors
  * @since 0.1.0
  */
-export class InvariantBroken extends Schema.TaggedError<InvariantBroken>()("InvariantBroken", {
+export class InvariantBroken extends Stop<InvariantBroken>()("InvariantBroken", {
   detail: Schema.String
 }) {
   override get message() {
@@ -126,189 +97,24 @@ export class InvariantBroken extends Schema.TaggedError<InvariantBroken>()("Inva
     )
   }
 
-  get outcome(): Outcome {
+  override get outcome(): Outcome {
     return "unknown"
   }
-
-  get isRetryable(): boolean {
-    return true
-  }
 }
 
+/** All of them. An application may stop its node with a `Stop` of its own. */
+export const raftStops = [
+  ShuttingDown,
+  StorageFailure,
+  MachineFailure,
+  DuplicateNode,
+  InvariantBroken
+] as const
+
 /**
- * The node stopped because the group uses a version of the state machine that this binary does not support. The data
- * on disk is intact: start a newer binary.
+ * The node is shutting down, or has stopped because of a failure. Another node may serve the call.
  *
  * @category errors
  * @since 0.1.0
  */
-export class BinaryTooOld extends Schema.TaggedError<BinaryTooOld>()("BinaryTooOld", {
-  machine: Schema.String,
-  /** Where the version changed, or the last index of the snapshot with this version. */
-  index: LogIndex,
-  version: Schema.Natural,
-  /** The highest version that this binary supports. */
-  supported: Schema.Natural
-}) {
-  override get message() {
-    return withSteps(
-      `The group runs version ${this.version} of ${this.machine} (index ${this.index}), but this binary supports only versions up to ${this.supported}`,
-      "Stop any rollback, and leave the running nodes as they are: a group cannot return to an earlier version",
-      `Start this node on its directory with a binary that has version ${this.version}; its data is intact`
-    )
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
-  }
-}
-
-/**
- * The node did not start, because the Schemas of its state machine are not those with which its data was written, or
- * because the version of that data was deleted from the code. Nothing was changed.
- *
- * @category errors
- * @since 0.1.0
- */
-export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()("IncompatibleSchema", {
-  machine: Schema.String,
-  version: Schema.Natural,
-  detail: Schema.String,
-  /** The version with which this binary begins, if `version` is older. */
-  firstVersion: Schema.optionalKey(Schema.Natural),
-  /** For an imported database: the number of migrations with whose schema it was compared. `detail` has every difference. */
-  importedMigrations: Schema.optionalKey(Schema.Natural)
-}) {
-  override get message() {
-    if (this.importedMigrations !== undefined)
-      return withSteps(
-        `The imported database does not have the schema that ${this.machine} has after migration ${this.importedMigrations}: ${this.detail}`,
-        "Change those migrations to match the database, or import it with a different number of migrations",
-        "Start the node again; the data is intact"
-      )
-    if (this.firstVersion !== undefined)
-      return withSteps(
-        `The data needs version ${this.version} of ${this.machine}, but this binary begins with version ${this.firstVersion}`,
-        "Start a binary that still has the earlier versions; the data is intact",
-        'Deploy this binary again when "effect-raft status" says that they are not needed'
-      )
-    return withSteps(
-      `The Schemas of version ${this.version} of ${this.machine} differ from those of the stored data: ${this.detail}`,
-      "Start the previous release on this node; the data is intact",
-      "Undo the change, and make it in a new version that names this one as previous"
-    )
-  }
-}
-
-/**
- * The node stopped because one of its new migrations has failed, or they are too large. None of them is applied.
- *
- * @category errors
- * @since 0.1.0
- */
-export class MigrationFailed extends Schema.TaggedError<MigrationFailed>()("MigrationFailed", {
-  machine: Schema.String,
-  /** Its position and name, such as "migration 3 (0002_prices)". */
-  migration: Schema.String,
-  detail: Schema.String,
-  /** Present if the new migrations are too large for one release: the position of the last one that fits. */
-  lastThatFits: Schema.optionalKey(Schema.Natural)
-}) {
-  override get message() {
-    if (this.lastThatFits !== undefined)
-      return withSteps(
-        `${this.machine}: ${this.migration} were not run, because ${this.detail}`,
-        `Deploy a release whose list ends with migration ${this.lastThatFits}`,
-        "Deploy this release again"
-      )
-    return withSteps(
-      `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}`,
-      "Start the previous release on this node; none of the new migrations was applied",
-      `Correct the migration; or correct the data, and run "effect-raft machine retry-migration ${this.machine}"`,
-      "Deploy the new release again"
-    )
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
-  }
-}
-
-/**
- * The node did not start, because one of its migrations is not the applied one.
- *
- * @category errors
- * @since 0.1.0
- */
-export class MigrationChanged extends Schema.TaggedError<MigrationChanged>()("MigrationChanged", {
-  machine: Schema.String,
-  /** Its position and name, such as "migration 3 (0002_prices)". */
-  migration: Schema.String
-}) {
-  override get message() {
-    return withSteps(
-      `${this.machine}: ${this.migration} of this release differs from the one that the cluster has applied`,
-      "Start the previous release on this node; the data is intact",
-      "Restore the text and order of the applied migrations, and append the change as a new one"
-    )
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
-  }
-}
-
-/**
- * The node stopped because a command or migration needs a different version of SQLite, which comes with Node.js. Its data is intact.
- *
- * @category errors
- * @since 0.1.0
- */
-export class EngineMismatch extends Schema.TaggedError<EngineMismatch>()("EngineMismatch", {
-  machine: Schema.String,
-  /** The versions of SQLite (`name`) and of Node.js (`runtime`) in this process. */
-  own: Engine,
-  /** Those of the leader that has written the entry, or those of `voter`. */
-  needed: Engine,
-  /** The statement or the migration. */
-  detail: Schema.String,
-  /** Present if the node has not asked for its migration, because this voter could not run it. */
-  voter: Schema.optionalKey(NodeId)
-}) {
-  override get message() {
-    const { detail, machine, needed, own, voter } = this
-    if (voter !== undefined)
-      return withSteps(
-        `${machine} cannot run ${detail} while this node has ${own.name} (${own.runtime}) and ${voter} has ${needed.name} (${needed.runtime}), because Node.js and the schema must change in separate releases`,
-        "Start this node with the previous release's migrations; nothing was changed",
-        'Give all nodes the same version of Node.js, one at a time ("effect-raft status" shows the versions)',
-        "Deploy the new migrations"
-      )
-    return withSteps(
-      `This node has ${own.name} (${own.runtime}), and cannot apply an entry of ${machine} that was written with ${needed.name}: ${detail}`,
-      "Pause any rollout, and leave the running nodes as they are; no data is lost",
-      `Start this node on its directory with ${needed.runtime}, and wait until it is ready`,
-      "To change Node.js after that, stop all nodes cleanly and start them together with the new version, so that none has to replay such an entry (docs/guides/operate/change-the-node-version.md)"
-    )
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
-  }
-}
+export type NodeStopped = ReasonGroup<InstanceType<(typeof raftStops)[number]>>

@@ -6,8 +6,13 @@ import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import { fromReason, MembershipRejected, type RaftError } from "../../../RaftError.ts"
+import { MembershipRejected, type TransferFailed } from "../errors/Administration.ts"
+import { type RaftError, type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
+import type { InvalidArgument } from "../errors/Calls.ts"
+import type { Reason } from "../errors/Reason.ts"
+import type { NodeStopped } from "../errors/Stops.ts"
+import type { NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { Membership, MembershipChange } from "../model/Membership.ts"
 import type { AnnouncedStatus, NodeStatus } from "../model/NodeStatus.ts"
@@ -17,13 +22,16 @@ import type { Raft } from "../Raft.ts"
 import * as LogSummary from "../trace/LogSummary.ts"
 import { validate } from "./Arguments.ts"
 
+/** Why a node refuses a request that only the leader can serve. */
+type Refusal = ReasonGroup<InvalidArgument> | NotLeader | Overloaded
+
 /**
  * The status of a node, and what operators do with it. `Raft` and `RaftNode` have it in common.
  *
  * @category models
  * @since 0.1.0
  */
-export interface Administration<Status = NodeStatus> {
+export interface Administration<Status = NodeStatus, Stopped extends Reason = NodeStopped> {
   readonly nodeId: string
   readonly groupId: string
   /** The settings that code around a node must respect, with their defaults. */
@@ -47,7 +55,7 @@ export interface Administration<Status = NodeStatus> {
    * ends, and on the leader when one of its `peers` becomes reachable or unreachable, or has a different store. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
    * ends, or fails like `failure`.
    */
-  readonly statusChanges: Stream.Stream<Status, RaftError>
+  readonly statusChanges: Stream.Stream<Status, RaftError<Stopped>>
 
   /** The range and the terms of this node's log. */
   readonly log: Effect.Effect<LogSummary.LogSummary>
@@ -59,7 +67,9 @@ export interface Administration<Status = NodeStatus> {
    *
    * Interruption ends only the wait: the change may still complete.
    */
-  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
+  readonly changeMembership: (
+    change: MembershipChange
+  ) => Effect.Effect<Membership, RaftError<MembershipRejected | OutcomeUnknown | Refusal | Stopped>>
 
   /**
    * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
@@ -67,10 +77,12 @@ export interface Administration<Status = NodeStatus> {
    * `TransferFailed`.
    * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
    */
-  readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
+  readonly transferLeadership: (options?: {
+    readonly to?: string
+  }) => Effect.Effect<string, RaftError<TransferFailed | Refusal | Stopped>>
 
   /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
-  readonly failure: Effect.Effect<never, RaftError>
+  readonly failure: Effect.Effect<never, RaftError<Stopped>>
 
   /** @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with. */
   readonly "~logging": Context.Context<never>
@@ -87,14 +99,15 @@ const pickLogging = Context.pick(
   Console.Console
 )
 
-export const make = (
+export const make = <Stopped extends Reason = NodeStopped>(
   { autopilot, calls, node, peers }: Raft,
   { appliedIndex, snapshotBytes }: { appliedIndex: () => LogIndex.LogIndex; snapshotBytes: () => number },
   attributes: Readonly<Record<string, string>>,
   context: Context.Context<never>
-): Administration => {
+): Administration<NodeStatus, Stopped> => {
   const { config, owner, state } = node
-  const { failure, stopped } = node.supervisor
+  const { stopped } = node.supervisor
+  const failure = toRaftError<never, Stopped>(node.supervisor.failure)
   const toStatus = (announced: AnnouncedStatus): NodeStatus => ({
     ...announced,
     ...owner,
@@ -138,18 +151,23 @@ export const make = (
     ),
     log: Effect.sync(() => LogSummary.of(state())),
     changeMembership: (change) =>
-      Effect.flatMapEager(validate("changeMembership", { change }), (valid) =>
-        Effect.suspend(() => {
-          const { membership, role } = state()
-          const detail = role._tag === "Leader" ? autopilot.hooks?.veto(valid.change, membership) : undefined
-          return detail === undefined
-            ? autopilot.changeMembership(valid.change)
-            : Effect.fail(fromReason(new MembershipRejected({ rejection: { _tag: "Vetoed", detail } })))
-        })
+      toRaftError(
+        Effect.flatMapEager(validate("changeMembership", { change }), (valid) =>
+          Effect.suspend(() => {
+            const { membership, role } = state()
+            const detail =
+              role._tag === "Leader" ? autopilot.hooks?.veto(valid.change, membership) : undefined
+            return detail === undefined
+              ? autopilot.changeMembership(valid.change)
+              : Effect.fail(new MembershipRejected({ rejection: { _tag: "Vetoed", detail } }))
+          })
+        )
       ),
     transferLeadership: (options) =>
-      Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
-        Effect.mapError(calls.admin.transferLeadership(valid.options?.to ?? null), fromReason)
+      toRaftError(
+        Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
+          calls.admin.transferLeadership(valid.options?.to ?? null)
+        )
       ),
     failure,
     "~logging": pickLogging(context),

@@ -9,7 +9,8 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Queue from "effect/Queue"
-import { fromReason, type RaftError } from "../../../RaftError.ts"
+import { fromReason, type RaftError } from "../errors/RaftError.ts"
+import type { NodeStopped } from "../errors/Stops.ts"
 import type { Application } from "../Application.ts"
 import type { EntryId, LogEntry } from "../model/LogEntry.ts"
 import type { SnapshotReader } from "../ports/RaftStorage.ts"
@@ -32,7 +33,7 @@ export type ApplyMsg =
   | (EntryId & { readonly _tag: "Snapshot"; readonly snapshot: Uint8Array })
 
 export const make = Effect.gen(function* () {
-  const queue = yield* Queue.bounded<ApplyMsg, RaftError>(0)
+  const queue = yield* Queue.bounded<ApplyMsg, RaftError<NodeStopped>>(0)
   /** The entries of the applier's current batch. */
   const batch: Array<LogEntry> = []
   let offeredIndex = 0
@@ -59,7 +60,7 @@ export const make = Effect.gen(function* () {
           return deliver({ _tag: "Snapshot", index, term, snapshot })
         })
     }),
-    onStop: (reason) => void Queue.failCauseUnsafe(queue, Cause.fail(fromReason(reason)))
+    onStop: (reason) => void Queue.failCauseUnsafe(queue, Cause.fail(fromReason<NodeStopped>(reason)))
   }
 
   return {

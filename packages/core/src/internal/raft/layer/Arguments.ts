@@ -5,7 +5,8 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { fromReason, InvalidArgument, messageOf, type RaftError } from "../../../RaftError.ts"
+import { InvalidArgument } from "../errors/Calls.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import { MembershipChange } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
@@ -20,14 +21,17 @@ export const administration = {
 
 /** The function returns a copy of the arguments, so that the caller cannot change them after the check. `method` is for the message. */
 export const makeValidate =
-  <Methods extends Record<string, Schema.ConstraintDecoder<object>>>(methods: Methods) =>
+  <Methods extends Record<string, Schema.ConstraintDecoder<object>>, E>(
+    methods: Methods,
+    toError: (reason: InvalidArgument) => E
+  ) =>
   <Name extends keyof Methods & string>(
     name: Name,
     given: Record<keyof Methods[Name]["Type"], unknown>,
     method: string = name
-  ): Effect.Effect<Methods[Name]["Type"], RaftError> =>
+  ): Effect.Effect<Methods[Name]["Type"], E> =>
     Effect.mapErrorEager(Schema.decodeUnknownEffect(methods[name]!)(given), (error) =>
-      fromReason(new InvalidArgument({ method, detail: messageOf(error).replaceAll(/\s*\n\s*/g, " ") }))
+      toError(new InvalidArgument({ method, detail: messageOf(error).replaceAll(/\s*\n\s*/g, " ") }))
     )
 
 /** The methods of the `Raft` service. */
@@ -37,4 +41,4 @@ export const parameters = {
   snapshot: Schema.Struct({ index: LogIndex, snapshot: Schema.Uint8Array })
 }
 
-export const validate = makeValidate(parameters)
+export const validate = makeValidate(parameters, (reason) => reason)

@@ -6,9 +6,14 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { InvalidOptions } from "../../../RaftConfig.ts"
-import { CommandTooLarge, fromReason, InvalidArgument, type RaftErrorReason } from "../../../RaftError.ts"
+import { CommandTooLarge, InvalidArgument } from "../errors/Calls.ts"
+import { type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
+import type { Reason } from "../errors/Reason.ts"
 import * as Reads from "../calls/Reads.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
+import type { NodeStopped } from "../errors/Stops.ts"
+import type { NoLeader, NotLeader, Overloaded } from "../errors/Unavailable.ts"
+import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Recovery from "../node/Recovery.ts"
 import * as Supervisor from "../node/Supervisor.ts"
@@ -21,6 +26,14 @@ import { validate } from "./Arguments.ts"
 import * as NodeMetrics from "./NodeMetrics.ts"
 import * as NodeOptions from "./NodeOptions.ts"
 import * as TransferOnShutdown from "./TransferOnShutdown.ts"
+
+export type StartReason =
+  | NotLeader
+  | Overloaded
+  | ReasonGroup<InvalidArgument | CommandTooLarge>
+  | NodeStopped
+export type SnapshotReason = ReasonGroup<InvalidArgument> | NodeStopped
+export type ReadIndexReason = NoLeader | Overloaded | NodeStopped
 
 /** Starts a node, which runs until the Scope closes or the node fails. */
 export const make = Effect.fnUntraced(function* (given: NodeOptions.NumericOptions) {
@@ -40,12 +53,15 @@ export const make = Effect.fnUntraced(function* (given: NodeOptions.NumericOptio
     yield* NodeMetrics.register(raft, metrics)
     yield* Effect.addFinalizer((exit) => TransferOnShutdown.run(raft, exit))
 
+    const start = makeStart(raft)
+    const snapshot = makeSnapshot(raft, channel.deliveredIndex)
     return {
       ...Administration.make(raft, metrics, options.attributes, yield* Effect.context()),
-      start: makeStart(raft),
+      start: (command: Uint8Array) => toRaftError<EntryId, StartReason>(start(command)),
       applyCh: Queue.asDequeue(channel.queue),
-      snapshot: makeSnapshot(raft, channel.deliveredIndex),
-      readIndex: makeReadIndex(raft)
+      snapshot: (index: number, bytes: Uint8Array) =>
+        toRaftError<void, SnapshotReason>(snapshot(index, bytes)),
+      readIndex: toRaftError<LogIndex.LogIndex, ReadIndexReason>(makeReadIndex(raft))
     }
   })
   return yield* NodeMetrics.withAttributes(options, run)
@@ -76,19 +92,19 @@ const makeStart =
     Effect.flatMapEager(validate("start", { command: given }), ({ command }) => {
       const maxBytes = node.config.maxCommandBytes
       if (command.byteLength > maxBytes)
-        return Effect.fail(fromReason(new CommandTooLarge({ bytes: command.byteLength, maxBytes })))
+        return Effect.fail(new CommandTooLarge({ bytes: command.byteLength, maxBytes }))
       // The copy lets the caller reuse its buffer.
-      return Effect.mapBoth(calls.start({ kind: "Command", payload: new Uint8Array(command) }), {
-        onFailure: fromReason,
-        onSuccess: ({ index, term }) => ({ index, term })
-      })
+      return Effect.map(
+        calls.start({ kind: "Command", payload: new Uint8Array(command) }),
+        ({ index, term }) => ({ index, term })
+      )
     })
 
 const makeSnapshot = ({ node, snapshotter }: Raft.Raft, deliveredIndex: () => number) => {
   /** The index of the last snapshot that was handed in, which may not be durable yet. */
   let savedIndex = LogIndex.zero
 
-  const save = (index: LogIndex.LogIndex, chunks: ReadonlyArray<Uint8Array>): RaftErrorReason | undefined => {
+  const save = (index: LogIndex.LogIndex, chunks: ReadonlyArray<Uint8Array>): Reason | undefined => {
     const { configurations, log, snapshot } = node.state()
     if (index <= Math.max(savedIndex, snapshot?.lastIndex ?? 0)) return undefined
     if (index > deliveredIndex()) {
@@ -108,7 +124,7 @@ const makeSnapshot = ({ node, snapshotter }: Raft.Raft, deliveredIndex: () => nu
       const chunks = copyInChunks(valid.snapshot)
       return Effect.suspend(() => {
         const reason = node.supervisor.stopped() ?? save(valid.index, chunks)
-        return reason === undefined ? Effect.void : Effect.fail(fromReason(reason))
+        return reason === undefined ? Effect.void : Effect.fail(reason)
       })
     })
 }
@@ -130,5 +146,5 @@ const makeReadIndex = ({ calls, node, statusWatch }: Raft.Raft) => {
     confirmRead: calls.confirmRead
   }
   const confirm = () => Reads.confirmAtNextLeader(reading, { mayUseLease: false }, node.nowMillis())
-  return Effect.mapError(Effect.suspend(confirm), fromReason)
+  return Effect.suspend(confirm)
 }

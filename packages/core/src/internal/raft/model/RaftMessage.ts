@@ -18,7 +18,6 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import { RaftErrorReason } from "../../../RaftError.ts"
 import * as LogEntry from "./LogEntry.ts"
 import type { EntryBlock } from "./LogEntry.ts"
 import { LogIndex } from "./LogIndex.ts"
@@ -243,7 +242,8 @@ export type ForwardQueued = typeof ForwardQueued.Type
 export const ForwardOutcome = Schema.TaggedUnion({
   /** Applied at `index`. `reply` is the state machine's encoded reply, or a `SessionAnswer`. */
   Applied: { reply: Schema.Uint8Array, index: LogIndex, term: Term },
-  Failed: { reason: RaftErrorReason }
+  /** The application has encoded the reason. */
+  Failed: { reason: Schema.String }
 })
 export type ForwardOutcome = typeof ForwardOutcome.Type
 

@@ -5,7 +5,9 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { NotLeader, Overloaded, type RaftErrorReason, ShuttingDown } from "../../../RaftError.ts"
+import type { Reason } from "../errors/Reason.ts"
+import { ShuttingDown } from "../errors/Stops.ts"
+import { NotLeader, Overloaded } from "../errors/Unavailable.ts"
 import * as AdminCalls from "../calls/AdminCalls.ts"
 import { CommandCost } from "../calls/CommandCost.ts"
 import { ForwardDedup } from "../calls/ForwardDedup.ts"
@@ -17,7 +19,6 @@ import type { ReadingNode } from "../calls/Reads.ts"
 import * as MessageCheck from "../consensus/MessageCheck.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
-import { withMigration } from "../errors/Reason.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
@@ -35,7 +36,7 @@ export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead">, 
   /** Begins a proposal without waiting for it. If the node takes proposals, it goes to `offer`, by default `offerByKind`. */
   readonly submit: (entry: CheckedEntry, offer?: Offer) => PendingProposal
   /** Appends an entry without a wait in front of the log, and ends as soon as it has its position (`Start` in the labs). */
-  readonly start: (entry: CheckedEntry) => Effect.Effect<EntryId, RaftErrorReason>
+  readonly start: (entry: CheckedEntry) => Effect.Effect<EntryId, Reason>
   /** Lets a command wait for room in the log. The kinds of entries that keep the system alive never wait. */
   readonly offerByKind: Offer
   readonly admission: Pick<Admission, "describeBlockedLog" | "offerAtOnce" | "queue">
@@ -49,9 +50,9 @@ export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead">, 
   /** The node is about to stop: from now on it refuses new proposals whenever it leads. As a follower it still forwards them. */
   readonly refuseProposals: () => void
   /** The node stops: closes the mailbox and answers every proposal. */
-  readonly failProposals: (reason: RaftErrorReason) => void
+  readonly failProposals: (reason: Reason) => void
   /** The node stops: answers all other calls. */
-  readonly failOthers: (reason: RaftErrorReason) => void
+  readonly failOthers: (reason: Reason) => void
 }
 
 type Admission = Effect.Success<ReturnType<typeof LogAdmission.make>>
@@ -60,7 +61,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const { config, mailbox, nowMillis, proposals, reads, supervisor } = node
 
   /** Adds a request to the mailbox, or returns why it is refused. */
-  const enqueue = (request: Request): RaftErrorReason | undefined =>
+  const enqueue = (request: Request): Reason | undefined =>
     supervisor.stopped() ??
     (mailbox.offerRequest(request)
       ? undefined
@@ -68,9 +69,8 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
 
   const countRefusals = yield* Refusals.make(nowMillis, supervisor.runFork)
   const refuse: Calls["refuse"] = (refused, given, cause) => {
-    const { health } = node
-    const reason = health.migration === undefined ? given : withMigration(given, health.runningMigration())
-    if (reason._tag === "Overloaded" && given !== callerGaveUp) countRefusals(reason, refused.length, cause)
+    const reason = node.waits.explain(given)
+    if (reason instanceof Overloaded && given !== callerGaveUp) countRefusals(reason, refused.length, cause)
     if (supervisor.stopped() !== undefined) proposals.refuse(refused, reason)
     else TimeSlice.inChunks(refused, supervisor.runFork, (chunk) => proposals.refuse(chunk, reason))
   }
@@ -130,7 +130,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     isMember: (id) => MessageCheck.isMember(node.state(), id),
     runFork: supervisor.runFork,
     send: peers.send,
-    runningMigration: node.health.runningMigration
+    explainWait: (reason) => node.waits.explain(reason)
   })
   const timeoutMillis = config.requestTimeoutMillis
   yield* supervisor.fork(

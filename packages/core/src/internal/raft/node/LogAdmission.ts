@@ -7,7 +7,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { Reason } from "../errors/Reason.ts"
 import { ConcurrencyLimit } from "../calls/ConcurrencyLimit.ts"
 import { ProposalQueue, type QueueingNode } from "../calls/ProposalQueue.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"
@@ -19,7 +19,7 @@ import type { Node } from "./Node.ts"
 import type { Turn } from "./Turn.ts"
 
 /** Takes a proposal on its way to the log, or returns why it is refused. */
-export type Offer = (proposal: PendingProposal) => RaftErrorReason | undefined
+export type Offer = (proposal: PendingProposal) => Reason | undefined
 
 /** How much work the log may hold: enough for a round trip between regions, and little compared with a caller's patience. */
 const targetMillis = 150

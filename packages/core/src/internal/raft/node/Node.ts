@@ -14,7 +14,7 @@ import * as Random from "effect/Random"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Monotonic from "../../../Monotonic.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import { AppendedProposals } from "../calls/Proposals.ts"
+import { AppendedProposals, type ExplainWait } from "../calls/Proposals.ts"
 import { PendingReads, type ReadsWait } from "../calls/Reads.ts"
 import type { Action, Persist } from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
@@ -72,6 +72,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     jitter: random.nextDoubleUnsafe()
   })
   const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
+  const waits: { explain: ExplainWait } = { explain: (reason) => reason }
 
   const owner = { clusterName, groupId, nodeId }
   const { actions, bootstrapMembers, guard, identity, state } = yield* Recovery.recover({
@@ -147,7 +148,9 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     /** Set when the node is about to stop; see `StepContext`. */
     isStopping: MutableRef.make(false),
     health,
-    proposals: new AppendedProposals(health.runningMigration),
+    /** The application may replace `explain`. */
+    waits,
+    proposals: new AppendedProposals((reason) => waits.explain(reason)),
     reads
   }
 })

@@ -10,21 +10,17 @@ import type * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
-import {
-  InvariantBroken,
-  messageOf,
-  RaftError,
-  type RaftErrorReason,
-  ShuttingDown,
-  StorageFailure
-} from "../../../RaftError.ts"
+import type { Stop } from "../errors/Reason.ts"
+import { InvariantBroken, ShuttingDown, StorageFailure } from "../errors/Stops.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { StorageError } from "../ports/RaftStorage.ts"
+import { StorageError } from "../ports/RaftStorage.ts"
 
-type Failure = RaftErrorReason | StorageError
+type Failure = Stop | StorageError
 
-export interface Supervisor {
+/** `Stopped` are the reasons for which Raft and its application stop a node. */
+export interface Supervisor<Stopped = Stop> {
   /** The Scope of the node's resources and fibers. */
   readonly scope: Scope.Scope
   /** Forks a fiber with this name into the current Scope. If it fails or dies, the node stops. */
@@ -35,13 +31,13 @@ export interface Supervisor {
   /** Starts a fiber for one request, from code outside a fiber. If it dies, the node stops. */
   readonly runFork: (effect: Effect.Effect<void>) => Fiber.Fiber<void>
   /** Why the node has stopped; `undefined` while it runs. */
-  readonly stopped: () => RaftErrorReason | undefined
+  readonly stopped: () => Stopped | undefined
   /** Fails when the node has stopped because of a failure. */
-  readonly failure: Effect.Effect<never, RaftError>
+  readonly failure: Effect.Effect<never, Stopped>
   /** Fails when the node has stopped for any reason. */
-  readonly ended: Effect.Effect<never, RaftError>
+  readonly ended: Effect.Effect<never, Stopped>
   /** Call it when all fibers are forked. `answerAll` runs once, when the node stops. */
-  readonly watch: (answerAll: (reason: RaftErrorReason) => Effect.Effect<void>) => Effect.Effect<void>
+  readonly watch: (answerAll: (reason: Stop) => Effect.Effect<void>) => Effect.Effect<void>
 }
 
 export const make = Effect.fnUntraced(function* (
@@ -51,23 +47,21 @@ export const make = Effect.fnUntraced(function* (
   const fibers = yield* FiberSet.make<unknown, Failure>()
   const scope = yield* Scope.fork(parent)
   const runFork = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { nodeId }))
-  const failure = yield* Deferred.make<never, RaftError>()
-  const ended = yield* Deferred.make<never, RaftError>()
-  let stopped: RaftErrorReason | undefined
+  const failure = yield* Deferred.make<never, Stop>()
+  const ended = yield* Deferred.make<never, Stop>()
+  let stopped: Stop | undefined
 
   const watch: Supervisor["watch"] = Effect.fnUntraced(function* (answerAll) {
-    const stop = Effect.fnUntraced(function* (reason: RaftErrorReason) {
+    const stop = Effect.fnUntraced(function* (reason: Stop) {
       if (stopped !== undefined) return
       stopped = reason
       const hasFailed = reason._tag !== "ShuttingDown"
-      // The node's layer fails with this reason, and its caller reports or handles it.
-      const failsStart = reason._tag === "HistoryChanged" && reason.others.length === 0
       // The failure is logged first, because the process may exit as soon as a call has failed.
-      if (hasFailed && !failsStart)
+      if (hasFailed && reason.failsStart !== true)
         yield* Effect.logError(`Node ${nodeId} stops: ${ErrorText.format(reason)}`)
       yield* answerAll(reason)
-      yield* Deferred.fail(ended, new RaftError({ reason }))
-      if (hasFailed) yield* Deferred.fail(failure, new RaftError({ reason }))
+      yield* Deferred.fail(ended, reason)
+      if (hasFailed) yield* Deferred.fail(failure, reason)
     })
     yield* Scope.addFinalizer(scope, stop(new ShuttingDown()))
     yield* FiberSet.join(fibers).pipe(
@@ -102,8 +96,8 @@ export const make = Effect.fnUntraced(function* (
 })
 
 /** A typed failure is its own reason. A defect means that an invariant of this library does not hold. */
-const reasonOf = (cause: Cause.Cause<Failure>): RaftErrorReason =>
+const reasonOf = (cause: Cause.Cause<Failure>): Stop =>
   Option.match(Cause.findErrorOption(cause), {
     onNone: () => new InvariantBroken({ detail: messageOf(Cause.squash(cause)) }),
-    onSome: (error) => (error._tag === "StorageError" ? new StorageFailure({ detail: error.message }) : error)
+    onSome: (error) => (error instanceof StorageError ? new StorageFailure({ detail: error.message }) : error)
   })

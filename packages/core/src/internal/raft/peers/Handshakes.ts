@@ -19,7 +19,7 @@ import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId, StoreId } from "../model/NodeId.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
-import { DuplicateNode } from "../../../RaftError.ts"
+import { DuplicateNode } from "../errors/Stops.ts"
 import type { LogStore, StorageError } from "../ports/RaftStorage.ts"
 import type { Endpoint, HandshakeRefusal } from "../ports/RaftTransport.ts"
 

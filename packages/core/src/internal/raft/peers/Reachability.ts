@@ -8,7 +8,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import { NoLeader, OutcomeUnknown } from "../../../RaftError.ts"
+import { NoLeader, OutcomeUnknown } from "../errors/Unavailable.ts"
 import { leaderOf, type NodeState, peersOf } from "../consensus/NodeState.ts"
 import * as Quorum from "../consensus/Quorum.ts"
 import type { NodeId } from "../model/NodeId.ts"

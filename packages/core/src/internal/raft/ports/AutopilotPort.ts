@@ -1,5 +1,5 @@
 import type * as Effect from "effect/Effect"
-import type { RaftError } from "../../../RaftError.ts"
+import type { Reason } from "../errors/Reason.ts"
 import type { Membership, MembershipChange } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
@@ -8,7 +8,7 @@ export interface AutopilotPort {
   /** Set while an autopilot runs. */
   hooks: AutopilotHooks | undefined
   /** Like the node's `changeMembership`, but without the veto. */
-  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
+  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, Reason>
   /** The members to which the node has a connection now. */
   readonly connected: () => ReadonlyArray<NodeId>
   /** Whether the node is no member, or is being removed. It is then not ready. */

@@ -7,7 +7,9 @@
  * or when the transfer continued an earlier one, because then the first chunks were not decoded.
  */
 import * as Effect from "effect/Effect"
-import { MachineFailure, messageOf, BinaryTooOld, EngineMismatch } from "../../../RaftError.ts"
+import { isStop, type Stop } from "../errors/Reason.ts"
+import { MachineFailure } from "../errors/Stops.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
@@ -156,10 +158,10 @@ const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? fal
 export const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
 
-export type Failure = MachineFailure | BinaryTooOld | EngineMismatch | StorageError
+export type Failure = Stop | StorageError
 
-/** The reason for stopping a node after its state machine threw at `index`. */
+/** The reason for stopping a node after its state machine threw at `index`. The application may throw a reason of its own. */
 export const failure = (index: LogIndex.LogIndex, cause: unknown): Failure =>
-  cause instanceof BinaryTooOld || cause instanceof EngineMismatch || cause instanceof StorageError
+  isStop(cause) || cause instanceof StorageError
     ? cause
     : LocalCause.attach(new MachineFailure({ index, detail: messageOf(cause) }), cause)

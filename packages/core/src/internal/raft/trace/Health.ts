@@ -7,7 +7,7 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { Lagging, NoLeader } from "../../../RaftError.ts"
+import { Lagging, NoLeader } from "../errors/Unavailable.ts"
 import type { Event } from "../consensus/Event.ts"
 import { countsAsVoter, type NodeState } from "../consensus/NodeState.ts"
 import * as SlowDisk from "../consensus/SlowDisk.ts"

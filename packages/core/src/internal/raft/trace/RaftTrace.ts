@@ -6,7 +6,7 @@
  * does not have cost nothing.
  */
 import * as Context from "effect/Context"
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { Stop } from "../errors/Reason.ts"
 import type { Action } from "../consensus/Action.ts"
 import type { Event } from "../consensus/Event.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
@@ -47,7 +47,7 @@ export interface RaftTracer {
   /** `reply` is what `Application.apply` has returned. */
   readonly onApplied?: ((entry: LogEntry, reply: unknown) => void) | undefined
   /** The node stops, on request or because of a failure. */
-  readonly onStop?: ((reason: RaftErrorReason) => void) | undefined
+  readonly onStop?: ((reason: Stop) => void) | undefined
 }
 
 export const silent: RaftTracer = {}

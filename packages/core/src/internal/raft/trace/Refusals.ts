@@ -1,19 +1,22 @@
 /** Counts the calls that were refused with `Overloaded` or were given up in a queue, and warns about them at a bounded rate. */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import type { Overloaded } from "../../../RaftError.ts"
+import type { Overloaded } from "../errors/Unavailable.ts"
 import * as LogThrottle from "../../util/LogThrottle.ts"
-import { describeWait } from "../model/RunningMigration.ts"
+import { describeWait } from "../model/Maintenance.ts"
 import * as RaftMetrics from "./RaftMetrics.ts"
 
+type Refusal = Pick<Overloaded, "bound" | "kind" | "limit" | "maintenance">
+
 /** `cause` says why the limit was reached, and what to do, if the name of the limit does not. */
-export type CountRefusals = (
-  reason: Pick<Overloaded, "bound" | "limit" | "migration">,
-  count?: number,
-  cause?: () => string
-) => void
+export type CountRefusals = (reason: Refusal, count?: number, cause?: () => string) => void
 
 const warningIntervalMillis = 10_000
+
+const describe = ({ bound, kind, limit }: Refusal): string => {
+  if (kind === "QueueTimeout") return `given up or refused after a wait of ${Math.round(limit)} ms (${bound})`
+  return kind === "Flood" ? "refused in a flood" : `refused at the limit ${bound} (${limit})`
+}
 
 /** A refusal must be cheap, so it starts no fiber unless a warning is due. */
 export const make = Effect.fnUntraced(function* (
@@ -23,7 +26,8 @@ export const make = Effect.fnUntraced(function* (
   const context = yield* Effect.context()
   const throttle = LogThrottle.make(warningIntervalMillis)
   const byBound = new Map<string, { readonly metric: Metric.Counter<number>; unreported: number }>()
-  return ({ bound, limit, migration }, count = 1, cause) => {
+  return (reason, count = 1, cause) => {
+    const { bound, maintenance } = reason
     const refused = byBound.get(bound) ?? {
       metric: Metric.withAttributes(RaftMetrics.refusedCalls, { bound }),
       unreported: 0
@@ -33,12 +37,9 @@ export const make = Effect.fnUntraced(function* (
     refused.unreported += count
     if (throttle(bound, nowMillis()) === undefined) return
     const calls = refused.unreported === 1 ? "1 call was" : `${refused.unreported} calls were`
-    const what = bound.endsWith("WaitMillis")
-      ? `given up or refused after a wait of ${Math.round(limit)} ms (${bound})`
-      : `refused ${bound === "flood" ? "in a flood" : `at the limit ${bound} (${limit})`}`
-    const explanation = migration === undefined ? cause?.() : describeWait(migration)
+    const explanation = maintenance === undefined ? cause?.() : describeWait(maintenance)
     const why = explanation === undefined ? "" : `. ${explanation}`
     refused.unreported = 0
-    runFork(Effect.logWarning(`Overloaded: ${calls} ${what}${why}`))
+    runFork(Effect.logWarning(`Overloaded: ${calls} ${describe(reason)}${why}`))
   }
 })

@@ -2,12 +2,8 @@
  * Encodes the messages with which followers forward commands to the leader, and the replies. `MessageCodec` adds the
  * term.
  */
-import { OutcomeUnknown, RaftErrorReason } from "../../../RaftError.ts"
 import type { ProposalKind } from "../model/LogEntry.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply } from "../model/RaftMessage.ts"
-import { rememberLast } from "../../util/RememberLast.ts"
-import * as Option from "effect/Option"
-import * as Schema from "effect/Schema"
 import { MalformedMessage, type Reader, textBytes, type Writer } from "./MessageBytes.ts"
 
 const proposalCodes = { Command: 0, Session: 1, Schedule: 4 } as const
@@ -15,11 +11,6 @@ const proposalKinds: Readonly<Record<number, ProposalKind>> = { 0: "Command", 1:
 /** Added to the code if the caller's span follows. */
 const withTraceParent = 2
 const outcomeCodes = { Applied: 0, Failed: 1 } as const
-
-const ReasonJson = Schema.fromJsonString(Schema.toCodecJson(RaftErrorReason))
-/** Under overload, thousands of commands in a row are refused for the same reason, and a refusal must be cheap. */
-const encodeReason = rememberLast(Schema.encodeSync(ReasonJson))
-const reasonFromJson = rememberLast(Schema.decodeUnknownOption(ReasonJson))
 
 // --- proposal -----------------------------------------------------------------------------------------
 
@@ -54,12 +45,12 @@ export const decodeProposal = (reader: Reader): Omit<ForwardProposal, "_tag" | "
 export const replyBytes = ({ outcome }: ForwardReply): number => 9 + outcomeBytes(outcome)
 
 const outcomeBytes = (outcome: ForwardOutcome): number =>
-  outcome._tag === "Applied" ? 20 + outcome.reply.byteLength : textBytes(encodeReason(outcome.reason))
+  outcome._tag === "Applied" ? 20 + outcome.reply.byteLength : textBytes(outcome.reason)
 
 export const encodeReply = (writer: Writer, { outcome, requestId }: ForwardReply): void => {
   writer.natural(requestId)
   writer.byte(outcomeCodes[outcome._tag])
-  if (outcome._tag === "Failed") return writer.text(encodeReason(outcome.reason))
+  if (outcome._tag === "Failed") return writer.text(outcome.reason)
   writer.natural(outcome.index)
   writer.natural(outcome.term)
   return writer.bytestring(outcome.reply)
@@ -76,18 +67,8 @@ const decodeOutcome = (reader: Reader): ForwardOutcome => {
     case outcomeCodes.Applied:
       return { _tag: "Applied", index: reader.logIndex(), term: reader.term(), reply: reader.bytestring() }
     case outcomeCodes.Failed:
-      return { _tag: "Failed", reason: decodeReason(reader.text()) }
+      return { _tag: "Failed", reason: reader.text() }
     default:
       throw new MalformedMessage({ detail: `an outcome of unknown kind ${code}` })
   }
 }
-
-/** The leader may run a newer binary, with reasons that this one does not know. */
-const decodeReason = (text: string): RaftErrorReason =>
-  Option.getOrElse(
-    reasonFromJson(text),
-    () =>
-      new OutcomeUnknown({
-        detail: `the leader gave a reason that this version does not know: ${text.slice(0, 200)}`
-      })
-  )

@@ -19,10 +19,10 @@ import {
   InvalidQuery,
   OutcomeUnknown,
   QueryStalled,
-  type RaftErrorReason,
+  type SpecificReason,
   ShuttingDown
 } from "../../../RaftError.ts"
-import { isNodeFault } from "../../raft/errors/Reason.ts"
+import { isNodeFault } from "../../machines/errors/Reasons.ts"
 import { PendingCalls } from "../../raft/calls/PendingCalls.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import type { Dialer } from "./Dialer.ts"
@@ -34,7 +34,7 @@ export interface Call {
   /** Whether it changes nothing, so that it can be retried after a node has failed. */
   readonly isQuery: boolean
   /** The outcome of the current attempt. */
-  answer: Deferred.Deferred<Uint8Array, RaftErrorReason>
+  answer: Deferred.Deferred<Uint8Array, SpecificReason>
   /** It was sent and not answered yet. */
   isSent: boolean
   /** The connection on which it was last sent, and its id there. */
@@ -191,7 +191,7 @@ export class Connection implements ConnectionHandler {
     const unknown = Effect.fail(new OutcomeUnknown({ detail: problem }))
     const ofQuery = isSilent ? Effect.fail(new QueryStalled({ detail: problem })) : unknown
     for (const { answer, isQuery } of this.pending.takeWhere(() => true))
-      Deferred.doneUnsafe<Uint8Array, RaftErrorReason>(answer, isQuery ? ofQuery : unknown)
+      Deferred.doneUnsafe<Uint8Array, SpecificReason>(answer, isQuery ? ofQuery : unknown)
     this.checkIdle()
   }
 

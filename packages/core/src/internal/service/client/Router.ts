@@ -16,11 +16,12 @@ import {
   OutcomeUnknown,
   Overloaded,
   type RaftError,
-  type RaftErrorReason,
   ShuttingDown,
+  specificOf,
+  type SpecificReason,
   Unreachable
 } from "../../../RaftError.ts"
-import { isNodeFault } from "../../raft/errors/Reason.ts"
+import { isNodeFault } from "../../machines/errors/Reasons.ts"
 import { PendingCalls, runTimeouts } from "../../raft/calls/PendingCalls.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import type { Deadline } from "../../machines/sessions/Deadline.ts"
@@ -35,7 +36,7 @@ interface RoutedCall extends Call {
   /** Its id in `Router.calls`; -1 if it was not admitted. */
   id: number
   /** Set when the router ends the call, which may happen between two attempts. */
-  aborted: Cause.Cause<RaftErrorReason> | undefined
+  aborted: Cause.Cause<SpecificReason> | undefined
 }
 
 /** The pause before a call is sent again that the node's release did not understand. */
@@ -114,7 +115,7 @@ export class Router {
   private readonly calls = new PendingCalls<RoutedCall>()
   /** Calls that wait to be sent. Not a `Queue`, because a call must leave it when it ends. */
   private readonly backlog = new Set<RoutedCall>()
-  private stopped: Cause.Cause<RaftErrorReason> | undefined
+  private stopped: Cause.Cause<SpecificReason> | undefined
   private readonly fallback: Router | undefined
 
   constructor(settings: Dialer.Settings, nowMillis: () => number, fallback?: Router) {
@@ -183,7 +184,7 @@ export class Router {
   }
 
   /** Registers the call, or returns its refusal. */
-  private admit(call: RoutedCall): Effect.Effect<never, RaftErrorReason> | undefined {
+  private admit(call: RoutedCall): Effect.Effect<never, SpecificReason> | undefined {
     const limit = this.settings.maxCalls
     call.aborted = this.stopped
     if (this.calls.size >= limit) return Effect.fail(new Overloaded({ bound: "maxCalls", limit }))
@@ -191,7 +192,7 @@ export class Router {
     return undefined
   }
 
-  private attempt(call: RoutedCall): Effect.Effect<Uint8Array, RaftErrorReason> {
+  private attempt(call: RoutedCall): Effect.Effect<Uint8Array, SpecificReason> {
     if (call.aborted !== undefined) return Effect.failCause(call.aborted)
     if (call.failFast && this.dialer.isPausing()) return Effect.fail(this.describeRound(call))
     if (this.backlog.size > 0 || this.current?.send(call) !== true) {
@@ -204,16 +205,16 @@ export class Router {
   /** A node's fault needs no pause: it has retired the connection, so the call waits in the backlog for the next one. */
   private retry(
     call: RoutedCall,
-    reason: RaftErrorReason,
+    reason: SpecificReason,
     dueMillis: number
-  ): Effect.Effect<Uint8Array, RaftErrorReason> {
-    const isSafe = (reason: RaftErrorReason) =>
+  ): Effect.Effect<Uint8Array, SpecificReason> {
+    const isSafe = (reason: SpecificReason) =>
       this.stopped === undefined && isNodeFault(reason) && (reason.outcome === "none" || call.isQuery)
     const again = Effect.suspend(() => {
       call.answer = Deferred.makeUnsafe()
       return this.attempt(call)
     })
-    const recover = (last: RaftErrorReason): Effect.Effect<Uint8Array, RaftErrorReason> => {
+    const recover = (last: SpecificReason): Effect.Effect<Uint8Array, SpecificReason> => {
       if (isSafe(last)) return Effect.catch(again, recover)
       // Ends before the timeout would, which says less.
       const hasTime = this.nowMillis() + mismatchPauseMillis + this.settings.maxBackoffMillis < dueMillis
@@ -221,7 +222,9 @@ export class Router {
       if (!call.isQuery || this.fallback === undefined)
         return Effect.catch(Effect.delay(again, mismatchPauseMillis), recover)
       const deadline = { remainingAt: (nowMillis: number) => dueMillis - nowMillis }
-      return Effect.mapError(this.fallback.call(call.request, true, deadline), (error) => error.reason)
+      return Effect.mapError(this.fallback.call(call.request, true, deadline), (error) =>
+        specificOf(error.reason)
+      )
     }
     return recover(reason)
   }
@@ -237,7 +240,7 @@ export class Router {
   }
 
   /** Ends calls without an answer: a command that was sent with `OutcomeUnknown`, the others with `cause`. */
-  private abort(calls: ReadonlyArray<RoutedCall>, detail: string, cause: Cause.Cause<RaftErrorReason>): void {
+  private abort(calls: ReadonlyArray<RoutedCall>, detail: string, cause: Cause.Cause<SpecificReason>): void {
     // All of them first, because a caller continues inside `doneUnsafe`, and nothing may send them afterwards.
     for (const call of calls) this.remove(call)
     for (const call of calls) {
@@ -247,7 +250,7 @@ export class Router {
   }
 
   /** Ends all calls, also later ones. */
-  stop(cause: Cause.Cause<RaftErrorReason>): void {
+  stop(cause: Cause.Cause<SpecificReason>): void {
     this.stopped ??= cause
     const calls = this.calls.takeWhile(() => true)
     this.abort(calls, "the client was closed before the answer came", cause)

@@ -24,11 +24,11 @@ import {
   fromReason,
   QueryStalled,
   type RaftError,
-  type RaftErrorReason,
+  type SpecificReason,
   ShuttingDown,
   Unreachable
 } from "../../../RaftError.ts"
-import { isStopReason } from "../../raft/errors/Reason.ts"
+import { isStop } from "../../raft/errors/Reason.ts"
 import type { Channel, OnOpen } from "../../machines/sessions/Channel.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import { type ClientAnswer, type ConnectionHandler, creditOf } from "../ports/RaftClientTransport.ts"
@@ -213,13 +213,13 @@ const connect = Effect.fnUntraced(function* (
   })
 })
 
-const stateAfter = (reason: RaftErrorReason): Departure["state"] => {
-  if (isStopReason(reason)) return "Down"
+const stateAfter = (reason: SpecificReason): Departure["state"] => {
+  if (isStop(reason)) return "Down"
   return reason._tag === "NoLeader" ? "Leaderless" : "Declined"
 }
 
 /** Whether the stream fails instead of moving to another node. All streams share a connection, so one over a limit must not end it. */
-const isRefusal = (reason: RaftErrorReason): boolean => !reason.isRetryable || reason._tag === "Overloaded"
+const isRefusal = (reason: SpecificReason): boolean => !reason.isRetryable || reason._tag === "Overloaded"
 
 /**
  * Lets a subscription try the other nodes when one says that it lacks what the request needs (a miss). Nodes keep their

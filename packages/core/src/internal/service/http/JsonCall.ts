@@ -110,7 +110,7 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
     payload,
     onSuccess: (value: unknown) => toAnswer(false, value),
     onFailure: (error: unknown) =>
-      error instanceof RaftError ? Effect.fail(error) : Effect.succeed(toAnswer(true, error))
+      error instanceof RaftError ? Effect.fail(error as RaftError) : Effect.succeed(toAnswer(true, error))
   }
 })
 

@@ -1,7 +1,9 @@
-import type { RaftError } from "../../../RaftError.ts"
+import { type AnyRaftError, specificOf } from "../../../RaftError.ts"
 
 /** The HTTP status for a call of a method that has failed with this error. Clients retry 503 and 504. */
-export const toStatus = ({ isRetryable, outcome, reason }: RaftError): number => {
+export const toStatus = (error: AnyRaftError): number => {
+  const { isRetryable, outcome } = error
+  const reason = specificOf(error.reason)
   switch (reason._tag) {
     case "InvalidCommand":
     case "InvalidArgument":
@@ -12,9 +14,7 @@ export const toStatus = ({ isRetryable, outcome, reason }: RaftError): number =>
     case "IdempotencyKeyReused":
       return 422
     case "Overloaded":
-      return ["idempotencyKeys", "liveQueryBytesPerCaller", "liveQueriesPerPage"].includes(reason.bound)
-        ? 429
-        : 503
+      return reason.kind === "CallerQuota" ? 429 : 503
     case "Unreachable":
       // Even if the nodes refuse this server for good, they may serve another one.
       return 503

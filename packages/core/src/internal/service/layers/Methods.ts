@@ -9,7 +9,14 @@ import type * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../Caller.ts"
-import { fromReason, InvalidReply, messageOf, RaftError, ApiMismatch } from "../../../RaftError.ts"
+import {
+  ApiMismatch,
+  fromReason,
+  InvalidReply,
+  messageOf,
+  RaftError,
+  specificOf
+} from "../../../RaftError.ts"
 import {
   type Answer,
   type Channel,
@@ -185,7 +192,8 @@ const makeStream = (machine: Machine, channel: Channel, tag: string) => {
 const failWithName =
   (tag: string) =>
   (cause: Cause.Cause<RaftError>): Effect.Effect<never, RaftError> => {
-    const reason = Option.getOrUndefined(Cause.findErrorOption(cause))?.reason
+    const error = Option.getOrUndefined(Cause.findErrorOption(cause))
+    const reason = error && specificOf(error.reason)
     if (
       reason?._tag !== "ApiMismatch" &&
       reason?._tag !== "InvalidCommand" &&

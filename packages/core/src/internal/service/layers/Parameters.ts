@@ -6,6 +6,7 @@ import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import { maxIdBytes } from "../../../Caller.ts"
 import { CertificateRole } from "../../../CertificateRole.ts"
+import { fromReason } from "../../../RaftError.ts"
 import * as Arguments from "../../raft/layer/Arguments.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { ScheduledItem } from "../../machines/model/RaftStatus.ts"
@@ -74,4 +75,4 @@ export const parameters = {
   stream: Schema.Struct({ payload: Callback, options: options({ isMiss: Schema.optional(Callback) }) })
 }
 
-export const validate = Arguments.makeValidate(parameters)
+export const validate = Arguments.makeValidate(parameters, fromReason)

@@ -5,13 +5,13 @@ import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import type * as Scope from "effect/Scope"
 import type * as SubscriptionRef from "effect/SubscriptionRef"
-import type { RaftError, RaftErrorReason } from "../../../RaftError.ts"
+import type { NodeStopped, RaftError, SpecificReason } from "../../../RaftError.ts"
 import type { Administration } from "../../raft/layer/Administration.ts"
 import type { Waiting } from "../../raft/layer/NodeMetrics.ts"
 import type { AppendedProposals, ForwardingNode } from "../../raft/calls/Proposals.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
-import type { AnnouncedStatus } from "../../raft/model/NodeStatus.ts"
+import type { AnnouncedStatus, NodeStatus } from "../../raft/model/NodeStatus.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import type { Endpoint } from "../../raft/ports/RaftTransport.ts"
 import type { SnapshotStream } from "../../raft/snapshots/Snapshotter.ts"
@@ -42,8 +42,8 @@ import type { AfterCatchUp } from "../../machines/live/FirstAnswers.ts"
 
 export interface RunningNode
   extends
-    ForwardingNode<Reply>,
-    ReadingNode,
+    ForwardingNode<Reply, SpecificReason>,
+    ReadingNode<SpecificReason>,
     Pick<Applier, "appliedIndex" | "restoredIndex">,
     Pick<MachineApplier, "tookEffect">,
     Pick<Calls, "countRefusals" | "hasHandedOver">,
@@ -51,10 +51,10 @@ export interface RunningNode
     Pick<Host, "config" | "owner" | "replicas" | "wallMillis">,
     Pick<Handshakes, "clusterId">,
     Pick<Endpoint, "attributesOf">,
-    Pick<Supervisor, "ended" | "failure" | "fork" | "runFork"> {
+    Pick<Supervisor<SpecificReason>, "ended" | "failure" | "fork" | "runFork"> {
   readonly admission: Admission
   readonly reachability: Reachability
-  readonly administration: Administration
+  readonly administration: Administration<NodeStatus, NodeStopped>
   /** The finalizer with which a leader hands over before it stops. */
   readonly transferOnShutdown: (exit: Exit.Exit<unknown, unknown>) => Effect.Effect<void>
   /** See `LogStore.isVolatile`. */
@@ -71,7 +71,7 @@ export interface RunningNode
     replica: Replica,
     f: (applied: AppliedState) => A,
     consistency?: Consistency
-  ) => Effect.Effect<A, RaftErrorReason>
+  ) => Effect.Effect<A, SpecificReason>
   /** `readState` for the reads of callers. It fails with `Overloaded` if it has to wait for too long behind their other reads. */
   readonly readForCaller: RunningNode["readState"]
   /** Whether `readForCaller` waits for so long that its callers may give up. */

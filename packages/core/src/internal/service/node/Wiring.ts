@@ -22,7 +22,7 @@
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Scope from "effect/Scope"
-import { fromReason } from "../../../RaftError.ts"
+import { fromReason, type SpecificReason } from "../../../RaftError.ts"
 import type { StartError } from "../../../RaftNode.ts"
 import * as ReadQueue from "../../raft/calls/ReadQueue.ts"
 import * as Reads from "../../raft/calls/Reads.ts"
@@ -55,6 +55,7 @@ import * as Raft from "../../raft/Raft.ts"
 import * as RaftHandle from "../../raft/RaftHandle.ts"
 import type { RunningNode } from "./RunningNode.ts"
 import * as Supervisor from "../../raft/node/Supervisor.ts"
+import type { Stop } from "../../raft/errors/Reason.ts"
 
 /** Starts a node, which runs until the Scope closes or the node fails. */
 export const make = (
@@ -64,7 +65,11 @@ export const make = (
     options,
     Effect.gen(function* () {
       const supervisor = yield* Supervisor.make(options.nodeId)
-      const { metrics, raft, running } = yield* Scope.provide(start(options, supervisor), supervisor.scope)
+      const { metrics, raft, running } = yield* start(options, supervisor).pipe(
+        Scope.provide(supervisor.scope),
+        // Raft passes on the reasons with which the machines refuse a snapshot, without knowing their types.
+        Effect.mapError((error) => error as Exclude<typeof error, Stop> | Extract<StartError, Stop>)
+      )
       // The metrics live in the caller's Scope, so that they also show a node that has failed.
       yield* NodeMetrics.register(raft, metrics)
       yield* MachineMetrics.register(running)
@@ -97,12 +102,12 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     (read, check) =>
       Effect.flatten(
         inSlice(() => {
-          const reason = supervisor.stopped() ?? check?.()
+          const reason = node.supervisor.stopped() ?? check?.()
           return reason === undefined ? Effect.succeed(slowSteps.time("a read", read)) : Effect.fail(reason)
         })
       )
   const makeReadState =
-    (reader: () => Reads.ReadingNode): RunningNode["readState"] =>
+    (reader: () => Reads.ReadingNode<SpecificReason>): RunningNode["readState"] =>
     (replica, f, consistency) => {
       if (replica === migrationGate.pending)
         return Effect.flatMap(migrationGate.wait, () => makeReadState(reader)(replica, f, consistency))
@@ -113,9 +118,9 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
       return Reads.read(reader(), read, readOptions, checkRemoved)
     }
 
-  const untilOutdated = Effect.raceFirst(
-    supervisor.ended,
-    Effect.mapError(raft.node.health.untilOutdated, fromReason)
+  const untilOutdated = Effect.mapError(
+    Effect.raceFirst(node.supervisor.ended, raft.node.health.untilOutdated),
+    fromReason
   )
   const catchUp = (machine?: MachineId) =>
     Effect.suspend(() => Reads.read(running, constVoid, { mayUseLease: false, machine }))
@@ -191,7 +196,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     hasHandedOver: raft.calls.hasHandedOver,
     check: calls.check,
     forward: calls.forward,
-    confirmRead: raft.calls.confirmRead,
+    confirmRead: node.calls.confirmRead,
     waiting: () => NodeMetrics.countWaiting(raft, calls.queued()),
     readApplied: makeReadApplied(slices.run),
     backup: Effect.suspend(() =>
@@ -212,11 +217,14 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
     tookEffect,
     fork,
     runFork: supervisor.runFork,
-    stopped: supervisor.stopped,
-    ended: supervisor.ended,
-    failure: supervisor.failure
+    stopped: node.supervisor.stopped,
+    ended: node.supervisor.ended,
+    failure: node.supervisor.failure
   }
-  const forCallers: Reads.ReadingNode = { ...running, readApplied: makeReadApplied(readQueue.run) }
+  const forCallers: Reads.ReadingNode<SpecificReason> = {
+    ...running,
+    readApplied: makeReadApplied(readQueue.run)
+  }
   for (const { machine, view } of replicas.listed) {
     const applied = view()
     applied.monitor = Monitor.make(running, machine, Object.keys(withoutBuiltIns(machine.definition.queries)))
@@ -259,7 +267,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   yield* Raft.start(raft, application, forkFibers)
 
   // No call may see a state that the replay has changed. `failure` reports why else the node may have stopped.
-  yield* Effect.catch(Effect.raceFirst(checks.replayed, supervisor.ended), ({ reason }) =>
+  yield* Effect.catch(Effect.raceFirst(checks.replayed, node.supervisor.ended), (reason) =>
     reason._tag === "HistoryChanged" ? Effect.fail(reason) : Effect.void
   )
   return { raft, running, metrics }

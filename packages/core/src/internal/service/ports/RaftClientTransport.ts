@@ -11,7 +11,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { Caller } from "../../../Caller.ts"
 import type { CertificateRole } from "../../../CertificateRole.ts"
-import { AnswerTooLarge, type Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
+import { AnswerTooLarge, type Overloaded, type SpecificReason } from "../../../RaftError.ts"
 import type { ClusterId } from "../../raft/model/ClusterIdentity.ts"
 import { type ClusterName, groupCountOf, type GroupId, type NodeId } from "../../raft/model/NodeId.ts"
 import type { TraceParent } from "../../raft/model/Spans.ts"
@@ -399,7 +399,7 @@ export interface DoneAnswer {
 export interface FailedAnswer {
   readonly _tag: "Failed"
   readonly id: number
-  readonly reason: RaftErrorReason
+  readonly reason: SpecificReason
   /** The leader's address for clients, if another node leads and this node knows the address. */
   readonly leaderAt: string | null
 }
@@ -415,7 +415,7 @@ export interface ItemAnswer {
 export interface EndAnswer {
   readonly _tag: "End"
   readonly id: number
-  readonly reason: RaftErrorReason
+  readonly reason: SpecificReason
 }
 
 /**

@@ -4,7 +4,7 @@
  * processes them if it is the leader; otherwise the client is redirected.
  */
 import * as Effect from "effect/Effect"
-import { NotLeader, type RaftErrorReason } from "../../../RaftError.ts"
+import { NotLeader, type SpecificReason } from "../../../RaftError.ts"
 import type { ObservedNode } from "../../raft/calls/AtLeader.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import * as Membership from "../../raft/model/Membership.ts"
@@ -25,9 +25,9 @@ export const isLeaderUnknown = (node: ObservedNode): boolean => {
 
 /** Repeats a request of this size that fails with `NotLeader` while there is no leader. */
 export type AwaitLeader = <A>(
-  request: Effect.Effect<A, RaftErrorReason>,
+  request: Effect.Effect<A, SpecificReason>,
   bytes: number
-) => Effect.Effect<A, RaftErrorReason>
+) => Effect.Effect<A, SpecificReason>
 
 export const make = (node: ObservedNode): AwaitLeader => {
   const { electionTimeoutMillis, maxUncommittedBytes } = node.state().config
@@ -43,10 +43,10 @@ export const make = (node: ObservedNode): AwaitLeader => {
   })
 
   const retry = <A>(
-    request: Effect.Effect<A, RaftErrorReason>,
+    request: Effect.Effect<A, SpecificReason>,
     bytes: number,
     dueMillis?: number
-  ): Effect.Effect<A, RaftErrorReason> =>
+  ): Effect.Effect<A, SpecificReason> =>
     Effect.catch(request, (reason) => {
       if (reason._tag !== "NotLeader" || !isLeaderUnknown(node)) return Effect.fail(reason)
       const due = dueMillis ?? node.nowMillis() + electionTimeoutMillis

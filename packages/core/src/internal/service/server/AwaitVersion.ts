@@ -3,7 +3,7 @@
  * after the last restart. A command that needs the new version waits for that moment, instead of failing with `VersionNotActive`.
  */
 import * as Effect from "effect/Effect"
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
@@ -15,8 +15,8 @@ import type { RunningNode } from "../node/RunningNode.ts"
 export const awaitVersion = (
   node: RunningNode,
   replica: Replica,
-  refusal: RaftErrorReason
-): Effect.Effect<void, RaftErrorReason> => {
+  refusal: SpecificReason
+): Effect.Effect<void, SpecificReason> => {
   if (refusal._tag !== "VersionNotActive") return Effect.fail(refusal)
   if (refusal.needed <= replica.version() || refusal.needed > replica.machine.version)
     return Effect.fail(refusal)

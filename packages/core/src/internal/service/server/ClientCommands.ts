@@ -8,7 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type { AcceptOptions, ProposalRequest } from "../ports/RaftClientTransport.ts"
 import type { Caller } from "../../../Caller.ts"
-import { InvalidCommand, OutcomeUnknown, type RaftErrorReason, ShuttingDown } from "../../../RaftError.ts"
+import { InvalidCommand, OutcomeUnknown, type SpecificReason, ShuttingDown } from "../../../RaftError.ts"
 import type { Applied, Outcome, Proposal } from "../../raft/calls/Proposals.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import * as Sender from "../../machines/model/Sender.ts"
@@ -88,7 +88,7 @@ export class ClientCommands {
     )
   }
 
-  private admitAfterSwitch(request: ProposalRequest, refusal: RaftErrorReason): void {
+  private admitAfterSwitch(request: ProposalRequest, refusal: SpecificReason): void {
     const { node, shared } = this
     const bytes = sizeOf(request)
     if (shared.bytesAwaitingSwitch + bytes > node.config.maxUncommittedBytes)
@@ -112,7 +112,7 @@ export class ClientCommands {
 
   private awaitOne(
     command: CheckedRequest,
-    proposed: Effect.Effect<Applied<Reply>, RaftErrorReason>,
+    proposed: Effect.Effect<Applied<Reply>, SpecificReason>,
     failFast = false
   ): void {
     const { node, shared } = this
@@ -137,11 +137,11 @@ export class ClientCommands {
     const attempt = Effect.suspend(() => {
       const proposed = unanswered
       const rejected: Array<CheckedRequest> = []
-      let notLeader: Effect.Effect<void, RaftErrorReason> = Effect.void
+      let notLeader: Effect.Effect<void, SpecificReason> = Effect.void
       const report = (position: number, outcome: Outcome<Reply>): void => {
         const command = proposed[position]!
         if (Exit.isSuccess(outcome)) return this.reply(command, outcome.value)
-        const reason = Cause.squash(outcome.cause) as RaftErrorReason
+        const reason = Cause.squash(outcome.cause) as SpecificReason
         if (reason._tag !== "NotLeader") return this.pending.failed(command.id, reason)
         rejected.push(command)
         notLeader = Effect.fail(reason)
@@ -151,7 +151,7 @@ export class ClientCommands {
       return Effect.flatMap(node.proposeAll(entries, report), () => notLeader)
     })
     const bytes = commands.reduce((sum, { proposal }) => sum + proposal.payload.byteLength, 0)
-    const failUnanswered = (reason: RaftErrorReason) =>
+    const failUnanswered = (reason: SpecificReason) =>
       Effect.sync(() => {
         for (const { id } of unanswered) this.pending.failed(id, reason)
         unanswered = []
@@ -182,7 +182,7 @@ const sizeOf = (request: ProposalRequest): number =>
       : 0
 
 /** A client that fails fast tries each node only once, so a leader holds its command while the next leader is not known yet. */
-const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied<Reply>, RaftErrorReason>) =>
+const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied<Reply>, SpecificReason>) =>
   Effect.retry(
     Effect.andThen(
       until(node.status, ({ transferTo }) => transferTo === null),
@@ -208,7 +208,7 @@ const toProposal = (
   { machine: { id: machine } }: Replica,
   sender: Caller | undefined,
   onWait: Proposal["onWait"]
-): Proposal | RaftErrorReason => {
+): Proposal | SpecificReason => {
   switch (request._tag) {
     case "OpenSession": {
       const open = SessionRecord.encode(SessionRecord.makeOpen(config))

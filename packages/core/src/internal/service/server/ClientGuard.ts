@@ -1,7 +1,7 @@
 /** Checks the requests of a remote client, and of the web users that it forwards. */
 import * as Effect from "effect/Effect"
 import type { Caller } from "../../../Caller.ts"
-import { InvalidCommand, type RaftErrorReason } from "../../../RaftError.ts"
+import { InvalidCommand, type SpecificReason } from "../../../RaftError.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import * as Sender from "../../machines/model/Sender.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
@@ -32,7 +32,7 @@ export const checkProposal = (
   replica: Replica,
   client: Caller,
   request: ProposalRequest
-): Effect.Effect<void, RaftErrorReason> | undefined => {
+): Effect.Effect<void, SpecificReason> | undefined => {
   const { machine } = replica
   const envelope = parseCommand(request)
   const caller = findSender(client, envelope?.caller)

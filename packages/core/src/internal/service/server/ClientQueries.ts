@@ -8,11 +8,11 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import { withoutStack } from "../../util/ErrorText.ts"
-import { invalidQuery } from "../../machines/sessions/Channel.ts"
+import { toQueryFailure } from "../../machines/sessions/Channel.ts"
 import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import type { AcceptOptions, QueryRequest } from "../ports/RaftClientTransport.ts"
 import type { Caller } from "../../../Caller.ts"
-import { Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
+import { Overloaded, type SpecificReason } from "../../../RaftError.ts"
 import { callerGaveUp } from "../../raft/calls/ProposalQueue.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
@@ -67,7 +67,7 @@ export class ClientQueries {
     const { node } = this
     const { config } = node
     const bytes = requests.reduce((sum, { query }) => sum + query.byteLength, 0)
-    const failAll = (reason: RaftErrorReason) => requests.forEach(({ id }) => this.pending.failed(id, reason))
+    const failAll = (reason: SpecificReason) => requests.forEach(({ id }) => this.pending.failed(id, reason))
     if (
       this.queryBytes + bytes > reservedQueryBytes &&
       this.shared.queryBytes >= config.maxUncommittedBytes
@@ -141,7 +141,7 @@ export class ClientQueries {
     try {
       answer = evaluate(node, replica.machine, view, query, identity, caller)
     } catch (cause) {
-      if (!(cause instanceof SlowQuery)) return this.pending.failed(id, invalidQuery(cause).reason)
+      if (!(cause instanceof SlowQuery)) return this.pending.failed(id, toQueryFailure(cause))
       const ask = (snapshot: AppliedState) =>
         evaluate(node, replica.machine, snapshot, query, identity, caller)
       const finished = Effect.match(node.finishSlowQuery(cause, ask), {

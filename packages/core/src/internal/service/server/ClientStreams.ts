@@ -18,9 +18,9 @@ import {
   type StreamRequest,
   type SubscribeRequest
 } from "../ports/RaftClientTransport.ts"
-import { invalidQuery } from "../../machines/sessions/Channel.ts"
+import { toQueryFailure } from "../../machines/sessions/Channel.ts"
 import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
-import { InvalidQuery, Overloaded, type RaftErrorReason, ShuttingDown } from "../../../RaftError.ts"
+import { InvalidQuery, Overloaded, type SpecificReason, ShuttingDown } from "../../../RaftError.ts"
 import type { Subscribe, Subscription } from "../../machines/model/Handler.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
@@ -39,7 +39,7 @@ type Node = Pick<RunningNode, "failure" | "fork" | "health" | "nowMillis" | "sto
 type Client = Omit<AcceptOptions, "machineName">
 
 /** Called when the node refuses or ends a stream. */
-type OnEnd = (reason: RaftErrorReason) => void
+type OnEnd = (reason: SpecificReason) => void
 
 /** The streams of all remote clients of a node. */
 export interface ClientStreams {
@@ -65,7 +65,7 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
     })
 
     let isClosed = false
-    const endAll = (reason: RaftErrorReason): void => {
+    const endAll = (reason: SpecificReason): void => {
       for (const connection of Array.from(connections)) connection.endAll(reason)
     }
 
@@ -105,7 +105,7 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
     yield* node.fork("clientStreams", Effect.forever(sendTurn, { disableYield: true }))
     yield* node.fork(
       "clientStreamsOnFailure",
-      Effect.catch(node.failure, ({ reason }) => Effect.sync(() => endAll(reason)))
+      Effect.catch(node.failure, (reason) => Effect.sync(() => endAll(reason)))
     )
     const whileThereAreStreams = (everyMillis: number, task: Effect.Effect<void>) =>
       hasStreams.await.pipe(Effect.andThen(Effect.sleep(everyMillis)), Effect.andThen(task), Effect.forever)
@@ -117,7 +117,7 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
 interface StreamsOwner {
   readonly maxClientStreams: number
   /** Why no stream can be opened now. */
-  readonly refusal: () => RaftErrorReason | undefined
+  readonly refusal: () => SpecificReason | undefined
   /** The connection has items to send. */
   readonly onReady: (connection: ConnectionStreams) => void
   /** The connection has a new stream. */
@@ -146,7 +146,7 @@ export class ConnectionStreams {
   }
 
   /** With a `refusal`, a new stream ends at once. */
-  take(request: StreamRequest, refusal?: RaftErrorReason): void {
+  take(request: StreamRequest, refusal?: SpecificReason): void {
     if (request._tag === "Subscribe")
       return refusal === undefined ? this.subscribe(request) : this.sendEnd(request.id, refusal)
     const stream = this.streams.get(request.id)
@@ -167,7 +167,7 @@ export class ConnectionStreams {
       this.queriesInSets += queries - stream.queries
       stream.queries = queries
     } catch (cause) {
-      return this.end(stream, invalidQuery(cause).reason)
+      return this.end(stream, toQueryFailure(cause))
     }
     if (this.streams.size + this.queriesInSets > maxClientStreams)
       this.end(stream, new Overloaded({ bound: "maxClientStreams", limit: maxClientStreams }))
@@ -183,7 +183,7 @@ export class ConnectionStreams {
     stream.onReady()
   }
 
-  private checkCapacity(id: number): RaftErrorReason | undefined {
+  private checkCapacity(id: number): SpecificReason | undefined {
     const { maxClientStreams } = this.owner
     if (this.streams.has(id)) return new InvalidQuery({ detail: `stream ${id} is open already` })
     return this.streams.size + this.queriesInSets < maxClientStreams
@@ -191,12 +191,12 @@ export class ConnectionStreams {
       : new Overloaded({ bound: "maxClientStreams", limit: maxClientStreams })
   }
 
-  private open(stream: ServedStream, request: Uint8Array): RaftErrorReason | undefined {
+  private open(stream: ServedStream, request: Uint8Array): SpecificReason | undefined {
     try {
       stream.subscription = this.openSubscription(request, stream.onReady, this.client.maxAnswerBytes)
       return undefined
     } catch (cause) {
-      return invalidQuery(cause).reason
+      return toQueryFailure(cause)
     }
   }
 
@@ -208,17 +208,17 @@ export class ConnectionStreams {
   }
 
   /** Ends a stream that the client has not cancelled. */
-  private end(stream: ServedStream, reason: RaftErrorReason): void {
+  private end(stream: ServedStream, reason: SpecificReason): void {
     this.close(stream)
     this.sendEnd(stream.id, reason)
   }
 
-  private sendEnd(id: number, reason: RaftErrorReason): void {
+  private sendEnd(id: number, reason: SpecificReason): void {
     this.onEnd?.(reason)
     this.client.answer({ _tag: "End", id, reason })
   }
 
-  endAll(reason: RaftErrorReason): void {
+  endAll(reason: SpecificReason): void {
     for (const stream of Array.from(this.streams.values())) this.end(stream, reason)
   }
 
@@ -267,7 +267,7 @@ export class ConnectionStreams {
     try {
       item = stream.next()
     } catch (cause) {
-      this.end(stream, invalidQuery(cause).reason)
+      this.end(stream, toQueryFailure(cause))
     }
     const excess = item === undefined ? undefined : checkSize(item, this.client, false)
     if (excess !== undefined) this.end(stream, excess)

@@ -2,12 +2,12 @@
  * Logs the exceptions of queries, streams and `allow` that ran for remote clients. Clients get no stack trace, so the
  * node's log is the only place that can show file and line. The applier logs the exceptions of commands.
  */
-import type { RaftErrorReason } from "../../../RaftError.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 import * as BoundedLog from "../../util/BoundedLog.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
 /** Takes any reason for which a request has failed, and ignores those that no exception has caused. */
-export type DefectLog = (machineName: string, reason: RaftErrorReason) => void
+export type DefectLog = (machineName: string, reason: SpecificReason) => void
 
 export const make = (node: Pick<RunningNode, "runFork">): DefectLog => {
   const warn = BoundedLog.make("Warn")
@@ -18,7 +18,7 @@ export const make = (node: Pick<RunningNode, "runFork">): DefectLog => {
   }
 }
 
-const isDefect = (reason: RaftErrorReason): boolean =>
+const isDefect = (reason: SpecificReason): boolean =>
   reason._tag === "AccessDenied"
     ? reason.isDefect === true
     : reason._tag === "InvalidQuery" && reason.cause !== undefined

@@ -23,7 +23,7 @@ import { SlowQuery } from "../../machines/model/SlowQuery.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import { encodeApplied, toSessionAnswer } from "../../machines/replica/Replies.ts"
 import { creditOf } from "../ports/RaftClientTransport.ts"
-import { fromReason, type RaftError, type RaftErrorReason } from "../../../RaftError.ts"
+import { fromReason, type RaftError, type SpecificReason } from "../../../RaftError.ts"
 import type { Reply } from "../../machines/sessions/EntryResult.ts"
 import type { NodeChannel } from "../../machines/sessions/Session.ts"
 import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
@@ -100,7 +100,7 @@ const propose = (
   kind: ProposalKind,
   payload: Uint8Array,
   failFast = false
-): Effect.Effect<Proposals.Applied<Reply | Uint8Array>, RaftErrorReason> =>
+): Effect.Effect<Proposals.Applied<Reply | Uint8Array>, SpecificReason> =>
   Effect.suspend(() => {
     if (failFast && node.stopped() === undefined)
       return node.reachability.failFast(propose(node, machine, kind, payload))

@@ -7,7 +7,7 @@ import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import { checkSize, type AcceptOptions } from "../ports/RaftClientTransport.ts"
 import type { Caller } from "../../../Caller.ts"
-import { Overloaded, type RaftErrorReason } from "../../../RaftError.ts"
+import { Overloaded, type SpecificReason } from "../../../RaftError.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import type * as DefectLog from "./DefectLog.ts"
@@ -69,7 +69,7 @@ export class PendingRequests {
   }
 
   /** Logs a defect, and limits the time that a batch spends on malformed requests. The client's streams also report here. */
-  onFailure(reason: RaftErrorReason): void {
+  onFailure(reason: SpecificReason): void {
     this.logDefect(this.client.machineName, reason)
     if (reason._tag !== "InvalidCommand" && reason._tag !== "InvalidQuery" && reason._tag !== "ApiMismatch")
       return
@@ -85,7 +85,7 @@ export class PendingRequests {
     this.failed(id, reason)
   }
 
-  failed(id: number, reason: RaftErrorReason): void {
+  failed(id: number, reason: SpecificReason): void {
     this.inFlight -= 1
     this.waiting.delete(id)
     this.onFailure(reason)

@@ -1,8 +1,8 @@
 /** The reasons for which a session, an idempotency key or a fencing token keeps a command from running. */
 import * as Schema from "effect/Schema"
-import { SessionId, show } from "../model/SessionId.ts"
-import { Term } from "../model/Term.ts"
-import type { Outcome } from "./Outcome.ts"
+import { Invalid, type Outcome, Permanent, Temporary } from "../../raft/errors/Reason.ts"
+import { SessionId, show } from "../../raft/model/SessionId.ts"
+import { Term } from "../../raft/model/Term.ts"
 
 /**
  * The session was closed, has expired, or never existed. This call had no effect, but an earlier attempt with the
@@ -12,7 +12,7 @@ import type { Outcome } from "./Outcome.ts"
  * @category errors
  * @since 0.1.0
  */
-export class SessionExpired extends Schema.TaggedError<SessionExpired>()("SessionExpired", {
+export class SessionExpired extends Temporary<SessionExpired>()("SessionExpired", {
   session: SessionId,
   outcome: Schema.Literals(["none", "unknown"])
 }) {
@@ -20,10 +20,6 @@ export class SessionExpired extends Schema.TaggedError<SessionExpired>()("Sessio
     const earlier =
       this.outcome === "unknown" ? "; an earlier attempt of the command may have taken effect" : ""
     return `Session ${show(this.session)} has expired or was closed${earlier}`
-  }
-
-  get isRetryable(): boolean {
-    return true
   }
 }
 
@@ -34,7 +30,7 @@ export class SessionExpired extends Schema.TaggedError<SessionExpired>()("Sessio
  * @category errors
  * @since 0.1.0
  */
-export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>()("AlreadyAcknowledged", {
+export class AlreadyAcknowledged extends Permanent<AlreadyAcknowledged>()("AlreadyAcknowledged", {
   session: SessionId,
   sequence: Schema.Natural,
   acknowledgedBelow: Schema.Natural
@@ -43,12 +39,8 @@ export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>
     return `Command ${this.sequence} of session ${show(this.session)} is out of date: the client has acknowledged all commands below ${this.acknowledgedBelow}`
   }
 
-  get outcome(): Outcome {
+  override get outcome(): Outcome {
     return "unknown"
-  }
-
-  get isRetryable(): boolean {
-    return false
   }
 }
 
@@ -58,20 +50,9 @@ export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>
  * @category errors
  * @since 0.1.0
  */
-export class IdempotencyKeyReused extends Schema.TaggedError<IdempotencyKeyReused>()(
-  "IdempotencyKeyReused",
-  {}
-) {
+export class IdempotencyKeyReused extends Invalid<IdempotencyKeyReused>()("IdempotencyKeyReused", {}) {
   override get message() {
     return "The idempotency key was already used for a different command or payload. Use a new key for each call, and the same one only for its retries"
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return false
   }
 }
 
@@ -82,20 +63,12 @@ export class IdempotencyKeyReused extends Schema.TaggedError<IdempotencyKeyReuse
  * @category errors
  * @since 0.1.0
  */
-export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
+export class StaleToken extends Permanent<StaleToken>()("StaleToken", {
   token: Schema.Natural,
   /** The term of the current leader, which is also its token. */
   term: Term
 }) {
   override get message() {
     return `The command was not applied: its fencing token is ${this.token}, but the current leader's term is ${this.term}`
-  }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return false
   }
 }

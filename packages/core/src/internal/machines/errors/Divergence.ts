@@ -1,9 +1,9 @@
-/** Why a node stops whose state differs from that of others. Its calls are retryable at another node. */
+/** Why a node stops whose state differs from that of others. */
 import * as Schema from "effect/Schema"
+import { Stop } from "../../raft/errors/Reason.ts"
+import { LogIndex } from "../../raft/model/LogIndex.ts"
+import { NodeId } from "../../raft/model/NodeId.ts"
 import { replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
-import { LogIndex } from "../model/LogIndex.ts"
-import { NodeId } from "../model/NodeId.ts"
-import type { Outcome } from "./Outcome.ts"
 
 /** The version of V8 on this node, and the one that has computed the other state. */
 export const V8Difference = Schema.Struct({ own: Schema.String, other: Schema.String })
@@ -32,7 +32,7 @@ const majoritySteps = [
  * @category errors
  * @since 0.1.0
  */
-export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiverged", {
+export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
   machine: Schema.String,
   /** The states after this entry were compared. */
   index: LogIndex,
@@ -65,14 +65,6 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
       ...majoritySteps
     )
   }
-
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
-  }
 }
 
 /**
@@ -81,7 +73,7 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
  * @category errors
  * @since 0.1.0
  */
-export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("HistoryChanged", {
+export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
   machine: Schema.String,
   /** The entries that this node has applied to its saved state, both inclusive. */
   fromIndex: LogIndex,
@@ -113,11 +105,8 @@ export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("Histor
     )
   }
 
-  get outcome(): Outcome {
-    return "none"
-  }
-
-  get isRetryable(): boolean {
-    return true
+  /** @internal The node differs from its own record, which it finds before its layer is built. */
+  get failsStart(): boolean {
+    return this.others.length === 0
   }
 }

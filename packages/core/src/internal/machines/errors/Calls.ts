@@ -1,0 +1,162 @@
+/** The reasons that lie in a call of a method: its input, its caller, its cost or its reply. */
+import * as Schema from "effect/Schema"
+import { CertificateRole } from "../../../CertificateRole.ts"
+import { Invalid, makeBase, type Outcome, Permanent } from "../../raft/errors/Reason.ts"
+import { LogIndex } from "../../raft/model/LogIndex.ts"
+
+/** The caller may not make the call. */
+const Denial = makeBase("Denied", { isRetryable: false })
+
+/**
+ * The command does not match the schema of the state machine. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class InvalidCommand extends Invalid<InvalidCommand>()("InvalidCommand", {
+  detail: Schema.String
+}) {
+  override get message() {
+    return `The command does not match the schema of the state machine: ${this.detail}`
+  }
+}
+
+/**
+ * The query does not match its schema, or its handler has thrown.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class InvalidQuery extends Invalid<InvalidQuery>()("InvalidQuery", {
+  detail: Schema.String
+}) {
+  override get message() {
+    return `The state machine cannot answer this query: ${this.detail}`
+  }
+}
+
+/**
+ * The reply to a command does not match the caller's Schema. With `isApplied` the command took effect. Otherwise its
+ * handler has returned an error, and nothing has changed. It is never retried.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class InvalidReply extends Permanent<InvalidReply>()("InvalidReply", {
+  command: Schema.String,
+  isApplied: Schema.Boolean,
+  detail: Schema.String
+}) {
+  override get message() {
+    if (!this.isApplied)
+      return `The command ${this.command} failed and had no effect: ${this.detail}. Run the same release on the caller as on the leader`
+    return `The command ${this.command} took effect, but its reply does not match this caller's Schema: ${this.detail}. Run the same release on the caller as on the leader. When you add a field to a reply, keep it optional for one release`
+  }
+
+  override get outcome(): Outcome {
+    return this.isApplied ? "unknown" : "none"
+  }
+}
+
+/**
+ * The query has needed more work than its state machine allows, or more disk space than its node can spare, and was ended.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class QueryTooExpensive extends Permanent<QueryTooExpensive>()("QueryTooExpensive", {
+  /** The name of the limit. `queryTimeout` and `liveQueriesTime` are in milliseconds. */
+  bound: Schema.Literals(["maxQueryRows", "queryTimeout", "liveQueriesTime", "diskReserveBytes"]),
+  limit: Schema.Finite,
+  /** The name of the query. */
+  method: Schema.optionalKey(Schema.String),
+  /** For `maxQueryRows`: why the query had to run on the event loop. */
+  detail: Schema.optionalKey(Schema.String)
+}) {
+  override get message() {
+    const query = this.method === undefined ? "The query" : `The query ${this.method}`
+    if (this.bound === "diskReserveBytes")
+      return `${query} was ended because this node's disk is nearly full, and the last ${this.limit / 2 ** 20} MiB are reserved for the log. Large sorts and temporary tables take disk space. Add an index, ask for fewer rows or columns, or free disk space`
+    if (this.bound === "liveQueriesTime")
+      return `${query} was ended because it is the most expensive live query of its page. While the state keeps changing, all of them must run together within ${this.limit} ms (${this.bound}). Show fewer live queries at once, or make them cheaper`
+    const limit = this.bound === "queryTimeout" ? `${this.limit} ms` : this.limit
+    const why = this.detail === undefined ? "" : ` That limit applies because ${this.detail}.`
+    return `${query} has exceeded ${this.bound}, which is ${limit}.${why} Check its join conditions, add an index, or ask for less`
+  }
+}
+
+const quotaAdvice = {
+  disk: "The state on disk is over its quota. Delete data, or raise diskQuotaBytes",
+  memory:
+    "The leader's heap is over its quota, so only commands with freesSpace run. Delete data with such a command and wait half a minute, or raise the quota (--max-old-space-size, memoryQuotaBytes). Adding freesSpace needs a new version",
+  schedule: "The schedule is full. Check that jobs are run and succeed, or cancel items",
+  store:
+    "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"
+}
+
+/**
+ * The command needs space that its state machine does not have. It had no effect. Queries, backups and commands that free
+ * space continue. A handler may throw it before it has changed anything.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class QuotaExceeded extends Permanent<QuotaExceeded>()("QuotaExceeded", {
+  /** What is full. "store" is a state that counts its own size, as the key-value store does. */
+  resource: Schema.Literals(["disk", "memory", "schedule", "store"])
+}) {
+  override get message() {
+    return quotaAdvice[this.resource]
+  }
+}
+
+/**
+ * The certificate of the client does not allow the request. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class Forbidden extends Denial<Forbidden>()("Forbidden", {
+  /** The role of the certificate; `null` if it has none. */
+  role: Schema.NullOr(CertificateRole),
+  /** The role that the request needs. */
+  needed: CertificateRole
+}) {
+  override get message() {
+    const role = this.role === null ? "no role" : `the role ${this.role}`
+    return `The certificate of this client has ${role}, and the request needs the role ${this.needed}`
+  }
+}
+
+/**
+ * No `allow` of the state machine admits this caller. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class AccessDenied extends Denial<AccessDenied>()("AccessDenied", {
+  /** The client has not said who it is; its credentials are wrong or have expired; or it lacks a permission. */
+  kind: Schema.Literals(["Unauthenticated", "InvalidCredentials", "PermissionDenied"]),
+  detail: Schema.String,
+  /** Set if `allow` threw or returned no valid result. Then `detail` is about the application's code. */
+  isDefect: Schema.optionalKey(Schema.Boolean)
+}) {
+  override get message() {
+    return `Access denied: ${this.detail}`
+  }
+}
+
+/**
+ * The log no longer contains the requested entry. Its first entry is `firstHeld`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class Compacted extends Permanent<Compacted>()("Compacted", {
+  requested: LogIndex,
+  firstHeld: LogIndex
+}) {
+  override get message() {
+    return `Index ${this.requested} was compacted away; the log begins at ${this.firstHeld}`
+  }
+}

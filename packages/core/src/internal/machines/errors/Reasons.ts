@@ -1,0 +1,148 @@
+/** All reasons with which a method of a state machine can fail, their groups, and their Schemas. */
+import * as Schema from "effect/Schema"
+import * as SchemaTransformation from "effect/SchemaTransformation"
+import { CommandFailed, CommandTooLarge, InvalidArgument } from "../../raft/errors/Calls.ts"
+import { RaftError, ReasonGroup, specificOf, toGroup } from "../../raft/errors/RaftError.ts"
+import { isStop, type Reason } from "../../raft/errors/Reason.ts"
+import { raftStops } from "../../raft/errors/Stops.ts"
+import { Lagging, NoLeader, NotLeader, OutcomeUnknown, Overloaded } from "../../raft/errors/Unavailable.ts"
+import {
+  AccessDenied,
+  Forbidden,
+  InvalidCommand,
+  InvalidQuery,
+  InvalidReply,
+  QueryTooExpensive,
+  QuotaExceeded
+} from "./Calls.ts"
+import { HistoryChanged, StateDiverged } from "./Divergence.ts"
+import { AnswerTooLarge, QueryStalled, Unreachable } from "./Remote.ts"
+import { ApiMismatch, MachineNotActive, MigrationPending, VersionNotActive } from "./Rollout.ts"
+import { AlreadyAcknowledged, IdempotencyKeyReused, SessionExpired, StaleToken } from "./Sessions.ts"
+import { BinaryTooOld, EngineMismatch, MigrationChanged, MigrationFailed } from "./Stops.ts"
+
+/**
+ * What exactly has happened: the `cause` of a reason that is a group, or any other reason. Transports carry these.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const SpecificReason = Schema.Union([
+  NotLeader,
+  NoLeader,
+  Unreachable,
+  Lagging,
+  Overloaded,
+  OutcomeUnknown,
+  SessionExpired,
+  AlreadyAcknowledged,
+  StaleToken,
+  CommandFailed,
+  InvalidReply,
+  AnswerTooLarge,
+  QueryTooExpensive,
+  QueryStalled,
+  QuotaExceeded,
+  // InvalidInput
+  InvalidArgument,
+  InvalidCommand,
+  InvalidQuery,
+  CommandTooLarge,
+  IdempotencyKeyReused,
+  // Denied
+  AccessDenied,
+  Forbidden,
+  // RolloutPending
+  VersionNotActive,
+  MachineNotActive,
+  MigrationPending,
+  ApiMismatch,
+  // NodeStopped
+  ...raftStops,
+  BinaryTooOld,
+  MigrationFailed,
+  MigrationChanged,
+  EngineMismatch,
+  StateDiverged,
+  HistoryChanged
+])
+export type SpecificReason = typeof SpecificReason.Type
+
+type InGroup<Group> = Extract<SpecificReason, { readonly group: Group }>
+
+/**
+ * The call itself is wrong, and would fail again. It had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type InvalidInput = ReasonGroup<InGroup<"InvalidInput">>
+
+/**
+ * The caller, or the certificate of its client, may not make the call. It had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type Denied = ReasonGroup<InGroup<"Denied">>
+
+/**
+ * The call needs a release that the cluster does not fully run. It had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type RolloutPending = ReasonGroup<InGroup<"RolloutPending">>
+
+/**
+ * The node is shutting down, or has stopped because of a failure. Another node may serve the call.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type NodeStopped = ReasonGroup<InGroup<"NodeStopped">>
+
+/**
+ * The reasons with which a method of a state machine can fail, to be told apart by `_tag`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type RaftErrorReason = InGroup<undefined> | InvalidInput | Denied | RolloutPending | NodeStopped
+
+const isSpecific = Schema.is(SpecificReason)
+const isReason = (value: unknown): value is RaftErrorReason =>
+  isSpecific(value instanceof ReasonGroup ? value.cause : value)
+
+export const RaftErrorReason = SpecificReason.pipe(
+  Schema.decodeTo(
+    Schema.declare(isReason),
+    SchemaTransformation.transform({
+      decode: (reason) => toGroup(reason) as RaftErrorReason,
+      encode: (reason): SpecificReason => specificOf(reason)
+    })
+  )
+)
+
+/**
+ * The Schema of a method's `RaftError`, for example to declare it as the error of an RPC or of an activity.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const RaftErrorSchema = Schema.TaggedStruct("RaftError", { reason: RaftErrorReason }).pipe(
+  Schema.decodeTo(
+    Schema.declare((value): value is RaftError<RaftErrorReason> => value instanceof RaftError),
+    SchemaTransformation.transform({
+      decode: ({ reason }) => new RaftError({ reason }),
+      encode: ({ _tag, reason }) => ({ _tag, reason })
+    })
+  )
+)
+
+/** Whether the node that was asked is the obstacle, so that another node may serve the call at once. */
+export const isNodeFault = (reason: Reason): boolean =>
+  isStop(specificOf(reason)) ||
+  [NotLeader, NoLeader, Lagging, OutcomeUnknown, MigrationPending].some(
+    (Class) => specificOf(reason) instanceof Class
+  )

@@ -1,0 +1,62 @@
+/** The reasons that only a remote client meets. */
+import * as Schema from "effect/Schema"
+import { type Outcome, Permanent, Temporary } from "../../raft/errors/Reason.ts"
+
+/**
+ * No node accepted the request of a remote client within `waitedMillis`. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class Unreachable extends Temporary<Unreachable>()("Unreachable", {
+  /** 0 if the nodes refuse the client or its request, so that a retry does not help. */
+  waitedMillis: Schema.Finite,
+  /** The last problem. */
+  detail: Schema.String
+}) {
+  override get message() {
+    const within = this.waitedMillis === 0 ? "" : ` within ${this.waitedMillis} ms`
+    return `No node accepted the request${within}: ${this.detail}`
+  }
+
+  override get isRetryable(): boolean {
+    return this.waitedMillis > 0
+  }
+}
+
+/**
+ * A node stopped responding while it had the query of a remote client. The query may be the cause, so it is not sent to
+ * another node.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class QueryStalled extends Permanent<QueryStalled>()("QueryStalled", {
+  detail: Schema.String
+}) {
+  override get message() {
+    return `The node stopped responding during the query: ${this.detail}. Retry only a query that is known to be fast, because a slow one would block the next node too`
+  }
+}
+
+/**
+ * The answer to a remote client is larger than the node may send. With `isApplied` it is the reply to a command, which
+ * took effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class AnswerTooLarge extends Permanent<AnswerTooLarge>()("AnswerTooLarge", {
+  bytes: Schema.Natural,
+  maxBytes: Schema.Natural,
+  isApplied: Schema.Boolean
+}) {
+  override get message() {
+    const what = this.isApplied ? "The command was applied, but its reply" : "The answer"
+    return `${what} takes ${this.bytes} bytes; at most ${this.maxBytes} are sent to a remote client. Define a query that returns a part of it, or raise maxAnswerBytes at the nodes`
+  }
+
+  override get outcome(): Outcome {
+    return this.isApplied ? "unknown" : "none"
+  }
+}

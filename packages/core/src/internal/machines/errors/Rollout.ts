@@ -1,0 +1,85 @@
+/** The reasons of a call that has to wait until a rollout is finished, which can take much longer than a call. */
+import * as Schema from "effect/Schema"
+import { makeBase } from "../../raft/errors/Reason.ts"
+import { describeWait, Maintenance } from "../../raft/model/Maintenance.ts"
+import { NodeId } from "../../raft/model/NodeId.ts"
+
+const Rollout = makeBase("RolloutPending", { isRetryable: true })
+
+/**
+ * The group does not run the version of the state machine that introduced this method, because some members still run
+ * an older binary. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class VersionNotActive extends Rollout<VersionNotActive>()("VersionNotActive", {
+  /** The version that introduced the method. */
+  needed: Schema.Natural,
+  /** The version that the group runs. */
+  current: Schema.Natural
+}) {
+  override get message() {
+    return `The call needs version ${this.needed} of the state machine, but the group runs version ${this.current}. It switches when every member has the new binary, none has a lower maxMachineVersion, and the migration succeeds; the leader logs a migration that fails`
+  }
+}
+
+/**
+ * The state machine does not exist in the cluster: it was added to the list of some nodes, but not yet of all, or it was removed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class MachineNotActive extends Rollout<MachineNotActive>()("MachineNotActive", {
+  machine: Schema.String,
+  isRemoved: Schema.Boolean,
+  /** The members that have not announced it to the leader. */
+  lacking: Schema.Array(NodeId)
+}) {
+  override get message() {
+    return this.isRemoved
+      ? `The state machine ${this.machine} was removed for good. Take it out of the list of each node`
+      : `The state machine ${this.machine} is created when every member has it in its list and is connected. Missing: ${this.lacking.join(", ")}`
+  }
+
+  override get isRetryable(): boolean {
+    return !this.isRemoved
+  }
+}
+
+/**
+ * The node still waits for the migrations of its release. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class MigrationPending extends Rollout<MigrationPending>()("MigrationPending", {
+  machine: Schema.String,
+  /** The migration that the node is running, once it has begun. */
+  migration: Schema.optionalKey(Maintenance)
+}) {
+  override get message() {
+    const advice =
+      this.migration === undefined
+        ? "Use another node, or try again later"
+        : `${describeWait(this.migration)}. Read at a node of the previous release, or try again later`
+    return `This node waits for the migrations of ${this.machine}. ${advice}`
+  }
+}
+
+/**
+ * The members have different methods or Schemas for a SQL machine, and this node cannot decode the call exactly. The call had no
+ * effect. Sessions and remote clients retry it, until a node that understands it has taken over or their time is up.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class ApiMismatch extends Rollout<ApiMismatch>()("ApiMismatch", {
+  machine: Schema.String,
+  nodeId: NodeId,
+  detail: Schema.String
+}) {
+  override get message() {
+    return `The members run different releases of ${this.machine}, and the release on ${this.nodeId} cannot decode the call exactly: ${this.detail}. Try again when the deploy is finished`
+  }
+}
