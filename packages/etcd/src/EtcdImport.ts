@@ -9,7 +9,7 @@ import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
 import type { EtcdClient, EtcdError, Metadata, Response } from "./EtcdClient.ts"
-import { codes, compacted } from "./internal/protocol/EtcdError.ts"
+import { codes } from "./internal/protocol/EtcdError.ts"
 
 /**
  * etcd could not be read, or has data that the store cannot hold. etcd is never changed.
@@ -142,7 +142,7 @@ export const read: (
     Effect.mapError((cause) => {
       if (cause._tag === "ImportFailed") return cause
       const message =
-        cause.message === compacted.message
+        cause._tag === "EtcdError" && cause.kind === "Compacted"
           ? "etcd was compacted during the copy. Stop what compacts it, such as kube-apiserver, and try again"
           : `Cannot copy from etcd: ${cause.message}`
       return new ImportFailed({ message, cause })

@@ -42,11 +42,16 @@ export const use = <A>(
       )
 
 /** The errors by which a node says that nothing has happened, and that of a call that was not sent. */
-const withoutEffect =
-  /^(etcdserver: (no leader|leader changed|server stopped|too many requests)|No connection established)/
+const withoutEffect = new Set<EtcdClient.EtcdError["kind"]>([
+  "NoLeader",
+  "LeaderChanged",
+  "Stopped",
+  "TooManyRequests",
+  "NotConnected"
+])
 
-const withOutcome = Effect.mapError(({ message }: EtcdClient.EtcdError): Failure => ({
-  outcome: withoutEffect.test(message) ? "none" : "unknown"
+const withOutcome = Effect.mapError(({ kind }: EtcdClient.EtcdError): Failure => ({
+  outcome: withoutEffect.has(kind) ? "none" : "unknown"
 }))
 
 const ofEtcd = (etcd: EtcdClient.EtcdClient): Api => ({

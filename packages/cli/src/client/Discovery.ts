@@ -33,7 +33,10 @@ export const makeTransport = (
     )
     // Otherwise the keys and the password would travel in plain text.
     if (node.url.startsWith("https:") && !hasCertificate)
-      return yield* fail("the native protocol needs a certificate for TLS", true)
+      return yield* fail(
+        "the native protocol needs a certificate for TLS; give --tls-cert, --tls-key and --tls-ca",
+        true
+      )
     const own = status.members.find(({ id }) => id === status.nodeId)
     if (own === undefined) return yield* fail(`node ${status.nodeId} is not a member of a cluster`, false)
     if (status.machines.length === 0)

@@ -17,7 +17,6 @@ import * as ClientEndpoint from "./ClientEndpoint.ts"
 import * as Discovery from "./Discovery.ts"
 import * as ExitCode from "../ExitCode.ts"
 import { failureOf, type Nodes, statusMillis } from "./Operator.ts"
-import type * as TlsFlags from "../flags/TlsFlags.ts"
 import * as UserFlag from "../flags/UserFlag.ts"
 
 /** Calls the store at these nodes. */
@@ -52,7 +51,7 @@ export const run = <A, R>(
     )
   }).pipe(
     Effect.scoped,
-    Effect.mapError((error) => withTlsHint(commandFailed(error), nodes.tls))
+    Effect.mapError((error) => withTlsHint(commandFailed(error), nodes))
   )
 
 const withSilence = (error: ExitCode.CommandFailed, millis: number): ExitCode.CommandFailed =>
@@ -120,12 +119,11 @@ const survey = Effect.fnUntraced(function* (
   }
 })
 
-/** Commands trust only public authorities if no flag names another one. */
-const withTlsHint = (
-  error: ExitCode.CommandFailed,
-  tls: TlsFlags.Flags | undefined
-): ExitCode.CommandFailed =>
-  /https:.*certificate/.test(error.message) && (tls === undefined || Option.isNone(tls.authority))
+/** Without the flags for TLS, commands trust only public authorities, and have no certificate for the native protocol. */
+const withTlsHint = (error: ExitCode.CommandFailed, { endpoints, tls }: Nodes): ExitCode.CommandFailed =>
+  error.exitCode === ExitCode.unavailable &&
+  endpoints.some((url) => url.startsWith("https:")) &&
+  (tls === undefined || Option.isNone(tls.authority))
     ? new ExitCode.CommandFailed({
         message: `${error.message}. If the nodes have certificates of your own authority, give --tls-cert, --tls-key and --tls-ca`,
         exitCode: error.exitCode

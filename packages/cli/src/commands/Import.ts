@@ -84,8 +84,10 @@ const importEtcd = Effect.fnUntraced(function* (endpoint: string, { json, user, 
   const metadata = user === undefined ? {} : yield* signIn(etcd, user)
   const { backup, bytes, keys, leases, revision } = yield* Effect.mapError(
     EtcdImport.read(etcd, { metadata, onProgress: reportKeys }),
-    ({ message }) =>
-      fail(`${message}. Nothing was written${message.includes("user name is empty") ? ". Give --user" : ""}`)
+    ({ cause, message }) => {
+      const needsUser = cause instanceof EtcdClient.EtcdError && cause.kind === "EmptyUser"
+      return fail(`${message}. Nothing was written${needsUser ? ". Give --user" : ""}`)
+    }
   )
   yield* BackupFile.write(file, backup, bytes)
   yield* Console.log(

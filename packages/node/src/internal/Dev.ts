@@ -107,7 +107,9 @@ const awaitReplay = (node: RaftNode.RaftNode["Service"]) =>
 
 const isInUse = (error: RaftNode.StartError): boolean =>
   (error._tag === "StorageError" && error.reason._tag === "StoreLocked") ||
-  (error._tag === "TransportError" && error.reason.detail.includes("EADDRINUSE"))
+  (error._tag === "TransportError" &&
+    error.reason._tag === "ListenFailed" &&
+    error.reason.code === "EADDRINUSE")
 
 /** The edit because of which the node refuses its data; `undefined` for errors that an empty directory does not cure. */
 const describeEdit = (error: RaftNode.StartError): string | undefined => {

@@ -4,7 +4,6 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Random from "effect/Random"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
-import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
 import * as Transition from "@effect-raft/core/internal/raft/consensus/Transition"
 import type { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import * as ServiceCluster from "@effect-raft/testing/internal/cluster/ServiceCluster"
@@ -29,11 +28,15 @@ const broken: Readonly<Record<string, Rules>> = {
     return leaderCommit > after.commitIndex ? { ...after, commitIndex: leaderCommit } : after
   },
   "a voter that ignores the candidate's log": (before, event, context) => {
-    const withoutLog = { ...before, log: RaftLog.empty() }
     if (event._tag !== "Received" || event.message._tag !== "RequestVote") {
       return Transition.apply(before, event, context)
     }
-    return { ...Transition.apply(withoutLog, event, context), log: before.log }
+    const { lastIndex: lastLogIndex, lastTerm: lastLogTerm } = before.log
+    return Transition.apply(
+      before,
+      { ...event, message: { ...event.message, lastLogIndex, lastLogTerm } },
+      context
+    )
   },
   "a node that sends before it has written": (before, event, context) =>
     Transition.apply(before, event, {

@@ -221,6 +221,13 @@ describe("a message that no correct member sends is dropped", () => {
   })
 })
 
+it("a CommitNotice commits nothing after the log's end, although a faulty peer has had verified entries removed", () => {
+  const node = followerOf("n2", { term: 3, log: [1, 1, 1, 1] })
+  node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 1, term: 1 }, entries: [2] }))
+  node.receives("n2", Build.commitNotice({ term: 3, commit: 4 }))
+  expect([node.log, node.state.commitIndex]).toEqual([[1, 2], 0])
+})
+
 describe("random messages", () => {
   const log = [1, 1, 2]
   const roles: ReadonlyArray<readonly [string, () => Subject]> = [

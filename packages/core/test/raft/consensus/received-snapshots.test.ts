@@ -113,6 +113,15 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     expect(node.log).toEqual([2, 3])
   })
 
+  it.each([at(2, 2), at(9, 2)])(
+    "that contradicts the log of a receiver that was elected ends its leadership: %o",
+    (last) => {
+      const node = leader({ term: 3, log: [1, 1, 2] }).hasReceived("n2", last)
+      expect([node.role, node.state.currentTerm, node.base]).toEqual(["Follower", 3, last])
+      expect(node.actionsOf("SteppedDown")).toMatchObject([{ reason: { _tag: "SnapshotConflict" } }])
+    }
+  )
+
   it("keeps the entries after one with the same index and term (step 6)", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1, 2, 2, 2] }).hasReceived("n2", at(3, 2))
     expect([node.base, node.log, node.state.commitIndex]).toEqual([at(3, 2), [2, 2], 3])

@@ -68,6 +68,7 @@ const make = Effect.fnUntraced(function* (
   const node = {
     config: { requestTimeoutMillis: 1000 },
     nowMillis,
+    stateRef: { current: { commitIndex: index(1_000_000) } },
     applyCh: yield* Queue.sliding<ApplyMessage>(1),
     applied: yield* SubscriptionRef.make(index(0)),
     proposals,
@@ -90,6 +91,10 @@ const make = Effect.fnUntraced(function* (
 })
 
 const restoreTo = (at: number) => ({ log: RaftLog.empty(), commitIndex: index(at), snapshotIndex: index(at) })
+
+/** The supervisor reports a defect as `InvariantBroken`. */
+const defectOf = <E>(fiber: Fiber.Fiber<never, E>) =>
+  Effect.catchDefect(Fiber.join(fiber), (defect) => Effect.succeed(String(defect)))
 
 /** A caller and the answers that it received. */
 const waiting = (proposals: AppendedProposals, position: EntryId) => {
@@ -144,6 +149,40 @@ it.effect("entries after the snapshot are applied to its state", () =>
       [applier.appliedIndex(), replicas.all[0]!.view().state],
       [5, ["a", "b", "c", "d", "e"]]
     )
+  })
+)
+
+it.effect("an entry after the node's commit index is not applied, and the applier dies", () =>
+  Effect.gen(function* () {
+    const { applyCh, applier, running, stateRef } = yield* make()
+    stateRef.current = { commitIndex: index(2) }
+    const log = RaftLog.append(RaftLog.empty(), blockOf("x", { firstIndex: 1, term: 1, count: 3 }))
+    yield* Queue.offer(applyCh, { log, commitIndex: index(3), snapshotIndex: index(0) })
+    yield* Effect.yieldNow
+    assert.strictEqual(applier.appliedIndex(), 2)
+    assert.include(yield* defectOf(running), "Entry 3 would be applied after 2, at commit index 2")
+  })
+)
+
+it.effect("a log that begins after the next entry is not applied, and the applier dies", () =>
+  Effect.gen(function* () {
+    const { applyCh, running } = yield* make()
+    const log = RaftLog.fromBlocks(
+      [blockOf("x", { firstIndex: 3, term: 1 })],
+      Build.logBase({ index: 2, term: 1 })
+    )
+    yield* Queue.offer(applyCh, { log, commitIndex: index(3), snapshotIndex: index(0) })
+    assert.include(yield* defectOf(running), "Entry 1 was compacted before it was applied")
+  })
+)
+
+it.effect("a batch that would skip an entry is not applied, and the applier dies", () =>
+  Effect.gen(function* () {
+    const { applyCh, applier, running } = yield* make()
+    Object.assign(applier, { appliedIndex: () => index(1) })
+    const log = RaftLog.append(RaftLog.empty(), blockOf("x", { firstIndex: 1, term: 1, count: 3 }))
+    yield* Queue.offer(applyCh, { log, commitIndex: index(3), snapshotIndex: index(0) })
+    assert.include(yield* defectOf(running), "Entry 2 would be applied after 0")
   })
 )
 

@@ -11,7 +11,23 @@ export class EtcdError extends Data.TaggedError("EtcdError")<{
   /** The gRPC status code, such as 14 for Unavailable. */
   readonly code: number
   readonly message: string
-}> {}
+}> {
+  /** Which of a few errors this is, if its code does not tell. `NotConnected` means that the call was not sent. */
+  get kind(): (typeof kinds)[number][0] | undefined {
+    return kinds.find(([, text]) => this.message.startsWith(text))?.[0]
+  }
+}
+
+/** etcd and grpc-js tell these apart only by the message of the status, which etcd's own client compares too. */
+const kinds = [
+  ["Compacted", "etcdserver: mvcc: required revision has been compacted"],
+  ["EmptyUser", "etcdserver: user name is empty"],
+  ["LeaderChanged", "etcdserver: leader changed"],
+  ["NoLeader", "etcdserver: no leader"],
+  ["NotConnected", "No connection established"],
+  ["Stopped", "etcdserver: server stopped"],
+  ["TooManyRequests", "etcdserver: too many requests"]
+] as const
 
 export const codes = {
   Canceled: 1,

@@ -24,8 +24,8 @@ export const make = ({ isFull, localHeader, node, read }: Backend): ReadonlyMap<
       yield* query.get("serializable") === "true" ? localHeader : linearizableRead
       return ""
     },
-    Effect.catch(({ message }) =>
-      Effect.succeed(message === EtcdError.noLeader.message ? "RAFT NO LEADER" : `RANGE ERROR:${message}`)
+    Effect.catch((error) =>
+      Effect.succeed(error === EtcdError.noLeader ? "RAFT NO LEADER" : `RANGE ERROR:${error.message}`)
     )
   )
   const health: Probe = (query) =>

@@ -182,10 +182,24 @@ const isUndeclared = (error: unknown): error is Undeclared =>
 
 const notThisApi = "is this the HTTP API of a node of this version?"
 
-const withTlsHint = (url: string, detail: string): string => {
-  if (url.startsWith("http:") && /other side closed|ECONNRESET|socket hang up/.test(detail))
+const closedCodes = ["UND_ERR_SOCKET", "ECONNRESET"]
+const untrustedCodes = [
+  "DEPTH_ZERO_SELF_SIGNED_CERT",
+  "SELF_SIGNED_CERT_IN_CHAIN",
+  "UNABLE_TO_VERIFY_LEAF_SIGNATURE"
+]
+
+/** Whether the error or one of its causes has one of these codes. */
+const hasCode = (error: unknown, codes: ReadonlyArray<string>): boolean => {
+  if (!(error instanceof Error)) return false
+  const { cause, code = "", errors = [cause] } = error as SystemError
+  return codes.includes(code) || errors.some((inner) => hasCode(inner, codes))
+}
+
+const withTlsHint = (url: string, cause: unknown, detail: string): string => {
+  if (url.startsWith("http:") && hasCode(cause, closedCodes))
     return `${detail}. If the node uses TLS, write https: instead of http:`
-  if (/self-signed certificate|unable to verify/.test(detail))
+  if (hasCode(cause, untrustedCodes))
     return `${detail}. Pass this cluster's certificate authority and your certificate (--tls-ca, --tls-cert, --tls-key)`
   return detail
 }
@@ -198,7 +212,7 @@ const explain = (url: string, error: Undeclared) => {
     const { reason } = error
     const cause = "cause" in reason ? reason.cause : undefined
     const kind = reason._tag !== "TransportError" || isConnectFailure(cause) ? "NotSent" : "NoAnswer"
-    return new RequestFailed({ url, kind, detail: withTlsHint(url, describe(cause) || error.message) })
+    return new RequestFailed({ url, kind, detail: withTlsHint(url, cause, describe(cause) || error.message) })
   }
   // Nodes and some proxies send a reason.
   return response.json.pipe(

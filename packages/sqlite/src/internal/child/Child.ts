@@ -9,14 +9,20 @@ import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import type { Calls, Reply } from "./main.ts"
 import * as Program from "./Program.ts"
+import * as SpaceGuard from "./SpaceGuard.ts"
 
 /** The process could not be started, or has ended. */
-export class ChildEnded extends Data.TaggedError("ChildEnded")<{ readonly message: string }> {}
+export class ChildEnded extends Data.TaggedError("ChildEnded")<{
+  readonly message: string
+  /** `SpaceGuard` has ended it. */
+  readonly isOutOfSpace?: boolean
+}> {}
 
 /** A call has thrown in the child, which goes on running. `errcode` is SQLite's. */
 export class CallFailed extends Data.TaggedError("CallFailed")<{
   readonly message: string
   readonly errcode: number | undefined
+  readonly isResultTooLarge: boolean
 }> {}
 
 export interface Child {
@@ -78,7 +84,9 @@ export const start = Effect.gen(function* () {
     Deferred.doneUnsafe(cpuReported, Effect.void)
   }
   const end = (message: string): void => {
-    const failure = Effect.fail(new ChildEnded({ message }))
+    // A thread can end a process only with a signal, so there is no exit code. Its standard error is all that tells why.
+    const isOutOfSpace = stderr.includes(SpaceGuard.lastWords)
+    const failure = Effect.fail(new ChildEnded({ message, isOutOfSpace }))
     Deferred.doneUnsafe(ended, failure)
     Deferred.doneUnsafe(reply, failure)
   }

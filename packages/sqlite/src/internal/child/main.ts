@@ -3,6 +3,7 @@
  *
  * It is bundled into a string (see `Program.ts`), so neither it nor what it imports may use a value of another package.
  */
+import { ResultTooLarge } from "../sql/Values.ts"
 import * as Reader from "./Reader.ts"
 import * as Writer from "./Writer.ts"
 
@@ -19,7 +20,13 @@ export type Calls = typeof calls
 
 type Outcome =
   | { readonly value: unknown }
-  | { readonly error: { readonly message: string; readonly errcode: number | undefined } }
+  | {
+      readonly error: {
+        readonly message: string
+        readonly errcode: number | undefined
+        readonly isResultTooLarge: boolean
+      }
+    }
 
 /** `id` is that of the request. The first request is the one that has loaded this program. */
 export type Reply = Outcome & { readonly id: number; readonly cpuMillis: number }
@@ -56,7 +63,7 @@ process.on("message", ([name, request, id]: [keyof Calls, never, number]) => {
     reply(id, { value: calls[name](request) })
   } catch (cause) {
     const { errcode, message } = cause as { errcode?: number; message: string }
-    reply(id, { error: { message, errcode } })
+    reply(id, { error: { message, errcode, isResultTooLarge: cause instanceof ResultTooLarge } })
   }
 })
 watcher.once("online", () => reply(1, { value: process.versions["sqlite"] }))

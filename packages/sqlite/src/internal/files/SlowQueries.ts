@@ -19,7 +19,6 @@ import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Child from "../child/Child.ts"
 import { readCommitId } from "../child/Reader.ts"
-import * as SpaceGuard from "../child/SpaceGuard.ts"
 import { Database } from "../sql/Database.ts"
 import * as Errors from "../sql/Errors.ts"
 import { methodOf, QueryRuns, type SlowStatement, timedOut } from "../sql/QueryRuns.ts"
@@ -27,6 +26,7 @@ import * as QuerySpace from "../sql/QuerySpace.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import type { Handler, Prepared } from "../sql/Statements.ts"
 import { cpuStopwatch, stopwatch } from "../sql/Stopwatch.ts"
+import { ResultTooLarge } from "../sql/Values.ts"
 import * as ChildQueue from "./ChildQueue.ts"
 import { isDamage, isFullDisk, isUnreadable } from "./FileErrors.ts"
 import type { Readers } from "./Generation.ts"
@@ -273,9 +273,7 @@ export const make = Effect.fnUntraced(function* (
     return Effect.flatMap(Effect.sync(nowMillis), (beganMillis) =>
       askWithChild(host, call).pipe(
         Effect.mapError((error) =>
-          error instanceof Child.ChildEnded && error.message.includes(SpaceGuard.lastWords)
-            ? new NoSpace()
-            : error
+          error instanceof Child.ChildEnded && error.isOutOfSpace === true ? new NoSpace() : error
         ),
         Effect.tapErrorTag("ChildEnded", ({ message }) =>
           Effect.logWarning(`The child process for slow queries is lost: ${message}`)
@@ -335,5 +333,10 @@ export const make = Effect.fnUntraced(function* (
 })
 
 /** A damaged page stops the node, as in the main connection. A child that runs out of memory does not. */
-const toError = ({ errcode, message }: Child.CallFailed): Error =>
-  Object.assign(new Error(message), Errors.isFault({ errcode }) && !isDamage({ errcode }) ? {} : { errcode })
+const toError = ({ errcode, isResultTooLarge, message }: Child.CallFailed): Error =>
+  isResultTooLarge
+    ? new ResultTooLarge()
+    : Object.assign(
+        new Error(message),
+        Errors.isFault({ errcode }) && !isDamage({ errcode }) ? {} : { errcode }
+      )

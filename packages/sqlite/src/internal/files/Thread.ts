@@ -41,6 +41,7 @@ const program = `
           return db.prepare("PRAGMA quick_check(1)").get().quick_check
         } catch (error) {
           if (error.errcode !== 1) throw error
+          // SQLite names the function only in its message.
           const name = /^unknown function: (.+)\\(\\)$/.exec(error.message)?.[1]
           if (name === undefined || stubs.has(name)) return error.message
           stubs.add(name)

@@ -21,7 +21,10 @@ export const toContentMismatch = (cause: unknown): unknown =>
       )
     : cause
 
-/** Whether the stack or the memory is exhausted. No regular expression: near the end of the stack, compiling one throws. */
+/**
+ * Whether the stack or the memory is exhausted, which V8 tells only in the message. No regular expression: near the end of the
+ * stack, compiling one throws.
+ */
 export const isShortage = (cause: unknown): boolean =>
   cause instanceof RangeError &&
   (cause.message.includes("call stack") || cause.message.toLowerCase().includes("allocation failed"))
@@ -59,7 +62,7 @@ export const describeViolation = (
   const kind = constraintKinds[codeOf(cause) ?? 0]
   if (kind === undefined || !(cause instanceof Error)) return undefined
   const { message } = cause
-  // ON DELETE RESTRICT has the code of a trigger.
+  // ON DELETE RESTRICT has the code of a trigger, so only SQLite's message tells them apart.
   if (message === "FOREIGN KEY constraint failed") return { kind: "ForeignKey", constraint: "" }
   const prefix = /^[A-Z ]+ constraint failed: |^cannot store \w+ value in \w+ column /
   return { kind, constraint: kind === "Trigger" ? message : message.replace(prefix, "") }

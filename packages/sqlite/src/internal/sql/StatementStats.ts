@@ -91,7 +91,8 @@ export class StatementStats {
       this.checkLimit(method, prepared, "maxQueryRows", rows / maxRows)
     if (failure === undefined) {
       if (prepared.resultShare > 0) this.checkLimit(method, prepared, "resultSize", prepared.resultShare)
-    } else if (Values.isResultTooLarge(failure)) this.checkLimit(method, prepared, "resultSize", Infinity)
+    } else if (failure instanceof Values.ResultTooLarge)
+      this.checkLimit(method, prepared, "resultSize", Infinity)
     else if (failure instanceof LimitExceeded) this.checkLimit(method, prepared, "commandWork", Infinity)
     prepared.resultShare = 0
   }

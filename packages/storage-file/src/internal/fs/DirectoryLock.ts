@@ -31,7 +31,7 @@ import { ownerFileName } from "./LogFileSystem.ts"
 /** The file that is locked. */
 export const lockFileName = "store.lock"
 
-/** How SQLite's messages begin. Deno's errors have no `errcode`. */
+/** How SQLite's messages begin. On Deno the text is all that an error has: there is no `errcode`. */
 const busy = "database is locked"
 const readOnly = "attempt to write a readonly database"
 const cannotOpen = "unable to open database file"

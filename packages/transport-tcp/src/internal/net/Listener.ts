@@ -92,8 +92,8 @@ export interface Accepted extends SecureSocket.CheckedSocket {
 export const make: (options: Options) => Effect.Effect<Listener, TransportError, Scope.Scope> =
   Effect.fnUntraced(function* (options) {
     const { connectionsFrom, listen, maxConnections, nodeId } = options
-    const failed = (detail: string) =>
-      new TransportError({ reason: new ListenFailed({ connectionsFrom, address: listen, detail }) })
+    const failed = (detail: string, code?: string) =>
+      new TransportError({ reason: new ListenFailed({ connectionsFrom, address: listen, code, detail }) })
     const target = yield* Effect.mapError(Effect.fromResult(Address.parse(listen)), failed)
     const security = yield* Effect.mapError(Credentials.makeSecurity(options), ({ detail }) => failed(detail))
     const problem =
@@ -160,10 +160,10 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
     const closeAll = FiberSet.clear(connections)
     yield* Effect.acquireRelease(
       Effect.callback<void, TransportError>((resume) => {
-        server.on("error", (error) =>
+        server.on("error", (error: NodeJS.ErrnoException) =>
           server.listening
             ? fork(warn(`Cannot accept ${connectionsFrom}: ${error.message}`))
-            : resume(Effect.fail(failed(explain(error))))
+            : resume(Effect.fail(failed(explain(error), error.code)))
         )
         server.listen({ host: Host.formatHost(target.host), port: target.port }, () => resume(Effect.void))
       }),

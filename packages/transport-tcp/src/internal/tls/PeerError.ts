@@ -44,7 +44,9 @@ export class CertificateRejected extends Schema.TaggedError<CertificateRejected>
 
 /** A connection ended. */
 export class ConnectionLost extends Schema.TaggedError<ConnectionLost>()("ConnectionLost", {
-  detail: Schema.String
+  detail: Schema.String,
+  /** One end has closed the connection without a complaint. */
+  isOrdinary: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
     return this.detail

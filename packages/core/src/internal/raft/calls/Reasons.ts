@@ -54,5 +54,7 @@ export const logStepDown = ({ reason, term }: SteppedDown): Effect.Effect<void> 
       return Effect.logInfo(`${because} it has transferred its leadership, and term ${reason.term} has begun`)
     case "NotAVoter":
       return Effect.logInfo(`${because} it is no longer a voter`)
+    case "SnapshotConflict":
+      return Effect.logWarning(`${because} a peer's snapshot contradicts its log. Report the bug`)
   }
 }

@@ -156,12 +156,13 @@ export interface MessageDropped {
 
 /**
  * Why a leader stepped down. `HigherTerm`: the message of `from` had one. `Transferred`: the same, after this leader had
- * asked a peer to take over. `NotAVoter`: a configuration in which it has no vote is committed.
+ * asked a peer to take over. `NotAVoter`: a configuration in which it has no vote is committed. `SnapshotConflict`: a snapshot that it
+ * had received as a follower contradicts its log.
  */
 export type StepDownReason =
   | { readonly _tag: "NoQuorum" | "DiskStalled"; readonly forMillis: number }
   | { readonly _tag: "HigherTerm" | "Transferred"; readonly from: NodeId; readonly term: Term }
-  | { readonly _tag: "NotAVoter" }
+  | { readonly _tag: "NotAVoter" | "SnapshotConflict" }
 
 /** This node is no longer the leader of `term`. The actor logs the reason. */
 export interface SteppedDown {

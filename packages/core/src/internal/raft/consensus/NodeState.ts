@@ -30,7 +30,7 @@ export interface Follower {
    */
   readonly leaderContactMillis: number
   readonly electionDeadlineMillis: number
-  /** The log matches the leader's up to this index, as checked by messages of this term. */
+  /** The log matches the leader's up to this index, as checked by messages of this term. No message commits a later entry. */
   readonly verifiedIndex: LogIndex.LogIndex
   /** Reads for which the leader has not returned a read index yet. */
   readonly reads: ReadonlyArray<ReadRequest>
@@ -68,10 +68,10 @@ export interface Candidate {
   readonly wallMillis: number
 }
 
-/** Replicates its log. There is at most one leader in a term. */
+/** Replicates its log. There is at most one leader in a term, and it never removes an entry except by compaction. */
 export interface Leader {
   readonly _tag: "Leader"
-  /** Index of the no-op that began the term. Once it is committed, all entries before it are, too. */
+  /** Index of the no-op that began the term. The leader commits earlier entries only together with it. */
   readonly termStartIndex: LogIndex.LogIndex
   /** One for each other member, and for members that are being removed. */
   readonly progress: ProgressMap
@@ -169,7 +169,7 @@ export interface Durability {
   readonly truncationTicket: number
   /** The ticket of the last write of term or vote. Replies of this term are sent only when it is durable. */
   readonly hardStateTicket: number
-  /** The last entry of the current log that is durable on this node, in the log or in a snapshot. */
+  /** The last entry of the current log that is durable on this node, in the log or in a snapshot; `durableIndex <= log.lastIndex`. */
   readonly durableIndex: LogIndex.LogIndex
 }
 
@@ -196,13 +196,16 @@ export interface NodeState {
   readonly membership: Membership.Membership
   /** The latest configuration, and earlier ones to return to if the log is truncated. */
   readonly configurations: Configurations.Configurations
+  /** Never falls. */
   readonly currentTerm: Term
+  /** Once it is set, it stays until the term changes. */
   readonly votedFor: NodeId | null
   /** The store of the last peer for which this run has voted. It is not stored, so a vote is not repeated after a restart. */
   readonly votedForStoreId: StoreId | undefined
   readonly log: RaftLog.RaftLog
   /** The newest snapshot on disk. It covers at least all entries before the first one in the log. */
   readonly snapshot: SnapshotMeta | undefined
+  /** Never falls while the node runs; `commitIndex <= log.lastIndex`. The entries up to it leave the log only by compaction. */
   readonly commitIndex: LogIndex.LogIndex
   readonly durability: Durability
   /** How long the last two writes took, and when the last one ended (see `SlowDisk`). */

@@ -20,7 +20,7 @@ export interface Progress {
   readonly wallOffsetMillis: number | undefined
   /** How far the peer's wall clock was ahead of the majority's at the last heartbeat (see ClockSkew). */
   readonly clockSkewSeconds: number
-  /** The next entry to send. */
+  /** The next entry to send; `matchIndex < nextIndex <= log.lastIndex + 1`. In Replicate mode, those between the two are in flight. */
   readonly nextIndex: LogIndex.LogIndex
   /** The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent at once. */
   readonly probedHeartbeat: number

@@ -86,7 +86,8 @@ export const followLeaderCommit = (
   verifiedIndex: LogIndex.LogIndex
 ): NodeState => {
   const known = LogIndex.min(leaderCommit, verifiedIndex)
-  return known > state.commitIndex ? { ...state, commitIndex: known } : state
+  // A faulty peer can make this node remove entries that it has verified.
+  return known > state.commitIndex && known <= state.log.lastIndex ? { ...state, commitIndex: known } : state
 }
 
 /** When a quorum was last in contact with this leader, which counts itself as always in contact. */

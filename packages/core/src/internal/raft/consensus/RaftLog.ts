@@ -15,7 +15,7 @@ import * as Term from "../model/Term.ts"
 type EntryBlock = LogEntry.EntryBlock
 
 export interface RaftLog {
-  /** Index and term of the entry before the first one. */
+  /** Index and term of the entry before the first one. It is committed, and the newest snapshot covers it. */
   readonly base: EntryId
   /** In order; only the first `blockCount` belong to this view. Shared and append-only. */
   readonly blocks: Array<EntryBlock>

@@ -145,17 +145,21 @@ export const onSnapshotReceived = (
   state: NodeState,
   from: NodeId,
   snapshot: SnapshotMeta,
-  emit: Emit
+  context: StepContext
 ): NodeState => {
+  const { emit } = context
   const { lastIndex, lastTerm, membership } = snapshot
   if (lastIndex <= (state.snapshot?.lastIndex ?? LogIndex.zero)) return state
   if (lastIndex <= state.commitIndex) return { ...state, snapshot }
   const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm
+  // A leader has all committed entries (Leader Completeness), so only a faulty peer can have sent it such a snapshot.
+  const mustStepDown = !isInLog && state.role._tag === "Leader"
+  const current = mustStepDown ? Election.stepDown(state, { _tag: "SnapshotConflict" }, context) : state
   const log = isInLog
     ? RaftLog.compactTo(state.log, lastIndex)
     : RaftLog.empty({ index: lastIndex, term: lastTerm })
   const cutFrom = isInLog ? undefined : LogIndex.plus(state.log.base.index, 1)
-  const based = StableStorage.setLogBase(state, log, cutFrom, emit)
+  const based = StableStorage.setLogBase(current, log, cutFrom, emit)
   const first = { index: lastIndex, membership }
   const kept = RaftLog.blocksBetween(log, LogIndex.plus(lastIndex, 1), log.lastIndex)
   const installed = StableStorage.withConfigurations(

@@ -12,6 +12,7 @@ import * as ClusterCreation from "./ClusterCreation.ts"
 import * as Election from "./Election.ts"
 import type { Event, Persisted } from "./Event.ts"
 import * as FirstElection from "./FirstElection.ts"
+import * as Invariants from "./Invariants.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
 import * as Lease from "./Lease.ts"
 import * as LogMatching from "./LogMatching.ts"
@@ -36,7 +37,9 @@ export const apply = (state: NodeState, event: Event, context: StepContext): Nod
     next.commitIndex === state.commitIndex
       ? next
       : Reconfiguration.onCommitted(state.commitIndex, next, context)
-  return LeadershipTransfer.proceed(committed, context)
+  const after = LeadershipTransfer.proceed(committed, context)
+  Invariants.check(state, after)
+  return after
 }
 
 const onEvent = (state: NodeState, event: Event, context: StepContext): NodeState => {
@@ -76,7 +79,7 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
     case "SnapshotTaken":
       return Snapshotting.onSnapshotTaken(state, event.snapshot, context)
     case "SnapshotReceived":
-      return Snapshotting.onSnapshotReceived(state, event.from, event.snapshot, context.emit)
+      return Snapshotting.onSnapshotReceived(state, event.from, event.snapshot, context)
   }
 }
 

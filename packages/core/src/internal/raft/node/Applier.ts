@@ -35,6 +35,7 @@ export interface ApplyMessage {
 
 /** What the applier needs of its node. */
 export interface ApplyingNode {
+  readonly stateRef: { readonly current: { readonly commitIndex: LogIndex.LogIndex } }
   readonly applyCh: Queue.Dequeue<ApplyMessage>
   /** The index of the last applied entry, which the applier sets after each batch. */
   readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
@@ -54,6 +55,9 @@ export interface AppliedSnapshots {
   /** The state was restored from a snapshot of this size. */
   readonly onRestored: (sizeBytes: number) => void
 }
+
+/** A broken invariant (State Machine Safety). It is a defect, and no failure of the state machine. */
+class OutOfOrder extends Error {}
 
 /** How far the state machine is (`lastApplied` in the paper). Only the fiber of {@link run} changes it. */
 export class Applier {
@@ -85,16 +89,22 @@ export class Applier {
 
   /** Applies the next entries, up to one that the application postpones. Throws if the state machine is broken. */
   applyBatch<Reply>({ commitIndex, log }: ApplyMessage, application: Applying<Reply>): NotYet | undefined {
-    const { nowMillis, proposals, tracer } = this.node
+    const { nowMillis, proposals, stateRef, tracer } = this.node
     const first = LogIndex.plus(this.appliedIndex(), 1)
     const last = LogIndex.min(commitIndex, LogIndex.plus(first, maxBatchEntries - 1))
+    if (first <= log.base.index) throw new OutOfOrder(`Entry ${first} was compacted before it was applied`)
     const answers: Array<readonly [PendingProposal, Applied<Reply | CommandFailed>]> = []
     const beganMillis = nowMillis()
     let endMillis = beganMillis
     try {
       for (const block of RaftLog.blocksBetween(log, first, last)) {
         const blockEnd = LogEntry.lastIndex(block)
-        for (let index = block.firstIndex; index <= blockEnd; index = LogIndex.plus(index, 1)) {
+        for (let index = block.firstIndex; index <= blockEnd; index++) {
+          const committed = stateRef.current.commitIndex
+          if (index !== this.applied + 1 || index > committed)
+            throw new OutOfOrder(
+              `Entry ${index} would be applied after ${this.applied}, at commit index ${committed}`
+            )
           const entry = LogEntry.entryAt(block, index)
           const reply = application.apply(entry, proposals.takeDecoded(entry))
           if (reply instanceof NotYet) return reply
@@ -157,7 +167,10 @@ export const run = Effect.fnUntraced(function* <Reply>(
           postponed = applier.applyBatch(message, application)
           node.reads.readableIndex = postponed?.readableIndex
         },
-        catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
+        catch: (cause) => {
+          if (cause instanceof OutOfOrder) throw cause
+          return SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
+        }
       })
       yield* (postponed ?? application).withBatch?.(batch) ?? batch
       snapshots.restorer.forget(applier.appliedIndex())

@@ -25,6 +25,8 @@ export class ListenFailed extends Schema.TaggedError<ListenFailed>()("ListenFail
     Schema.withConstructorDefault(Effect.succeed("peers"))
   ),
   address: Schema.String,
+  /** The system's error code, such as "EADDRINUSE". */
+  code: Schema.optional(Schema.String),
   detail: Schema.String
 }) {
   override get message() {

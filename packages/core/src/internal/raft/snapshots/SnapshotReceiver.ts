@@ -29,7 +29,8 @@ export interface SnapshotReceiver {
 }
 
 interface Transfer {
-  readonly snapshotId: string
+  /** As in the first chunk, and so on disk. A later chunk with the same id cannot change it. */
+  readonly snapshot: Chunk["snapshot"]
   readonly sizeBytes: number
   readonly writer: SnapshotWriter
   readonly scope: Scope.Closeable
@@ -61,14 +62,14 @@ export const make = (options: {
     })
 
     const open = Effect.fnUntraced(function* ({ sizeBytes, snapshot }: Chunk) {
-      if (current?.snapshotId === snapshot.id) return current
+      if (current?.snapshot.id === snapshot.id) return current
       yield* close
       const scope = yield* Scope.fork(yield* Effect.scope)
       const opening = options.store.writer({ meta: snapshot, purpose: "Receive", resume: true })
       const writer = yield* Effect.onError(Scope.provide(opening, scope), (cause) =>
         Scope.close(scope, Exit.failCause(cause))
       )
-      current = { snapshotId: snapshot.id, sizeBytes, writer, scope, held: [] }
+      current = { snapshot, sizeBytes, writer, scope, held: [] }
       return current
     })
 
@@ -97,7 +98,7 @@ export const make = (options: {
       yield* writer.commit
       yield* close
       failures.onSuccess()
-      options.onReceived({ _tag: "SnapshotReceived", from, snapshot: chunk.snapshot })
+      options.onReceived({ _tag: "SnapshotReceived", from, snapshot: transfer.snapshot })
     })
 
     const pause = Effect.fnUntraced(function* (error: StorageError) {
