@@ -12,7 +12,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the files are committed beyond the durable log",
     seed: 43,
     claim: "the machines in memory reach the position of the files through the log (docs/ARCHITECTURE.md)",
-    file: "machines/host/DiskSnapshots.ts",
+    file: "machines/database/DiskSnapshots.ts",
     find: "node.state().durability.durableIndex >= index()",
     replace: "index() >= 0",
     aim: Aims.all(Aims.powerCuts, Aims.slowDisks, Aims.busy)
@@ -23,8 +23,8 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 8,
     claim: "each entry is applied once (paper, figure 2)",
     file: "machines/replica/Replicas.ts",
-    find: "index <= this.recoveredIndex ? this.onDisk : undefined",
-    replace: "index < 0 ? this.onDisk : undefined",
+    find: "index <= replica.openedIndex ? EntryResult.ignored",
+    replace: "index < 0 ? EntryResult.ignored",
     aim: Aims.powerCuts
   },
   {
@@ -42,7 +42,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "a copy has the machines in memory of a later entry than its files",
     seed: 2,
     claim: oneCut,
-    file: "machines/host/DiskSnapshots.ts",
+    file: "machines/database/DiskSnapshots.ts",
     find: "return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }",
     replace:
       "const files = hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles\n" +
@@ -63,7 +63,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the schedule is not restored from a snapshot",
     seed: 8,
     claim: exactlyOnce,
-    file: "machines/replica/Replica.ts",
+    file: "machines/replica/ReplicaTables.ts",
     find: "items.install()",
     replace: "",
     aim: Aims.powerCuts

@@ -83,7 +83,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a restarted node applies its log to the state from before",
     seed: 4,
     claim: "a restarted machine begins where lastApplied says (paper, figure 2)",
-    file: "machines/host/Host.ts",
+    file: "machines/recovery/MachineRecovery.ts",
     find: "  const { address, attributes, clusterName,",
     replace:
       '  const kept = (yield* Effect.context()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Options["machines"][number]["interceptors"][number]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, interceptors: [...machine.interceptors, (backend) => (kept[options.nodeId] ??= backend)] })) }\n  const { address, attributes, clusterName,'

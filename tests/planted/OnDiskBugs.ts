@@ -28,9 +28,10 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     name: "a start does not install a snapshot that was received before a crash",
     seed: 126,
     claim: "a log begins after its snapshot or before it (paper, 7)",
-    file: "machines/replica/Restoration.ts",
-    find: "!replicas.replacesFiles(meta)",
-    replace: "!replicas.replacesFiles(meta) || (replicas.clock.index === 0 && disk.index > 0)",
+    file: "machines/database/DatabaseReplicas.ts",
+    find: "meta.lastIndex <= findInFiles(replicas)!.openedIndex",
+    replace:
+      "meta.lastIndex <= findInFiles(replicas)!.openedIndex || (replicas.clock.index === 0 && disk.index > 0)",
     aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
   },
   {
@@ -38,7 +39,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     name: "commands do not wait for a commit or its backpressure",
     seed: 8,
     claim: "no entry is applied until afterCommit has completed (the module OnDisk)",
-    file: "machines/host/MachineApplier.ts",
+    file: "machines/database/DatabaseApplier.ts",
     find: "disk?.change(effect) ?? effect",
     replace: "effect",
     aim: Aims.all(Aims.slowDisks, Aims.busy)

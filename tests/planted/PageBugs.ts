@@ -93,7 +93,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
   {
     ...included,
     name: "pages: a restored snapshot does not notify the watchers of its keys",
-    file: "machines/replica/Replica.ts",
+    file: "machines/replica/ReplicaTables.ts",
     find: "keys.onRestored()",
     replace: "void keys"
   },

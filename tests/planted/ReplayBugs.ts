@@ -31,7 +31,7 @@ export const replayBugs: ReadonlyArray<Bug> = [
   {
     name: "a difference in a replay is left out of the digest",
     claim: "with the leader's SQLite, the majority is right (docs/decisions/checked-replay.md)",
-    file: "machines/definition/ReplayCheck.ts",
+    file: "machines/database/ReplayCheck.ts",
     find: "this.saved = { ...this.saved, differences: StateDigest.ofBytes(bytes, this.saved.differences) }",
     replace: "",
     unseen,
@@ -41,7 +41,7 @@ export const replayBugs: ReadonlyArray<Bug> = [
   {
     name: "a node with a different SQLite keeps its own result",
     claim: "with a different SQLite, the entry is right (docs/decisions/checked-replay.md)",
-    file: "machines/definition/ReplayCheck.ts",
+    file: "machines/database/ReplayCheck.ts",
     find: "if (this.differsFrom()) throw this.toMismatch(finding)",
     replace: "",
     unseen,

@@ -3,6 +3,7 @@
  * change a simulated run, because its fiber takes part in the seeded order of fibers.
  */
 import * as Effect from "effect/Effect"
+import * as CpuStopwatch from "@effect-raft/sqlite/internal/sql/CpuStopwatch"
 import * as Stopwatch from "@effect-raft/sqlite/internal/sql/Stopwatch"
 
 /** Until the Scope closes, the stopwatch moves only by `advance`. It begins far from `TestClock`, so that mixing the two shows. */
@@ -10,7 +11,7 @@ export const install = Effect.gen(function* () {
   let [millis, cpuMillis] = [1e9, 0]
   yield* Effect.acquireRelease(
     Effect.sync(() =>
-      Stopwatch.replace(
+      replace(
         () => millis,
         () => cpuMillis
       )
@@ -31,10 +32,16 @@ export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
 
 /** Runs synchronous code, such as a simulation, in which statements take no time. */
 export const whileStopped = <A>(run: () => A): A => {
-  const restore = Stopwatch.replace(() => 0)
+  const restore = replace(() => 0)
   try {
     return run()
   } finally {
     restore()
   }
+}
+
+/** Replaces the real clock and the CPU time of statements, until the returned function is called. */
+export const replace = (now: () => number, cpuNow = now): (() => void) => {
+  const restores = [Stopwatch.replace(now), CpuStopwatch.replace(cpuNow)]
+  return () => restores.forEach((restore) => restore())
 }

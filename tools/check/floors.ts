@@ -4,6 +4,7 @@
  *
  * Each public module belongs to a floor and obeys its rule, so none is a way upward. One that is not listed is on the top floor.
  */
+import { matchesGlob } from "node:path/posix"
 import type { OxlintOverride } from "oxlint"
 
 const floors = [
@@ -37,16 +38,37 @@ const floors = [
       "sessions",
       "schedule",
       "live",
-      "database",
       "replica",
       "checks",
-      "backup",
-      "host"
+      "host",
+      "database",
+      "recovery",
+      "backup"
     ],
     publicModules: ["BinaryCodec", "Caller", "Contract", "RaftError"]
   },
   { name: "service", folders: ["ports", "http", "node", "server", "client", "layers"], publicModules: [] }
 ]
+
+/**
+ * The files that may import those of `machines/database`. The database wraps a node that has none, so only the start of a node and
+ * the tools that work without a running one need to know it. Before you add a file, try to wrap it from there.
+ */
+const databaseImporters = [
+  "internal/machines/recovery/MachineRecovery.ts",
+  "internal/machines/recovery/ForcedRecovery.ts",
+  "internal/machines/backup/BackupCheck.ts",
+  "internal/machines/backup/EntrySummary.ts",
+  "internal/machines/backup/LogReplay.ts",
+  "internal/service/layers/MachineLayers.ts",
+  "internal/service/layers/NodeServices.ts",
+  "unstable.ts"
+]
+
+const notTheDatabase = {
+  group: ["**/database/**"],
+  message: "Only the files that tools/check/floors.ts lists may import the database's"
+}
 
 const source = "packages/core/src"
 
@@ -62,16 +84,29 @@ const neverInCore = {
   ]
 }
 
-export const overrides = floors.flatMap(({ folders, name, publicModules }, level): Array<OxlintOverride> => {
+/** Forbids these imports in the files that match `glob`, and those of the database in all that are not listed. */
+const forbid = (glob: string, patterns: Array<{ group: Array<string> }>): Array<OxlintOverride> => {
+  const listed = databaseImporters
+    .map((file) => `${source}/${file}`)
+    .filter((file) => matchesGlob(file, glob))
+  return [
+    {
+      files: [glob],
+      rules: { "no-restricted-imports": ["error", { patterns: [...patterns, notTheDatabase] }] }
+    },
+    ...listed.map((file): OxlintOverride => ({
+      files: [file],
+      rules: { "no-restricted-imports": ["error", { patterns }] }
+    }))
+  ]
+}
+
+const ofFloors = floors.flatMap(({ folders, name, publicModules }, level): Array<OxlintOverride> => {
   const isTop = level === floors.length - 1
   const allowedModules = floors.slice(0, level + 1).flatMap((floor) => floor.publicModules)
 
   /** `toSource` is the relative path from the files to `src`. */
-  const restrict = (
-    files: Array<string>,
-    toSource: string,
-    laterFolders: Array<string> = []
-  ): OxlintOverride => {
+  const restrict = (glob: string, toSource: string, laterFolders: Array<string> = []) => {
     const upward = {
       group: [
         ...floors.slice(level + 1).map((above) => `**/${above.name}/**`),
@@ -80,15 +115,17 @@ export const overrides = floors.flatMap(({ folders, name, publicModules }, level
       ],
       message: "Imports in the core only point downward: see tools/check/floors.ts"
     }
-    return { files, rules: { "no-restricted-imports": ["error", { patterns: [neverInCore, upward] }] } }
+    return forbid(glob, [neverInCore, upward])
   }
 
   return [
-    ...publicModules.map((module) => restrict([`${source}/${module}.ts`], ".")),
-    restrict([`${source}/internal/${name}/**`], "../../.."),
-    restrict([`${source}/internal/${name}/*.ts`], "../.."),
-    ...folders.map((folder, at) =>
-      restrict([`${source}/internal/${name}/${folder}/**`], "../../..", folders.slice(at + 1))
+    ...publicModules.flatMap((module) => restrict(`${source}/${module}.ts`, ".")),
+    ...restrict(`${source}/internal/${name}/**`, "../../.."),
+    ...restrict(`${source}/internal/${name}/*.ts`, "../.."),
+    ...folders.flatMap((folder, at) =>
+      restrict(`${source}/internal/${name}/${folder}/**`, "../../..", folders.slice(at + 1))
     )
   ]
 })
+
+export const overrides = [...forbid(`${source}/*.ts`, [neverInCore]), ...ofFloors]

@@ -4,7 +4,7 @@ import * as path from "node:path"
 import * as Archive from "@effect-raft/archive/Archive"
 import { Backup, type RaftConfig, StateMachine } from "@effect-raft/core"
 import * as ConsistencyCheck from "@effect-raft/core/internal/machines/checks/ConsistencyCheck"
-import { Replicas } from "@effect-raft/core/internal/machines/replica/Replicas"
+import { makeReplicas } from "@effect-raft/core/unstable"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Bytes, Effect, Layer, Stream } from "effect"
 import * as Digest from "effect/crypto/Digest"
@@ -31,7 +31,7 @@ const sell = Effect.fnUntraced(function* (block: string, priority: number) {
 export const computeDigests = Effect.fnUntraced(
   function* (file: string) {
     const { contents, header } = yield* Backup.open(Stream.succeed(new Uint8Array(fs.readFileSync(file))))
-    const replicas = new Replicas(
+    const replicas = makeReplicas(
       [App.Shop.internals.machine, App.Venue.internals.machine],
       undefined,
       (machine, open) => (machine.kind === "Disk" ? App.Shop : App.Venue).internals.makeReplica(machine, open)

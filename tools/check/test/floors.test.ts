@@ -19,6 +19,12 @@ const upward = {
   "internal/machines/host/A.ts": "../../service/node/Wiring.ts",
   "internal/machines/host/B.ts": "../../../RaftNode.ts",
   "internal/service/node/A.ts": "../../../index.ts",
+  "internal/machines/replica/A.ts": "../database/DiskState.ts",
+  "internal/machines/backup/A.ts": "../database/DiskState.ts",
+  "internal/service/node/B.ts": "../../machines/database/DiskState.ts",
+  "RaftNode.ts": "./internal/machines/database/DiskState.ts",
+  // A file that may import the database still obeys its floor.
+  "internal/machines/backup/EntrySummary.ts": "../../service/node/Wiring.ts",
   "RaftError.ts": "./internal/machines/model/Handler.ts",
   "Monotonic.ts": "./StateMachine.ts",
   "Raft.ts": "./RaftNode.ts"
@@ -30,10 +36,13 @@ const downward = {
   "internal/machines/model/Z.ts": "../../raft/node/Node.ts",
   "internal/service/ports/Z.ts": "../../raft/node/Node.ts",
   "internal/service/node/Z.ts": "../../../RaftNode.ts",
+  "internal/machines/database/Z.ts": "../host/Machines.ts",
+  "internal/machines/backup/LogReplay.ts": "../database/DiskState.ts",
+  "unstable.ts": "./internal/machines/database/DiskState.ts",
   "Caller.ts": "./CertificateRole.ts"
 }
 
-it("the linter refuses each import of a type from above, also by way of a public module", () => {
+it("the linter refuses each import of a type from above, also by way of a public module, and the database to all but a few files", () => {
   const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "floors-")))
   onTestFinished(() => fs.rmSync(root, { recursive: true }))
   const toPath = (file: string) => path.join(root, "packages/core/src", file)

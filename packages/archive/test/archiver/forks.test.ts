@@ -1,6 +1,6 @@
 /** Two clusters with the same seed and clock have the same id and log, like a cluster and its clone, until their writes differ. */
 import { Backup } from "@effect-raft/core"
-import { Replicas } from "@effect-raft/core/unstable"
+import { makeReplicas } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"
 import { expect, it } from "@effect/vitest"
 import { Effect, Layer, Stream } from "effect"
@@ -46,7 +46,7 @@ const exportState = Effect.fnUntraced(
   function* (store: ObjectStore.Service, options: Partial<Archive.ExportOptions> = {}) {
     const { bytes } = yield* Archive.export(store, { at: "latest", machines: [Chain], ...options })
     const { contents, header } = yield* Backup.open(bytes)
-    const replicas = new Replicas([Chain.internals.machine])
+    const replicas = makeReplicas([Chain.internals.machine])
     const restoration = replicas.restore(header.snapshot)
     for (const chunk of yield* Stream.runCollect(contents)) restoration.add(chunk)
     restoration.finish()

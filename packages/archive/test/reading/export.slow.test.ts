@@ -1,5 +1,5 @@
 import { Backup, RaftNode, StateMachine } from "@effect-raft/core"
-import { type AnyClass, type Replica, Replicas } from "@effect-raft/core/unstable"
+import { type AnyClass, type Replica, makeReplicas } from "@effect-raft/core/unstable"
 import { SqlMachine } from "@effect-raft/sqlite"
 import type { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import { RaftTest } from "@effect-raft/testing"
@@ -127,7 +127,7 @@ const exportState = Effect.fnUntraced(
     const exported = yield* Archive.export(store, { ...code, directory, ...options })
     const bytes = Stream.fromArray(yield* Stream.runCollect(exported.bytes))
     const { contents, header } = yield* Backup.open(bytes)
-    const replicas = new Replicas(
+    const replicas = makeReplicas(
       [Notes, Tally].map((each) => (each as unknown as AnyClass).internals.machine)
     )
     const restoration = replicas.restore(header.snapshot)

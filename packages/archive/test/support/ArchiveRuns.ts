@@ -5,7 +5,7 @@
  * its ends, at a random index and at a random time, and compared with the state that the cluster had.
  */
 import { Backup } from "@effect-raft/core"
-import { LogIndex, Replicas } from "@effect-raft/core/unstable"
+import { LogIndex, makeReplicas } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"
 import { digestOf } from "@effect-raft/testing/internal/invariants/MachineChecks"
 import { makeRng, type Rng } from "@effect-raft/testing/internal/network/LinkFaults"
@@ -70,7 +70,7 @@ const checkExports = Effect.fnUntraced(function* (
   rng: Rng
 ) {
   const { machine } = Chain.internals
-  const replicas = new Replicas([machine])
+  const replicas = makeReplicas([machine])
   const truth: Array<{ index: number; millis: number; digest: unknown }> = []
   for (
     let index = LogIndex.plus(LogIndex.zero, 1);
@@ -88,7 +88,7 @@ const checkExports = Effect.fnUntraced(function* (
   ) {
     const { bytes } = yield* Archive.export(view, { at, machines: [Chain] })
     const { contents, header } = yield* Backup.open(bytes)
-    const restored = new Replicas([machine])
+    const restored = makeReplicas([machine])
     const restoration = restored.restore(header.snapshot)
     for (const chunk of yield* Stream.runCollect(contents)) restoration.add(chunk)
     restoration.finish()

@@ -85,7 +85,7 @@ const [maxPayloadBytes, maxPayloadLength] = [16 * 1024, 200]
 
 const readPayload = ({ machine, node }: MachineService, index: number): string | null => {
   try {
-    const command = CommittedCommands.at(node, machine, index, maxPayloadBytes)
+    const command = CommittedCommands.at(node, index, maxPayloadBytes)
     if (command === undefined) return null
     const { _tag, "~caller": caller, ...rest } = command
     // The log has no payload of an evaluated command.

@@ -1,5 +1,6 @@
 /** A migration of a database in files runs in a child process. */
 import { RaftNode } from "@effect-raft/core"
+import { position } from "@effect-raft/core/internal/machines/database/DatabaseReplicas"
 import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
 import { Replicas } from "@effect-raft/core/internal/machines/replica/Replicas"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
@@ -191,7 +192,7 @@ it.live("the child commits the position that the node has after the entry", () =
     const [{ after }] = prepare.mock.lastCall!
     const replicas = route.mock.contexts.at(-1) as Replicas
     expect(
-      replicas.position(({ clock, machines }) => ({ ...after.meta, lastIndex: clock.index, machines }))
+      position(replicas, ({ clock, machines }) => ({ ...after.meta, lastIndex: clock.index, machines }))
     ).toEqual(after)
   })
 )

@@ -14,7 +14,7 @@ import type { Database } from "../../src/internal/sql/Database.ts"
 import { QueryRuns } from "../../src/internal/sql/QueryRuns.ts"
 import type { ReadSql } from "../../src/internal/sql/Sql.ts"
 import { Statements } from "../../src/internal/sql/Statements.ts"
-import * as Stopwatch from "../../src/internal/sql/Stopwatch.ts"
+import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 import { books, makeClub } from "../support/Club.ts"
 import { command } from "../support/Commands.ts"
 import * as FileCluster from "../support/FileCluster.ts"
@@ -59,7 +59,7 @@ describe("on the event loop", () => {
     const { files } = yield* openFiles
     for (let row = 0; row < 100; row++) addRow(files)
     let millis = 0
-    onTestFinished(Stopwatch.replace(() => millis++))
+    onTestFinished(TestStopwatch.replace(() => millis++))
     const query = <A>(read: (sql: ReadSql) => A) => files.state.query(read, Infinity, { name: "Report" })
     return { files, query, ask: (text: string) => query((sql) => sql.execute(text)) }
   })

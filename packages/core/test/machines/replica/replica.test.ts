@@ -157,6 +157,11 @@ describe("Replica", () => {
     assert.strictEqual(toSessionAnswer({ reply: one.routeEntry(ofSession(3, 1, "x")) })._tag, "Expired")
   })
 
+  it("of a machine in memory throws at the entry of a migration", () => {
+    const migration = entry(1, "Migration", new Uint8Array())
+    assert.throws(() => new Replicas([machine]).routeEntry(migration), /keeps that machine in memory/)
+  })
+
   it("refuses a snapshot that is shorter than its sessions", () => {
     assert.throws(() => restore(new Replicas([machine]), makeMeta(100), [new Uint8Array(99)]), /99 bytes/)
   })

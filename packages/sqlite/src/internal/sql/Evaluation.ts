@@ -12,7 +12,6 @@ import { Recording } from "./Recording.ts"
 import { replay, replayStatements } from "./Replay.ts"
 import { defaultMaxRows } from "./RowBudget.ts"
 import * as Sqlite from "./Sqlite.ts"
-import { threadCpuMillis } from "./Stopwatch.ts"
 import * as Writes from "./Writes.ts"
 
 const evaluate = (database: Database, batch: () => void): void => {
@@ -77,6 +76,5 @@ export const evaluation: Evaluation<Database> = {
   evaluate,
   capture,
   replay,
-  cpuMillis: threadCpuMillis,
   countChanges: Writes.countChanges
 }

@@ -12,7 +12,8 @@ import type { RowBudget } from "./RowBudget.ts"
 import type { Handler, Prepared } from "./Statements.ts"
 import type { StatementStats } from "./StatementStats.ts"
 import { fromRows, get, type Step } from "./Steps.ts"
-import { cpuStopwatch, stopwatch } from "./Stopwatch.ts"
+import { cpuStopwatch } from "./CpuStopwatch.ts"
+import { stopwatch } from "./Stopwatch.ts"
 import * as Values from "./Values.ts"
 
 /** A statement is slow when it has visited this many rows, which takes a millisecond or two. */

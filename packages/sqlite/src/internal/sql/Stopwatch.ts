@@ -14,19 +14,9 @@ export interface Stopwatch {
 // oxlint-disable-next-line no-restricted-globals -- this is the one place that reads it
 export let stopwatch: Stopwatch = performance
 
-/** The CPU time that this thread has used. */
-export const threadCpuMillis = (): number => {
-  const { system, user } = process.threadCpuUsage()
-  return (system + user) / 1000
-}
-
-/** Runs only while this thread has a core. Each reading is a system call, so it is only for slow statements. */
-export let cpuStopwatch: Stopwatch = { now: threadCpuMillis }
-
 /** For tests. It applies to the whole process, until the returned function is called. */
-export const replace = (now: () => number, cpuNow = now): (() => void) => {
-  const previous = [stopwatch, cpuStopwatch] as const
+export const replace = (now: () => number): (() => void) => {
+  const previous = stopwatch
   stopwatch = { now }
-  cpuStopwatch = { now: cpuNow }
-  return () => void ([stopwatch, cpuStopwatch] = previous)
+  return () => void (stopwatch = previous)
 }

@@ -186,7 +186,7 @@ scenario(
     expect((yield* deploy("n3", on(2, Second)))?.message).toMatch(
       /migration 2 .* n1 has SQLite 1 .* separate releases/
     )
-    const countApplied = () => cluster.hosted("n1").replica.migrations().hashes.length
+    const countApplied = () => cluster.hosted("n1").replica.stateStatus().migrations!.applied
     expect(countApplied()).toBe(1)
     for (const release of [First, Second])
       for (const id of ["n3", "n2", "n1"]) expect(yield* deploy(id, on(2, release))).toBeUndefined()

@@ -4,7 +4,7 @@
  * detected at the first index where the replies or state digests of two nodes differ.
  */
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
-import { encodeReply, EntryResult, EvaluatedCommand, type RaftTrace } from "@effect-raft/core/unstable"
+import { encodeReply, EntryResult, parseEntry, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Difference from "./Difference.ts"
 import type { Internals } from "./MachineChecks.ts"
@@ -64,7 +64,7 @@ export const makeTracer = (
 
   const showReply = ({ machine }: Internals, entry: LogEntry, reply: Uint8Array): unknown => {
     if (reply.byteLength === 0) return "an exception"
-    const { _tag } = machine.command.decodeBody(EvaluatedCommand.parseEntry(entry)!)
+    const { _tag } = machine.command.decodeBody(parseEntry(entry)!)
     return machine.decodeReply(_tag, reply).value
   }
 

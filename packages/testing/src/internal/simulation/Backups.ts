@@ -15,7 +15,7 @@ import {
   newStore,
   type Replica,
   RaftTrace,
-  Replicas,
+  makeReplicas,
   Term
 } from "@effect-raft/core/unstable"
 import type * as Clock from "effect/Clock"
@@ -73,7 +73,7 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
     meta: { ...backup.meta, lastIndex, membership: Membership.ofVoters(members) }
   })
 
-  const expected = new Replicas(machines)
+  const expected = makeReplicas(machines)
   for (let index = 1; index <= backup.meta.lastIndex; index++)
     expected.routeEntry(appliedAt(LogIndex.plus(LogIndex.zero, index))!)
   const onApplied = (entry: LogEntry) => {

@@ -8,7 +8,7 @@
  */
 import * as Bytes from "effect/Bytes"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import { EvaluatedCommand, LogIndex, type Tagged } from "@effect-raft/core/unstable"
+import { EvaluatedCommand, parseEntry, LogIndex, type Tagged } from "@effect-raft/core/unstable"
 import type { Outcome } from "../linearizability/History.ts"
 import { type Answer, type Call, isRead } from "./Workload.ts"
 
@@ -56,7 +56,7 @@ export const withNames =
   (index) => {
     const entry = applied(index)
     return entry?.kind === "Command"
-      ? { ...entry, payload: encodeName(EvaluatedCommand.decode(EvaluatedCommand.parseEntry(entry)!)!) }
+      ? { ...entry, payload: encodeName(EvaluatedCommand.decode(parseEntry(entry)!)!) }
       : entry
   }
 

@@ -10,7 +10,7 @@
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { Any, Class } from "@effect-raft/core/StateMachine"
-import { type Channel, LogIndex, Replicas, type Tagged } from "@effect-raft/core/unstable"
+import { type Channel, LogIndex, makeReplicas, type Tagged } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
@@ -252,7 +252,7 @@ const startSubscribers = (
   const rng = makeRng(`${seed}/subscribers`)
 
   const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
-    const replicas = new Replicas(machines.map(({ internals }) => internals.machine))
+    const replicas = makeReplicas(machines.map(({ internals }) => internals.machine))
     const items: Array<Uint8Array> = []
     const subscription = replicas.get(machine.id)!.subscribe(request, () => undefined)
     for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {

@@ -12,7 +12,7 @@ import { CommandDefect } from "../model/Handler.ts"
 import * as Signature from "../../raft/model/Signature.ts"
 import type { Section, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { Replica } from "../replica/Replica.ts"
-import { Replicas } from "../replica/Replicas.ts"
+import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { compile } from "../definition/Compiler.ts"
 import { type Machine, intercept } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
@@ -62,7 +62,7 @@ const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
     checkSignature(machine, section)
     return machine ?? makePlaceholder(section.name, section.version)
   })
-  const replicas = new Replicas(machines)
+  const replicas = DatabaseReplicas.make(machines)
   const restoration = replicas.restore(meta)
   const finish = () => {
     restoration.finish()

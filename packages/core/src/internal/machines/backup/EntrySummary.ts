@@ -8,6 +8,7 @@ import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import { decodeEntry } from "../database/MigrationHistory.ts"
+import { parseEntry } from "../replica/Commands.ts"
 
 export interface EntrySummary {
   /** The name of a command, or in parentheses what else the entry does. */
@@ -21,7 +22,7 @@ export interface EntrySummary {
 
 /** Returns `undefined` for the node's own housekeeping. A command has no name without its `machine`. */
 export const summarize = (entry: LogEntry, machine: Machine | undefined): EntrySummary | undefined => {
-  const envelope = EvaluatedCommand.parseEntry(entry)
+  const envelope = parseEntry(entry)
   if (envelope === undefined) {
     const text = describeOther(entry)
     return text === undefined ? undefined : { command: `(${text})` }

@@ -17,9 +17,10 @@ import * as Membership from "../../raft/model/Membership.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
 import type { SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { MachineDigests } from "../../raft/model/StateDigest.ts"
-import * as MigrationPlan from "../replica/MigrationPlan.ts"
-import type * as Replica from "../replica/Replica.ts"
-import { completeMeta, Replicas } from "../replica/Replicas.ts"
+import * as MigrationPlan from "../database/MigrationPlan.ts"
+import * as DatabaseReplica from "../database/DatabaseReplica.ts"
+import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
+import { completeMeta, type Replicas } from "../replica/Replicas.ts"
 import { bytesOf } from "../database/DiskState.ts"
 import * as Sections from "../model/Sections.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
@@ -35,7 +36,10 @@ class ReplayFailed extends Schema.TaggedError<ReplayFailed>()("ReplayFailed", {
 
 export interface Options<E> {
   /** The machines to replay. All others are left out of the result. */
-  readonly machines: ReadonlyArray<{ readonly machine: Machine; readonly makeReplica: typeof Replica.make }>
+  readonly machines: ReadonlyArray<{
+    readonly machine: Machine
+    readonly makeReplica: typeof DatabaseReplica.make
+  }>
   /** An empty directory for a state on disk. Without it, that state is in memory. */
   readonly directory: string | undefined
   readonly meta: SnapshotMeta
@@ -68,13 +72,12 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const machines = options.machines.map(({ machine }) => machine)
   const onDisk = machines.find((machine) => machine.onDisk !== undefined)?.onDisk
   const files = onDisk === undefined || directory === undefined ? undefined : yield* onDisk.open(directory)
-  const makeReplica: typeof Replica.make = (machine, open) =>
+  const makeReplica: typeof DatabaseReplica.make = (machine, open) =>
     options.machines[machines.indexOf(machine)]!.makeReplica(machine, open)
-  const replicas = yield* attempt(
-    meta.lastIndex,
-    () => new Replicas(machines, files && { files, position: undefined }, makeReplica)
+  const replicas = yield* attempt(meta.lastIndex, () =>
+    DatabaseReplicas.make(machines, files && { files, position: undefined }, makeReplica)
   )
-  const { replayCheck } = replicas
+  const replayCheck = DatabaseReplica.find(replicas)?.replayCheck
   if (replayCheck !== undefined) replayCheck.runsAnyMigration = true
   let { membership } = meta
   let checkedIndex: number | undefined
@@ -131,8 +134,11 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   yield* commit
 
   const { index } = replicas.clock
-  const taken = yield* attempt(index, replicas.snapshot)
-  const copy = replicas.onDisk?.lifecycle() === "Present" ? yield* files!.export(Effect.void) : undefined
+  const taken = yield* attempt(index, () => replicas.snapshot())
+  const copy =
+    DatabaseReplicas.findInFiles(replicas)?.lifecycle() === "Present"
+      ? yield* files!.export(Effect.void)
+      : undefined
   const configurations = Configurations.beginning({ index, membership })
   return {
     meta: completeMeta(Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock), taken),
@@ -159,7 +165,7 @@ const load = Effect.fnUntraced(function* <E>(
       return replica?.restore(section, lastIndex)
     })
   )
-  const inFiles = sections.find(({ name }) => name === replicas.onDisk?.machine.name)
+  const inFiles = sections.find(({ name }) => name === DatabaseReplicas.findInFiles(replicas)?.machine.name)
   let tableBytes = inFiles === undefined ? 0 : inFiles.sessionBytes + inFiles.scheduleBytes
   const forFiles: Array<Uint8Array> = []
   const splitter = new Sections.Splitter(sections.length, (at, bytes) => {

@@ -3,26 +3,24 @@
  * new version would fail on old entries, or compute different digests than its peers. A machine that is missing would be left out
  * of the next snapshot. The store's identity has the signatures with which the node last ran.
  */
-import * as Effect from "effect/Effect"
 import { InvalidOptions } from "../../../RaftConfig.ts"
-import { IncompatibleSchema, type MigrationChanged } from "../../../RaftError.ts"
+import { IncompatibleSchema } from "../../../RaftError.ts"
 import type { StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
 import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
 import * as MachineId from "../../raft/model/MachineId.ts"
 import * as Signature from "../../raft/model/Signature.ts"
-import type { Section, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
-import { findWriter, type RecoveredState, type SnapshotStore } from "../../raft/ports/RaftStorage.ts"
-import type { DiskState } from "../database/DiskState.ts"
-import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
+import { findWriter, type RecoveredState } from "../../raft/ports/RaftStorage.ts"
 import { toDeletedVersionError } from "../definition/Versions.ts"
-import * as MigrationHistory from "../database/MigrationHistory.ts"
-import * as Restoration from "../replica/Restoration.ts"
-import { Replicas } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 
 export const hasData = (recovered: RecoveredState): boolean => findWriter(recovered) !== undefined
+
+export const hasEntry = (recovered: RecoveredState, { index, term }: LogEntry.EntryId): boolean => {
+  const block = recovered.blocks.find((each) => each.firstIndex <= index && index <= LogEntry.lastIndex(each))
+  return block !== undefined && LogEntry.termAt(block, index) === term
+}
 
 /** Returns an error if the store has data of a machine that `machines` lacks, or of the `Raft` service. */
 export const checkNames = (
@@ -43,73 +41,22 @@ export const checkNames = (
     : new InvalidOptions({ option: "directory", detail: describeMissing(recovered, missing, machines) })
 }
 
-/**
- * Returns an error if the stored data needs a version that was deleted, or whose Schemas have changed, or has had other
- * migrations. `disk` is `undefined` if all states are in memory.
- */
+/** Returns an error if the stored data needs a version that was deleted, or whose Schemas have changed. */
 export const check = (
   recovered: RecoveredState,
-  machines: ReadonlyArray<Machine>,
-  disk: Pick<DiskState, "position"> | undefined
-): IncompatibleSchema | MigrationChanged | undefined => {
+  machines: ReadonlyArray<Machine>
+): IncompatibleSchema | undefined => {
   const stored = storedVersions(recovered)
   for (const machine of machines) {
     const version = stored.get(machine.id)
     const oldest = findOldestVersion(recovered, machine) ?? Infinity
     if (oldest < machine.firstVersion) return toDeletedVersionError(machine, oldest)
     if (version === undefined) continue
-    const found =
-      checkSchemas(recovered, machine, version) ??
-      checkMigrations(disk?.position?.meta ?? recovered.snapshot, machine)
+    const found = checkSchemas(recovered, machine, version)
     if (found !== undefined) return found
   }
   return undefined
 }
-
-/** Migrations that are only in the log are compared when they are applied (see Migrator). */
-const checkMigrations = (saved: SnapshotMeta | undefined, { migrations, name }: Machine) => {
-  const history = saved?.machines?.find((each) => each.name === name)?.migrations
-  return history && MigrationHistory.findChanged(name, history, migrations?.list ?? [])
-}
-
-/**
- * Compares an imported state with the schema of the migrations that it is said to have had, until their hashes are recorded.
- * A restored backup is installed first.
- */
-export const checkFiles = Effect.fnUntraced(function* (
-  snapshots: SnapshotStore,
-  snapshot: SnapshotMeta | undefined,
-  machines: ReadonlyArray<Machine>,
-  disk: DiskState
-) {
-  const { migrations, name } = machines.find((each) => each.name === disk.machine)!
-  if (migrations === undefined) return
-  const isInDoubt = (section: Section | undefined): section is Section =>
-    section?.name === name &&
-    section.migrations?.imported !== undefined &&
-    section.migrations.hashes.length < section.migrations.imported
-  if (disk.position === undefined && snapshot !== undefined && isInDoubt(snapshot.machines?.at(-1)))
-    yield* Restoration.fromStore(new Replicas(machines, disk), disk, snapshots, snapshot.lastIndex)
-  const meta = disk.position?.meta
-  const section = meta?.machines?.[0]
-  if (!isInDoubt(section)) return
-  const count = section.migrations!.imported!
-  const differences = yield* Effect.try({
-    try: () =>
-      count > migrations.list.length
-        ? [`the machine has only ${migrations.list.length}`]
-        : migrations.compareSchema(disk.files.state, count),
-    catch: (cause) => SnapshotRestorer.failure(meta!.lastIndex, cause)
-  })
-  if (differences.length === 0) return
-  const detail = differences.join("; ")
-  return yield* new IncompatibleSchema({
-    machine: name,
-    version: section.version,
-    detail,
-    importedMigrations: count
-  })
-})
 
 /** The version with which a replay of this machine begins; `undefined` if there is nothing to replay. */
 const findOldestVersion = ({ blocks, snapshot }: RecoveredState, { firstVersion, id, name }: Machine) => {

@@ -33,7 +33,6 @@ import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 import type { Replicas } from "../replica/Replicas.ts"
-import type { DiskState } from "../database/DiskState.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
 
 export interface StartCheck {
@@ -56,8 +55,7 @@ export interface Peers
 }
 
 /** What the check and the recording of digests need of their node. */
-interface CheckedNode extends Omit<RaftHandle<unknown>, "recovered"> {
-  readonly disk: DiskState | undefined
+export interface CheckedNode extends Omit<RaftHandle<unknown>, "recovered"> {
   /** What the node found in its store when it started. */
   readonly recovered: {
     readonly snapshotIndex: LogIndex.LogIndex
@@ -71,10 +69,7 @@ interface CheckedNode extends Omit<RaftHandle<unknown>, "recovered"> {
 
 export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
   const { config, nowMillis, owner, recovered } = node
-  const filesIndex = node.disk?.index ?? 0
-  /** The index of the saved state from which a machine has started. */
-  const savedIndex = (machine: string) =>
-    Math.max(recovered.snapshotIndex, machine === node.disk?.machine ? filesIndex : 0)
+  const savedIndex = (machine: string) => replicas.savedIndex(machine, recovered.snapshotIndex)
 
   const recorded = recovered.history === "Accept" ? undefined : recovered.digests
   const expected = recorded?.digests.filter(({ machine }) => savedIndex(machine) < recorded.index) ?? []
@@ -231,7 +226,9 @@ export const startRecording = Effect.fnUntraced(function* (
   const recordLast = Effect.gen(function* () {
     const { index, term } = replicas.clock
     // The next start replays only the durable log. And during a replay, a state on disk is ahead of the others.
-    const isReplayable = index <= node.state().durability.durableIndex && index >= (node.disk?.index ?? 0)
+    const isReplayable =
+      index <= node.state().durability.durableIndex &&
+      replicas.all.every(({ openedIndex }) => openedIndex <= index)
     // The record of a state that no majority shares would make the next start refuse the correct binary.
     if (node.checked.isOpen() && !node.health.isDiverged && isReplayable) {
       yield* Effect.catch(commit, warn)

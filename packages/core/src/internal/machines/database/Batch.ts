@@ -6,60 +6,28 @@ import * as Formatter from "effect/Formatter"
 import * as Predicate from "effect/Predicate"
 import { fromReason, messageOf, QuotaExceeded } from "../../../RaftError.ts"
 import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
-import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import * as Authorization from "../definition/Authorization.ts"
 import { isBuiltIn, type Machine } from "../definition/Machine.ts"
-import type { ReplayCheck } from "../definition/ReplayCheck.ts"
-import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
 import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from "../model/Handler.ts"
 import { toCall, toId } from "../model/IdempotencyKey.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import { warningShare } from "../model/Monitor.ts"
 import * as Sender from "../model/Sender.ts"
 import type { SessionCommand } from "../model/SessionHeader.ts"
+import { readCpuMillis } from "../model/Starvation.ts"
 import type { StateName } from "../../raft/model/Snapshot.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import { Planner } from "../schedule/Planner.ts"
-import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
-import type { SessionTable } from "../sessions/SessionTable.ts"
 import { type Candidate, decideWhetherToRun, type Tables } from "../sessions/Verdict.ts"
-import {
-  encode,
-  type EvaluatedCommand,
-  noBytes,
-  overLimitTag,
-  parseEntry,
-  stepBytes
-} from "./EvaluatedCommand.ts"
+import { encode, type EvaluatedCommand, noBytes, overLimitTag, stepBytes } from "./EvaluatedCommand.ts"
 import * as Limits from "./Limits.ts"
 import { PlannedSchedule } from "./PlannedSchedule.ts"
-import type { KeyTable } from "../sessions/KeyTable.ts"
-
-/** What an evaluation reads of a replica. */
-export interface EvaluatedReplica {
-  readonly machine: Machine
-  readonly schedule: ScheduleTable
-  readonly sessions: Pick<SessionTable, "findAnswer">
-  readonly keys: Pick<KeyTable, "findReply">
-  readonly view: () => AppliedState
-  readonly replayCheck: ReplayCheck | undefined
-  readonly isFull: () => boolean
-  readonly stateName: () => StateName | undefined
-}
-
-export interface Options {
-  readonly replica: EvaluatedReplica
-  readonly config: ResolvedConfig
-  readonly state: () => NodeState
-  readonly nowMillis: () => number
-  readonly randomNumber: () => number
-  /** Warns about a slow handler. */
-  readonly checkDuration: (name: string, beganMillis: number, endMillis: number) => void
-}
+import type { Host } from "../host/Host.ts"
+import { parseEntry } from "../replica/Commands.ts"
+import type { DatabaseReplica } from "./DatabaseReplica.ts"
 
 /** A batch ends at this size of its entries, or when its time slice is over. */
 const maxBatchBytes = 1024 * 1024
@@ -90,19 +58,13 @@ const noEffects: Effects = {
 }
 
 /** Returns a function that takes proposals with `next` until its batch is full, and makes their entries. It throws only a fault of this node. */
-export const make = ({
-  checkDuration,
-  config,
-  nowMillis,
-  randomNumber,
-  replica,
-  state: nodeState
-}: Options) => {
+export const make = (node: Host, replica: DatabaseReplica) => {
+  const { config, nowMillis, randomNumber, slowSteps } = node
   const { machine } = replica
   const evaluation = machine.evaluation!
   const maxBytes = Limits.maxPartBytes(config)
   const overruns = new Limits.Overruns()
-  const cpuMillis = () => evaluation.cpuMillis?.() ?? nowMillis()
+  const cpuMillis = () => readCpuMillis() ?? nowMillis()
   let changes = 0
   /** What this node has granted of the operators' reserve since it last evaluated below the quota. */
   let reserveUsedBytes = 0
@@ -224,7 +186,7 @@ export const make = ({
       cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * batch.maxMillis
     const effects = runHandler(proposal, envelope, batch, isOverdue, onBegin)
     const endMillis = nowMillis()
-    checkDuration("a command", beganMillis, endMillis)
+    slowSteps.check("a command", beganMillis, endMillis)
     proposal.cost?.onHandled(endMillis - beganMillis)
     // A pause of the process is not the command's fault.
     const timeShare = (endMillis - beganMillis) / batch.maxMillis
@@ -244,14 +206,14 @@ export const make = ({
 
   return (next: () => CheckedEntry | undefined, clock: LogClock): ReadonlyArray<CheckedEntry> => {
     const { state, version } = replica.view().current
-    const { membership, self } = nodeState()
+    const { membership, self } = node.state()
     const schedule = new PlannedSchedule(replica.schedule)
     const batch: Batch = {
       clock: { ...clock, machineVersion: version },
       planner: new Planner(machine, schedule),
       beganCpuMillis: cpuMillis(),
       maxMillis: Limits.maxMillis(config, Membership.isOnlyVoter(membership, self)),
-      stateName: replica.stateName()!
+      stateName: replica.stateName()
     }
     const willRun = makePrediction(replica, schedule, batch.clock)
     const entries: Array<CheckedEntry> = []
@@ -276,11 +238,7 @@ export const make = ({
  * Predicts the verdicts of a batch's commands, in their order. If one that does not run were evaluated, all after it in the batch
  * would be stale. The log decides, so a wrong prediction only costs another evaluation.
  */
-const makePrediction = (
-  { keys, sessions }: EvaluatedReplica,
-  schedule: PlannedSchedule,
-  clock: ApplyMeta
-) => {
+const makePrediction = ({ keys, sessions }: DatabaseReplica, schedule: PlannedSchedule, clock: ApplyMeta) => {
   /** The sequence numbers and idempotency keys of the commands so far, which the replica's tables do not have yet. */
   const seen = new Set<string>()
   const tables: Tables = {

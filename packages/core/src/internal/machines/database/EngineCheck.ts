@@ -36,21 +36,21 @@ export const checkVoters = (
 }
 
 /** Returns what to log after a turn: one warning for each peer, until that peer changes its engine again. */
-export const make = (engine: Engine | undefined, endpoint: Pick<Endpoint, "attributesOf">) => {
+export const make = (engine: Engine, endpoint: Pick<Endpoint, "attributesOf">) => {
   const known = new Map<NodeId, string>()
   const check = (peer: NodeId): Effect.Effect<void> => {
     const other = fromAttributes(endpoint.attributesOf(peer))?.name
     if (other === undefined || known.get(peer) === other) return Effect.void
     known.set(peer, other)
-    return other === engine!.name
+    return other === engine.name
       ? Effect.void
       : Effect.logWarning(
-          `This node runs ${engine!.name}, but ${peer} runs ${other}. This is expected while you change the version of Node.js. ` +
+          `This node runs ${engine.name}, but ${peer} runs ${other}. This is expected while you change the version of Node.js. ` +
             "Finish that soon: until then no migration can run, and a node stops if a command has a different result on it than on the leader"
         )
   }
   return ({ events }: Turn): Effect.Effect<void> | undefined => {
-    const found = engine === undefined ? undefined : events.findLast((event) => event._tag === "PeersFound")
+    const found = events.findLast((event) => event._tag === "PeersFound")
     return found && Effect.forEach(found.peers, check, { discard: true })
   }
 }

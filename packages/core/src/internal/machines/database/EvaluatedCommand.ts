@@ -13,13 +13,10 @@
  */
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { ByteSlab } from "../../util/ByteSlab.ts"
-import * as Envelope from "../model/Envelope.ts"
+import type * as Envelope from "../model/Envelope.ts"
 import { evaluatedMarker, type Tagged } from "../model/Handler.ts"
-import type { NewEntry } from "../../raft/model/LogEntry.ts"
 import type { StateName } from "../../raft/model/Snapshot.ts"
-import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import { decodeItem, encodeItem, type Item, sizeOf } from "../schedule/Item.ts"
-import type { Candidate } from "../sessions/Verdict.ts"
 import { Reader, Writer } from "../../raft/wire/MessageBytes.ts"
 
 const outcomes = ["NotEvaluated", "Success", "Error", "Defect"] as const
@@ -42,21 +39,6 @@ export interface EvaluatedCommand extends Tagged {
   readonly steps: ReadonlyArray<Item | string>
   /** What the handler has thrown. It is not encoded, so only the leader has it. */
   readonly cause?: unknown
-}
-
-export const hasCommand = (entry: NewEntry): boolean =>
-  (entry.kind === "Schedule" ? ScheduleEntry.findCommand(entry.payload) : Envelope.findCommand(entry)) !==
-  undefined
-
-/** The command of a valid entry, evaluated or not; `undefined` if it has none. */
-export const parseEntry = ({ kind, payload }: NewEntry): Candidate | undefined => {
-  if (kind === "Command") return Envelope.parse(payload)
-  if (kind === "Session") {
-    const { body, caller, key, session } = Envelope.parseRecord(payload)
-    return session._tag === "Command" ? { session, caller, key, body } : undefined
-  }
-  const body = kind === "Schedule" ? ScheduleEntry.findCommand(payload) : undefined
-  return body && { timerId: ScheduleEntry.readId(payload), body }
 }
 
 /** The `errorTag` of a defect that is a `LimitExceeded`. */

@@ -10,36 +10,32 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import { OutcomeUnknown, type SpecificReason } from "../../../RaftError.ts"
-import { ProposalQueue, type QueueingNode } from "../../raft/calls/ProposalQueue.ts"
+import { ProposalQueue } from "../../raft/calls/ProposalQueue.ts"
 import type { CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
 import * as Reasons from "../../raft/calls/Reasons.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
-import type { SubmittedProposals } from "../../raft/RaftHandle.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { DiskState } from "./DiskState.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Batch from "./Batch.ts"
-import { hasCommand } from "./EvaluatedCommand.ts"
-
-/** What the evaluator needs of its node. */
-interface EvaluatingNode extends Batch.Options, QueueingNode {
-  readonly wallMillis: () => number
-  readonly disk: DiskState | undefined
-  readonly proposals: SubmittedProposals<Reply>
-  /** The log's clock at the last applied entry. */
-  readonly appliedClock: () => LogClock
-  readonly appliedBeyond: (index: number) => Effect.Effect<void>
-  /** Offers an evaluated entry to the actor. */
-  readonly submit: (entry: CheckedEntry) => PendingProposal
-}
+import type { Offer } from "../../raft/node/LogAdmission.ts"
+import type { Host } from "../host/Host.ts"
+import { hasCommand } from "../replica/Commands.ts"
+import type { DatabaseReplica } from "./DatabaseReplica.ts"
 
 const maxBatchCommands = 512
 
-export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
-  const { nowMillis, proposals } = node
-  const evaluateBatch = Batch.make(node)
-  const queue = new ProposalQueue(node)
+/** `offerEvaluated` offers an evaluated entry to the actor. */
+export const make = Effect.fnUntraced(function* (
+  node: Host,
+  replica: DatabaseReplica,
+  disk: DiskState | undefined,
+  offerEvaluated: Offer
+) {
+  const { calls, nowMillis, proposals, replicas } = node
+  const evaluateBatch = Batch.make(node, replica)
+  const queue = new ProposalQueue({ ...node, ...calls })
   const wakeUps = yield* Queue.dropping<void>(1)
   /** The commands of the batch that is being evaluated. */
   let evaluating: ReadonlyArray<PendingProposal> = []
@@ -51,16 +47,12 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
   /** Whether this node leads, has applied the entries of all earlier leaders, and the log names its engine. */
   const isReady = (): boolean => {
     const { currentTerm, role } = node.state()
-    return (
-      role._tag === "Leader" &&
-      node.appliedClock().term === currentTerm &&
-      !node.replica.replayCheck!.differsFrom()
-    )
+    return role._tag === "Leader" && replicas.clock.term === currentTerm && !replica.replayCheck.differsFrom()
   }
 
   /** The log's clock as an entry would have it that is appended now. */
   const readClock = (atMillis: number): LogClock => {
-    const applied = node.appliedClock()
+    const applied = replicas.clock
     const clocks = { nowMillis: atMillis, wallMillis: node.wallMillis() }
     const timestampMillis = Math.floor(Timestamps.current(node.state(), clocks))
     const uptimeMillis = applied.uptimeMillis + timestampMillis - applied.timestampMillis
@@ -82,9 +74,12 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
       evaluating = taken
       const entries = evaluateBatch(next, readClock(beganMillis))
       evaluating = []
-      proposed = entries.map((entry, at) => ({ waiting: taken[at]!, entry: node.submit(entry) }))
+      proposed = entries.map((entry, at) => ({
+        waiting: taken[at]!,
+        entry: calls.submit(entry, offerEvaluated)
+      }))
     },
-    catch: (cause) => SnapshotRestorer.failure(node.appliedClock().index, cause)
+    catch: (cause) => SnapshotRestorer.failure(replicas.clock.index, cause)
   })
 
   const report = (position: number, outcome: Outcome<Reply>): void => {
@@ -92,16 +87,16 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     if (!Exit.isSuccess(outcome) || outcome.value.reply._tag !== "Stale")
       return void Deferred.doneUnsafe(waiting.outcome, outcome)
     const refusal = Deferred.isDoneUnsafe(waiting.outcome) ? undefined : queue.add(waiting)
-    if (refusal !== undefined) node.refuse([waiting], refusal)
+    if (refusal !== undefined) calls.refuse([waiting], refusal)
   }
 
   const run = Effect.gen(function* () {
     while (true) {
       if (queue.size === 0) yield* Queue.take(wakeUps)
       else if (node.state().role._tag !== "Leader") onStepDown()
-      else if (!isReady()) yield* node.appliedBeyond(node.appliedClock().index)
+      else if (!isReady()) yield* node.applier.appliedBeyond(replicas.clock.index)
       else {
-        yield* node.disk?.change(proposeBatch) ?? proposeBatch
+        yield* disk?.change(proposeBatch) ?? proposeBatch
         yield* proposals.awaitEach(
           proposed.map(({ entry }) => entry),
           report
@@ -118,7 +113,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     queue,
     onStepDown,
     /** Whether the entry has a command that must be evaluated. */
-    accepts: (entry: CheckedEntry): boolean => entry.machine === node.replica.machine.id && hasCommand(entry),
+    accepts: (entry: CheckedEntry): boolean => entry.machine === replica.machine.id && hasCommand(entry),
     /** Adds a proposal to the waiting ones, or returns why it is refused. */
     offer: (proposal: PendingProposal): SpecificReason | undefined => {
       const state = node.state()
@@ -129,7 +124,7 @@ export const make = Effect.fnUntraced(function* (node: EvaluatingNode) {
     },
     /** The node stops, and has closed its mailbox. */
     failAll: (reason: SpecificReason): void => {
-      node.refuse(evaluating, reason)
+      calls.refuse(evaluating, reason)
       queue.refuseAll(reason)
       const unknown = new OutcomeUnknown({ detail: "the node stopped before the command was applied" })
       for (const { entry, waiting } of proposed)

@@ -8,9 +8,8 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
-import { NotLeader, type SpecificReason } from "../../../RaftError.ts"
-import type { AdminCalls } from "../../raft/calls/AdminCalls.ts"
-import type { ForwardingNode, Proposal } from "../../raft/calls/Proposals.ts"
+import { NotLeader } from "../../../RaftError.ts"
+import type { Proposal } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Membership from "../../raft/model/Membership.ts"
@@ -18,20 +17,11 @@ import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { ForwardProposal } from "../../raft/model/RaftMessage.ts"
 import type { Term } from "../../raft/model/Term.ts"
 import * as Envelope from "../model/Envelope.ts"
-import type { Releases } from "./Releases.ts"
+import type { Host } from "../host/Host.ts"
+import type { Steps } from "../host/MachineCalls.ts"
+import { encodeReason } from "../errors/Forwarded.ts"
 
-/** Returns the checked proposal, or why it is refused. `from` is the node that has forwarded it. */
-export type Check = (proposal: Proposal, from?: NodeId) => Proposal | SpecificReason
-
-interface Handover {
-  /** The given `check`, which also refuses the commands that need another release. */
-  readonly check: Check
-  /** `undefined` if the message is no probe. A `NotLeader` that names the sender says that this node can take over. */
-  readonly answerProbe: (from: NodeId, message: ForwardProposal) => SpecificReason | undefined
-  readonly run: (
-    calls: Pick<ForwardingNode, "forward"> & Pick<AdminCalls, "transferLeadership">
-  ) => Effect.Effect<never>
-}
+type Check = Steps["check"]
 
 interface Refused {
   readonly term: Term
@@ -45,28 +35,23 @@ const maxRefused = 8
 /** After this time without a handover, the next one begins at once. */
 const backoffResetMillis = 60_000
 
-export const make = Effect.fnUntraced(function* (options: {
-  readonly machine: Machine
-  readonly releases: Releases
-  readonly check: Check
-  readonly state: () => NodeState.NodeState
-  readonly nowMillis: () => number
-  readonly isHealthy: () => boolean
-}): Effect.fn.Return<Handover> {
-  const { machine, nowMillis, releases, state } = options
+export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, inner: Check) {
+  const { nowMillis, releases, state } = node
+  const { forward, transferLeadership } = node.calls
   const { config, self } = state()
   const refused = yield* Queue.sliding<Refused>(maxRefused)
   const isVoter = (nodeId: NodeId) => Membership.isVoter(state().membership, nodeId)
   const leads = (term: Term) => state().role._tag === "Leader" && state().currentTerm === term
 
   const checkExact: Check = (proposal, from) => {
-    const checked = options.check(proposal)
+    const checked = inner(proposal)
     if (proposal.machine !== machine.id || ("_tag" in checked && checked._tag !== "InvalidCommand"))
       return checked
     const bytes = Envelope.findCommand(proposal)
     return (bytes && releases.checkExact(machine, "command", bytes, from)) ?? checked
   }
 
+  /** The `inner` check, which also refuses the commands that need another release. */
   const check: Check = (proposal, from) => {
     const checked = checkExact(proposal, from)
     if (!("_tag" in checked) || checked._tag !== "ApiMismatch") return checked
@@ -83,14 +68,23 @@ export const make = Effect.fnUntraced(function* (options: {
     return voter === undefined ? checked : new NotLeader({ leader: voter, isTransferring: true })
   }
 
-  const answerProbe: Handover["answerProbe"] = (from, { kind, machine: id, payload, term }) => {
-    if (term !== state().currentTerm || from !== NodeState.leaderOf(state())) return undefined
+  /** Returns `false` if the message is no probe. A `NotLeader` that names the sender says that this node can take over. */
+  const answerProbe = (from: NodeId, { kind, machine: id, payload, requestId, term }: ForwardProposal) => {
+    if (term !== state().currentTerm || from !== NodeState.leaderOf(state())) return false
     const checked = checkExact({ kind, machine: id, payload }, from)
-    return "_tag" in checked ? checked : new NotLeader({ leader: options.isHealthy() ? from : null })
+    const isHealthy = node.health.current().state === "Healthy"
+    const reason = "_tag" in checked ? checked : new NotLeader({ leader: isHealthy ? from : null })
+    node.peers.send(from, {
+      _tag: "ForwardReply",
+      term,
+      requestId,
+      outcome: { _tag: "Failed", reason: encodeReason(reason) }
+    })
+    return true
   }
 
   /** The first voter that can run one of the commands. */
-  const findVoter = (forward: ForwardingNode["forward"], commands: ReadonlyArray<Refused>) => {
+  const findVoter = (commands: ReadonlyArray<Refused>) => {
     const sender = commands.findLast(({ voter }) => voter !== undefined)?.voter
     if (sender !== undefined) return Effect.succeedSome(sender)
     const probe = (voter: NodeId, { proposal, term }: Refused) =>
@@ -115,12 +109,12 @@ export const make = Effect.fnUntraced(function* (options: {
   const toBackoffMillis = (handovers: number): number =>
     Math.min(config.requestTimeoutMillis / 4, (config.electionTimeoutMillis / 2) * (2 ** handovers - 1))
 
-  const run: Handover["run"] = Effect.fnUntraced(function* ({ forward, transferLeadership }) {
+  const run = Effect.gen(function* () {
     let handovers = 0
     let lastMillis = -Infinity
     while (true) {
       const commands = (yield* Queue.takeAll(refused)).filter(({ term }) => leads(term))
-      const voter = Option.getOrUndefined(yield* findVoter(forward, commands))
+      const voter = Option.getOrUndefined(yield* findVoter(commands))
       if (voter === undefined) {
         // Limits the probes for commands that no release understands.
         yield* Effect.sleep(config.heartbeatIntervalMillis)

@@ -30,7 +30,7 @@ export const empty: MigrationHistory = { hashes: [], failures: [] }
 /** "Retry" is an operator's request to forget the failures. With "None", a leader only names its engine. */
 const Change = Schema.Union([MigrationBatch, Schema.Literals(["Retry", "None"])])
 
-/** The payload of a `Migration` entry, as JSON. `engine` is that of the leader (see `definition/ReplayCheck`). */
+/** The payload of a `Migration` entry, as JSON. `engine` is that of the leader (see `database/ReplayCheck`). */
 const decodeJson = Schema.decodeSync(Schema.fromJsonString(Schema.Struct({ engine: Engine, change: Change })))
 export const decodeEntry = (payload: Uint8Array) => decodeJson(new TextDecoder().decode(payload))
 

@@ -12,6 +12,7 @@ import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { MachineId } from "../../raft/model/MachineId.ts"
 import { nameStateAt } from "../../raft/model/Snapshot.ts"
+import { parseEntry } from "../replica/Commands.ts"
 import * as EvaluatedCommand from "./EvaluatedCommand.ts"
 
 export const make = (
@@ -28,7 +29,7 @@ export const make = (
     if (entry.kind === "Upgrade") return true
     // The leader proposes a migration again if it takes longer than the request timeout.
     if (entry.kind === "Migration") return !hasSamePayload(entry, migration)
-    const command = EvaluatedCommand.parseEntry(entry)
+    const command = parseEntry(entry)
     if (command === undefined) return false
     // Commands that the leader has evaluated just before the migration follow it in the log, where they have no effect.
     return entry.machine !== migration.machine || !EvaluatedCommand.isStale(command, stateName, entry)

@@ -35,7 +35,7 @@ export const withChecks = (
   { isImmutable, machineName, onChecked, onViolation }: Options
 ): Pick<StateBackend, "execute" | "upgrade"> => {
   // An evaluated handler runs only on the leader, so it need not be deterministic.
-  if (backend.stateName !== undefined) return { execute: backend.execute, upgrade: backend.upgrade }
+  if (backend.isStale !== undefined) return { execute: backend.execute, upgrade: backend.upgrade }
 
   const runDeterministic = <A>(handler: string, handle: () => A): A => {
     let violation: string | undefined

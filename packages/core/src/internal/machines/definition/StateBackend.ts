@@ -1,17 +1,15 @@
 /**
  * What differs between a state in memory and a state on disk: how an entry changes it, and how it is saved. A `Replica` does
- * everything else. The implementations are `replica/MemoryBackend.ts` and `replica/DiskBackend.ts`.
+ * everything else. The implementations are `replica/MemoryBackend.ts` and `database/DiskBackend.ts`.
  */
-import type { MutableRef } from "effect/MutableRef"
 import type { MigrationFailure } from "../model/OnDisk.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
 import type { CommandResult, SnapshotOrigin, Tagged } from "../model/Handler.ts"
 import type { MigrationBatch } from "../../raft/model/RaftMessage.ts"
-import type { Restoration, StateName } from "../../raft/model/Snapshot.ts"
+import type { Restoration } from "../../raft/model/Snapshot.ts"
 import type * as StateDigest from "../../raft/model/StateDigest.ts"
-import type { ReplayCheck } from "./ReplayCheck.ts"
 
 /** All functions are synchronous. A `CommandDefect` fails one command, and any other exception stops the node. */
 export interface StateBackend {
@@ -19,11 +17,7 @@ export interface StateBackend {
   readonly applied: AppliedState
   /** Called before every entry of the log, also of other machines. `isPresent`: the machine was created, and not removed. */
   readonly beforeEntry?: (from: LogClock, to: LogClock, isPresent: boolean) => void
-  /** Present if commands are evaluated. It changes with all that a handler can see. */
-  readonly stateName?: MutableRef<StateName>
-  /** Present if commands are evaluated. */
-  readonly replayCheck?: ReplayCheck
-  /** Whether the command of an entry was not evaluated on this state, and so must not be executed. */
+  /** Present if commands are evaluated: whether that was done on a different state, so that this one must not be executed. */
   readonly isStale?: (command: Envelope, clock: LogClock) => boolean
   /** Decodes the command of an entry. `proposed` is what this node has decoded when it checked the proposal. */
   readonly decode: (command: Envelope, proposed?: Tagged) => Tagged

@@ -54,11 +54,7 @@ export const make = (node: Host, context: Context.Context<never>): ArchiveSource
   observer: () => node.archive.current,
   log: () => node.state().log,
   snapshot: () => node.state().snapshot,
-  lastChangeIndex: () =>
-    Math.max(
-      node.replicas.lastChangeIndex(),
-      ...node.replicas.all.map(({ migrationIndex }) => migrationIndex() ?? 0)
-    ),
+  lastChangeIndex: () => node.replicas.lastChangeIndex(),
   refuseProposals: node.refuseProposals,
   awaitApplied: Effect.suspend(() => node.applier.appliedBeyond(node.state().log.lastIndex - 1)),
   logMillis: () =>

@@ -1,62 +1,56 @@
-/**
- * The path of a proposal before it reaches Raft. It is checked, it waits until its machine exists and has its migrations, and
- * if that machine is a database, the evaluator runs its handler and proposes what that has written.
- */
+/** The path of a proposal before it reaches Raft. It is checked, it waits until its machine exists, and it is offered to the log. */
 import * as Effect from "effect/Effect"
 import { CommandFailed, MachineNotActive, NotLeader, type SpecificReason } from "../../../RaftError.ts"
 import type { ForwardingApplication } from "../../raft/calls/Forwarding.ts"
-import * as PendingCalls from "../../raft/calls/PendingCalls.ts"
-import type { CheckedEntry, ForwardingNode, Outcome } from "../../raft/calls/Proposals.ts"
+import type { CheckedEntry, ForwardingNode, Outcome, Proposal } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
-import { hasCommand } from "../database/EvaluatedCommand.ts"
-import * as Evaluator from "../database/Evaluator.ts"
+import { hasCommand } from "../replica/Commands.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
-import type { ForwardProposal } from "../../raft/model/RaftMessage.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
 import type { Offer } from "../../raft/node/LogAdmission.ts"
 import * as ProposalSpans from "./ProposalSpans.ts"
-import * as Handover from "../database/Handover.ts"
 import * as ProposalCheck from "../replica/ProposalCheck.ts"
 import { encodeApplied } from "../replica/Replies.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { Host } from "./Host.ts"
-import type { ExpireWrites } from "./MigrationReport.ts"
 import { decodeReason, encodeReason } from "../errors/Forwarded.ts"
 
-export interface MachineCalls extends Pick<ForwardingNode<Reply, SpecificReason>, "forward" | "propose"> {
+export interface MachineCalls
+  extends
+    Pick<ForwardingNode<Reply, SpecificReason>, "forward" | "propose">,
+    Pick<Steps, "check" | "queued"> {
   readonly forwarding: ForwardingApplication
-  readonly onStop: (reason: SpecificReason) => void
   /** Proposes entries in one turn, and reports the outcome of each, by its position, as soon as it is known. */
   readonly proposeAll: (
     entries: ReadonlyArray<CheckedEntry>,
     report: (position: number, outcome: Outcome<Reply, SpecificReason>) => void
   ) => Effect.Effect<void>
-  /** Validates and decodes a proposal. Call it before `propose`. */
-  readonly check: Handover.Check
-  /** Answers a leader that only asks whether this node understands a command (see `Handover`). `false` for a real command. */
-  readonly answerProbe: (from: NodeId, message: ForwardProposal) => boolean
-  /** The number of commands that wait in front of the log. */
-  readonly queued: () => number
-  readonly expireWrites: ExpireWrites
-  readonly onStepDown: () => void
 }
 
-export const make = Effect.fnUntraced(function* (node: Host) {
-  const { admission, config, migrationGate: gate, nowMillis, proposals, replicas, supervisor } = node
-  const { applier, calls, peers } = node
-  const { forward, submit, transferLeadership } = calls
-  const replicaOf = ({ machine }: CheckedEntry) => replicas.get(machine!)!
-  const withSpan = yield* ProposalSpans.make({
-    nameOf: (entry) => replicaOf(entry).machine.name,
-    ...node.owner
-  })
+/** The steps in front of the log, which a kind of machine may wrap. */
+export interface Steps {
+  /** Validates and decodes a proposal, or returns why it is refused. Call it before `propose`. `from` has forwarded it. */
+  readonly check: (proposal: Proposal, from?: NodeId) => Proposal | SpecificReason
+  /** Delays the first calls of a machine until it can take them. */
+  readonly afterCreation: <A, E>(
+    entry: CheckedEntry | undefined,
+    call: () => Effect.Effect<A, E>
+  ) => Effect.Effect<A, E>
+  /** The part of `offer` that refuses the entries of a machine that does not exist. */
+  readonly checkMachine: Offer
+  readonly offer: Offer
+  /** The number of commands that wait in front of the log. */
+  readonly queued: () => number
+}
+
+export const makeSteps = (node: Host): Steps => {
+  const { admission, applier, calls, config, proposals, replicas } = node
 
   /** Why the machine of an entry does not exist. Only the leader knows whether all members have it. */
   const checkMachine = ({ kind, machine: id }: CheckedEntry): SpecificReason | undefined => {
     const replica = replicas.get(id!)
     if (replica === undefined) return undefined
     const { lifecycle, machine } = replica
-    if (replica === gate.pending && needsHandlers(kind)) return gate.refusal()
     if (lifecycle() === "Present") return undefined
     if (lifecycle() === "Removed")
       return new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] })
@@ -72,44 +66,16 @@ export const make = Effect.fnUntraced(function* (node: Host) {
   }
 
   /** The schedule's own records, such as the end of a job's attempt, are few and run no handler, so they do not wait. */
-  const offerToLog: Offer = (proposal) =>
+  const offer: Offer = (proposal) =>
     checkMachine(proposal) ??
     (proposal.kind === "Schedule" && !hasCommand(proposal)
       ? calls.offerAtOnce(proposal)
       : calls.offerByKind(proposal))
-  const offerEvaluated: Offer = (proposal) => checkMachine(proposal) ?? calls.offerAtOnce(proposal)
 
-  const evaluated = replicas.all.find(({ machine }) => machine.kind === "Disk")
-  const evaluator =
-    evaluated &&
-    (yield* Evaluator.make({
-      ...node,
-      replica: evaluated,
-      checkDuration: node.slowSteps.check,
-      appliedClock: () => replicas.clock,
-      appliedBeyond: applier.appliedBeyond,
-      refuse: calls.refuse,
-      countRefusals: calls.countRefusals,
-      describeBlockedLog: calls.describeBlockedLog,
-      submit: (entry) => submit(entry, offerEvaluated)
-    }))
-
-  /** A command of a state on disk goes to the evaluator, which submits what its handler has done. */
-  const offer: Offer =
-    evaluator === undefined
-      ? offerToLog
-      : (proposal) =>
-          evaluator.accepts(proposal)
-            ? (checkMachine(proposal) ?? evaluator.offer(proposal))
-            : offerToLog(proposal)
-
-  /** The first calls of a machine wait for its migrations, or if its earlier versions were deleted, for an `Upgrade`. */
-  const afterCreation = <A, E>(entry: CheckedEntry | undefined, call: () => Effect.Effect<A, E>) =>
+  /** If the earlier versions of a machine were deleted, its first calls wait for an `Upgrade`. */
+  const afterCreation: Steps["afterCreation"] = (entry, call) =>
     Effect.suspend(() => {
-      const replica = entry && replicaOf(entry)
-      // If the wait fails, the call is refused too.
-      if (replica !== undefined && replica === gate.pending && needsHandlers(entry!.kind))
-        return Effect.flatMap(Effect.result(gate.wait), call)
+      const replica = entry && replicas.get(entry.machine!)
       if (
         replica?.lifecycle() !== "Absent" ||
         replica.machine.firstVersion === 0 ||
@@ -117,10 +83,23 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       )
         return call()
       const { firstVersion, id } = replica.machine
-      const creation = submit({ kind: "Upgrade", machine: id, payload: toPayload(firstVersion) }, offer)
+      const creation = calls.submit({ kind: "Upgrade", machine: id, payload: toPayload(firstVersion) }, offer)
       // If the creation fails, the call is refused too.
       return Effect.flatMap(Effect.result(proposals.await(creation)), call)
     })
+
+  const check = ProposalCheck.make(node.owner.nodeId, config, replicas)
+  return { check, afterCreation, checkMachine, offer, queued: () => calls.queue.size }
+}
+
+export const make = Effect.fnUntraced(function* (node: Host, { afterCreation, check, offer, queued }: Steps) {
+  const { proposals, replicas } = node
+  const { forward, submit } = node.calls
+  const replicaOf = ({ machine }: CheckedEntry) => replicas.get(machine!)!
+  const withSpan = yield* ProposalSpans.make({
+    nameOf: (entry) => replicaOf(entry).machine.name,
+    ...node.owner
+  })
 
   const propose: MachineCalls["propose"] = (entry, caller) =>
     withSpan(
@@ -136,32 +115,6 @@ export const make = Effect.fnUntraced(function* (node: Host) {
         report
       )
     )
-
-  const checkProposal = ProposalCheck.make(node.owner.nodeId, config, replicas)
-  const released = replicas.listed.find(({ machine }) => machine.api !== undefined)
-  const handover =
-    released &&
-    (yield* Handover.make({
-      machine: released.machine,
-      releases: node.releases,
-      check: checkProposal,
-      state: node.state,
-      nowMillis,
-      isHealthy: () => node.health.current().state === "Healthy"
-    }))
-  const check = handover?.check ?? checkProposal
-  if (handover !== undefined)
-    yield* supervisor.fork("handover", handover.run({ forward, transferLeadership }))
-  if (evaluator !== undefined) {
-    const timeouts = {
-      timeoutMillis: config.requestTimeoutMillis,
-      nowMillis,
-      extensionMillis: node.health.slownessSince,
-      calls: [evaluator.queue]
-    }
-    yield* supervisor.fork("evaluator", evaluator.run)
-    yield* supervisor.fork("evaluatorTimeouts", PendingCalls.runTimeouts(timeouts))
-  }
 
   const machineCalls: MachineCalls = {
     propose,
@@ -186,31 +139,7 @@ export const make = Effect.fnUntraced(function* (node: Host) {
       encodeReason,
       decodeReason
     },
-    answerProbe: (from, message) => {
-      const reason = handover?.answerProbe(from, message)
-      if (reason === undefined) return false
-      const { requestId, term } = message
-      peers.send(from, {
-        _tag: "ForwardReply",
-        term,
-        requestId,
-        outcome: { _tag: "Failed", reason: encodeReason(reason) }
-      })
-      return true
-    },
-    queued: () => calls.queue.size + (evaluator?.queue.size ?? 0),
-    expireWrites: (sinceMillis) => {
-      evaluator?.queue.expire(sinceMillis)
-      calls.expireProposals(sinceMillis)
-    },
-    onStepDown: () => evaluator?.onStepDown(),
-    onStop: (reason) => {
-      evaluator?.failAll(reason)
-      gate.failAll(reason)
-    }
+    queued
   }
   return machineCalls
 })
-
-const needsHandlers = (kind: CheckedEntry["kind"]): boolean =>
-  kind === "Command" || kind === "Session" || kind === "Schedule"

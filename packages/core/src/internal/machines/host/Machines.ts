@@ -1,51 +1,118 @@
 /**
- * The state machines of a node as Raft's `Application`: each member of that port leads from here to the part that has it.
+ * The state machines of a node, as Raft's `Application` and for the service. All of them are in memory here.
+ * `database/DatabaseHost` wraps this for a node that has a database.
  */
 import * as Effect from "effect/Effect"
-import * as Queue from "effect/Queue"
+import * as Option from "effect/Option"
+import type * as Scope from "effect/Scope"
+import type { SpecificReason } from "../../../RaftError.ts"
 import type { Application } from "../../raft/Application.ts"
 import { isForwardingMessage } from "../../raft/calls/Forwarding.ts"
+import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import * as MessageCheck from "../../raft/consensus/MessageCheck.ts"
-import * as Migrator from "./Migrator.ts"
-import * as StateChecks from "./StateChecks.ts"
-import * as EngineCheck from "../database/EngineCheck.ts"
+import type { StorageError } from "../../raft/ports/RaftStorage.ts"
+import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
+import { Heap } from "../model/Heap.ts"
+import type { SlowQuery } from "../model/SlowQuery.ts"
+import * as Quotas from "../replica/Quotas.ts"
+import type { Replica } from "../replica/Replica.ts"
+import { completeMeta, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
+import * as ArchiveSource from "./ArchiveSource.ts"
 import type { Host } from "./Host.ts"
 import * as MachineApplier from "./MachineApplier.ts"
 import * as MachineCalls from "./MachineCalls.ts"
-import * as MachineSnapshots from "./MachineSnapshots.ts"
-import { withMigration } from "../errors/Migrations.ts"
+import * as StateChecks from "./StateChecks.ts"
 
-export const make = Effect.fnUntraced(function* (node: Host) {
-  const calls = yield* MachineCalls.make(node)
-  const snapshots = yield* MachineSnapshots.make(node)
-  const { onDisk } = snapshots
-  const checks = yield* StateChecks.make(node, onDisk)
-  const { tookEffect, ...applier } = MachineApplier.make(node, checks, onDisk, calls.expireWrites)
-  const migrationRequests = yield* Migrator.makeRequests
-  const checkEngines = EngineCheck.make(node.engine, node.peers)
-  node.explainWaits((reason) => withMigration(reason, node.health.runningMigration()))
+export interface Machines {
+  readonly application: Application<Reply>
+  readonly applier: MachineApplier.MachineApplier
+  readonly calls: MachineCalls.MachineCalls
+  readonly checks: StateChecks.StateChecks
+  readonly archive: ArchiveSource.ArchiveSource
+  readonly quotas: ReadonlyArray<Quotas.Quota>
+  readonly gate: Gate
+  /** The applied state, or a later one, for a backup. */
+  readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
+  /** The size of the newest snapshot, with the current size of a state on disk. */
+  readonly sizeBytes: () => number
+  readonly makeSlowQueries: (readApplied: ReadingNode<SpecificReason>["readApplied"]) => FinishSlowQuery
+  /** Forks the fibers that need a running Raft node. */
+  readonly start: StateChecks.StateChecks["start"]
+}
+
+/** Call it in the step in which `ask` has thrown `slow`. */
+export type FinishSlowQuery = <A>(
+  slow: SlowQuery,
+  ask: (view: AppliedState) => A
+) => Effect.Effect<A, SpecificReason>
+
+/** Holds the calls of a machine whose state does not fit its handlers yet. It opens once. */
+export interface Gate {
+  /** The replica whose calls must wait. A node has at most one. */
+  readonly pending: Replica | undefined
+  /** Whether that machine is being added to a running cluster, and so waits for all members. */
+  readonly isAdding: () => boolean
+  /** Why a call of the pending replica is not answered now. */
+  readonly refusal: () => SpecificReason | undefined
+  /** Waits until the gate is open, for at most the request timeout. */
+  readonly wait: Effect.Effect<void, SpecificReason>
+}
+
+/** The metadata of a snapshot that Raft has not asked for. */
+export const describeSnapshot = (node: Host, taken: Omit<ReplicasSnapshot, "chunks">) =>
+  completeMeta(
+    Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), node.state().configurations, taken.clock),
+    taken
+  )
+
+export const make = Effect.fnUntraced(function* (
+  node: Host,
+  steps: MachineCalls.Steps = MachineCalls.makeSteps(node),
+  checkOptions: StateChecks.Options = {}
+) {
+  const { replicas } = node
+  const calls = yield* MachineCalls.make(node, steps)
+  const checks = yield* StateChecks.make(node, checkOptions)
+  const applier = MachineApplier.make(node, checks)
+  const memory = Quotas.findMemory(
+    node,
+    replicas.all,
+    Option.getOrUndefined(yield* Effect.serviceOption(Heap))
+  )
 
   const application: Application<Reply> = {
     ...applier,
-    snapshot: snapshots.snapshot,
-    snapshotHints: snapshots.snapshotHints,
-    copyForPeer: onDisk?.copyForPeer,
+    snapshot: (ofRaft) => {
+      const taken = replicas.snapshot()
+      return { meta: completeMeta(ofRaft, taken), chunks: taken.chunks }
+    },
+    // A binary without the old code or engine starts only from a later snapshot.
+    snapshotHints: () => ({ dueIndex: replicas.lastChangeIndex() }),
     forwarding: calls.forwarding,
-    onTurn: (turn) => {
-      if (turn.before.role._tag === "Leader" && turn.after.role._tag !== "Leader") calls.onStepDown()
-      onDisk?.onTurn()
-      const warnings = checkEngines(turn)
-      if (warnings !== undefined) node.supervisor.runFork(warnings)
-    },
     onMessage: (from, message) => {
-      if (message._tag === "ForwardProposal") return calls.answerProbe(from, message)
       if (isForwardingMessage(message) || !MessageCheck.isMember(node.state(), from)) return false
-      if (message._tag === "RequestMigration") Queue.offerUnsafe(migrationRequests, message)
-      else checks.onMessage(from, message)
+      checks.onMessage(from, message)
       return true
-    },
-    onStop: () => calls.onStop(node.supervisor.stopped()!)
+    }
   }
-  return { application, calls, snapshots, checks, migrationRequests, tookEffect }
+  const machines: Machines = {
+    application,
+    applier,
+    calls,
+    checks,
+    archive: ArchiveSource.make(node, yield* Effect.context()),
+    quotas: memory === undefined ? [] : [Quotas.make(memory, node, calls)],
+    gate: { pending: undefined, isAdding: () => false, refusal: () => undefined, wait: Effect.void },
+    backup: Effect.sync(() => {
+      const taken = replicas.snapshot()
+      return Snapshotter.toStream({ meta: describeSnapshot(node, taken), chunks: taken.chunks })
+    }),
+    sizeBytes: node.snapshotBytes,
+    // Only files can finish a query beside the event loop, so no other state throws `SlowQuery`.
+    makeSlowQueries: () => Effect.die,
+    start: checks.start
+  }
+  return machines
 })

@@ -7,8 +7,8 @@ import type * as Scope from "effect/Scope"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { RaftMessage } from "../../raft/model/RaftMessage.ts"
+import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as V8Version from "../model/V8Version.ts"
-import type { DiskSnapshots } from "./DiskSnapshots.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import type { Host } from "./Host.ts"
 import * as PeerDirectory from "../../raft/peers/PeerDirectory.ts"
@@ -23,12 +23,17 @@ export interface StateChecks extends Pick<StartCheck.StartCheck, "replayed"> {
   readonly start: (catchUp: StartCheck.Peers["catchUp"]) => Effect.Effect<unknown, never, Scope.Scope>
 }
 
-export const make = Effect.fnUntraced(function* (node: Host, onDisk: DiskSnapshots | undefined) {
+export interface Options extends Pick<ConsistencyCheck.Options, "database"> {
+  /** Saves the states that are in files, when the node stops. */
+  readonly commit?: Effect.Effect<void, StorageError> | undefined
+}
+
+export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.void, database }: Options) {
   const { applier, calls, lastScope, peers, replicas } = node
   const { fork } = node.supervisor
   const self = node.owner.nodeId
   const startCheck = StartCheck.make(node, replicas)
-  const record = yield* StartCheck.startRecording(node, replicas, lastScope, onDisk?.commit ?? Effect.void)
+  const record = yield* StartCheck.startRecording(node, replicas, lastScope, commit)
 
   /** Requests for a `Check` entry. Simultaneous ones share an entry; if that is refused or lost, the node asks again. */
   const requests = yield* Queue.dropping<void>(1)
@@ -43,7 +48,6 @@ export const make = Effect.fnUntraced(function* (node: Host, onDisk: DiskSnapsho
       others.map((peer) => peers.attributesOf(peer)[V8Version.attribute])
     )
 
-  const database = replicas.all.find(({ machine }) => machine.kind === "Disk")?.machine.name
   const consistencyCheck = yield* ConsistencyCheck.make({
     self,
     intervalMillis: node.config.consistencyCheckIntervalMillis,

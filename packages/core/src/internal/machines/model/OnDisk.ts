@@ -142,8 +142,6 @@ export interface Evaluation<State> {
   replay(state: State, writes: Uint8Array, onDifference: (difference: Difference) => void): void
   /** The number of rows that these writes insert, update or delete, including those of triggers and foreign keys. */
   countChanges(writes: Uint8Array): number
-  /** The CPU time that this thread has used. Without it, a pause of the process counts against a command's time limit. */
-  cpuMillis?(): number
 }
 
 /** The version of a library on which the results of writes depend. */

@@ -1,6 +1,6 @@
 /**
  * How a database takes a query off the event loop. The query's handler throws {@link SlowQuery}, and whoever has asked passes
- * that to `host/SlowQueries`. The database then runs the query again, as often and on whatever snapshot it needs.
+ * that to `database/SlowQueries`. The database then runs the query again, as often and on whatever snapshot it needs.
  */
 import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"

@@ -10,7 +10,7 @@ const minCpuShare = 0.25
 export const isStarved = (cpuMillis: number, elapsedMillis: number): boolean =>
   cpuMillis < minCpuShare * elapsedMillis
 
-// oxlint-disable-next-line no-restricted-globals -- it is read only after a step has taken too long on the real clock
+// oxlint-disable-next-line no-restricted-globals -- CPU time decides only after a step has taken too long on the real clock
 const globals = globalThis as {
   readonly process?: { readonly threadCpuUsage?: () => { readonly user: number; readonly system: number } }
 }

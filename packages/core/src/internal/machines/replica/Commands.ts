@@ -3,12 +3,14 @@ import { CommandFailed, EngineMismatch, messageOf } from "../../../RaftError.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { StateBackend } from "../definition/StateBackend.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
-import type { Envelope } from "../model/Envelope.ts"
+import * as Envelope from "../model/Envelope.ts"
 import { CommandDefect, type CommandResult, inCommand, MissingReply, type Tagged } from "../model/Handler.ts"
 import { toCall } from "../model/IdempotencyKey.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
+import type { NewEntry } from "../../raft/model/LogEntry.ts"
 import { StorageError } from "../../raft/ports/RaftStorage.ts"
 import type { Planner } from "../schedule/Planner.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as ScheduleRules from "../schedule/ScheduleRules.ts"
 import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import type { EntryResult } from "../sessions/EntryResult.ts"
@@ -31,13 +33,28 @@ export interface CommandTarget {
   readonly isFull: () => boolean
 }
 
+export const hasCommand = (entry: NewEntry): boolean =>
+  (entry.kind === "Schedule" ? ScheduleEntry.findCommand(entry.payload) : Envelope.findCommand(entry)) !==
+  undefined
+
+/** The command of a valid entry, evaluated or not; `undefined` if it has none. */
+export const parseEntry = ({ kind, payload }: NewEntry): Candidate | undefined => {
+  if (kind === "Command") return Envelope.parse(payload)
+  if (kind === "Session") {
+    const { body, caller, key, session } = Envelope.parseRecord(payload)
+    return session._tag === "Command" ? { session, caller, key, body } : undefined
+  }
+  const body = kind === "Schedule" ? ScheduleEntry.findCommand(payload) : undefined
+  return body && { timerId: ScheduleEntry.readId(payload), body }
+}
+
 export const make = (replica: CommandTarget, backend: StateBackend, planner: Planner) => {
   const { keys, machine, schedule, sessions } = replica
   const tables = { schedule, sessions, keys, isStale: backend.isStale }
 
   /** Executes a command, and changes the schedule as its handler has asked if it succeeds. */
   const applyCommand = (
-    envelope: Envelope,
+    envelope: Envelope.Envelope,
     meta: ApplyMeta,
     decoded: Tagged | undefined,
     overQuota: "Allow" | "Refuse"

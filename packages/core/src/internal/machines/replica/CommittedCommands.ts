@@ -12,12 +12,13 @@ import * as RaftLog from "../../raft/consensus/RaftLog.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
-import * as EvaluatedCommand from "../database/EvaluatedCommand.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { Tagged } from "../model/Handler.ts"
 import type { SessionId } from "../../raft/model/SessionId.ts"
 import * as Envelope from "../model/Envelope.ts"
 import type { AppliedProgress } from "../../raft/RaftHandle.ts"
+import { parseEntry } from "./Commands.ts"
+import type { Replicas } from "./Replicas.ts"
 
 export interface Committed<Command> extends EntryId {
   readonly command: Command
@@ -30,6 +31,7 @@ export interface Committed<Command> extends EntryId {
 interface AppliedLog extends Pick<AppliedProgress, "appliedIndex" | "restoredIndex"> {
   /** Whether the state machine has applied the command of that entry. */
   readonly tookEffect: (index: LogIndex.LogIndex) => boolean
+  readonly replicas: Replicas
   readonly state: () => { readonly log: RaftLog.RaftLog }
   /** Waits until an entry after `index` is applied. Fails when the node stops or is outdated. */
   readonly appliedBeyond: (index: LogIndex.LogIndex) => Effect.Effect<void, RaftError>
@@ -57,7 +59,7 @@ export const from = (
       const commands: Array<Committed<Tagged>> = []
       for (const block of RaftLog.blocksBetween(log, next, last)) {
         for (const entry of LogEntry.entries(block)) {
-          const command = entry.machine === machine.id ? toCommitted(entry, machine) : undefined
+          const command = entry.machine === machine.id ? toCommitted(entry, node) : undefined
           if (command === undefined) continue
           const restored = node.restoredIndex()
           // A snapshot contains the final state of the sessions and the schedule, but not which earlier entries were repetitions or stale.
@@ -80,31 +82,19 @@ export const from = (
   ).pipe(Stream.flattenIterable)
 
 /** The command of an applied entry; `undefined` if the log no longer has the entry, or it is larger than `maxBytes`. */
-export const at = (
-  node: Pick<AppliedLog, "state">,
-  machine: Machine,
-  index: number,
-  maxBytes: number
-): Tagged | undefined => {
+export const at = (node: AppliedLog, index: number, maxBytes: number): Tagged | undefined => {
   const { log } = node.state()
   const entry = index > log.base.index ? RaftLog.entryAt(log, LogIndex.LogIndex.make(index)) : undefined
-  return entry && entry.payload.byteLength <= maxBytes ? toCommitted(entry, machine)?.command : undefined
+  return entry && entry.payload.byteLength <= maxBytes ? toCommitted(entry, node)?.command : undefined
 }
 
 /** The command of an entry, copied out of the log's memory; `undefined` if the entry has none. */
-const toCommitted = (entry: LogEntry.LogEntry, machine: Machine): Committed<Tagged> | undefined => {
+const toCommitted = (entry: LogEntry.LogEntry, node: AppliedLog): Committed<Tagged> | undefined => {
   const { index, term, timestampMillis } = entry
-  const envelope = EvaluatedCommand.parseEntry(entry)
-  const command = envelope && decodeCommand(machine, envelope)
+  const envelope = parseEntry(entry)
+  const command = envelope && node.replicas.get(entry.machine)!.readCommand(envelope)
   if (command === undefined) return undefined
   if (envelope?.session === undefined) return { index, term, timestampMillis, command }
   const { sequence, session } = envelope.session
   return { index, term, timestampMillis, command, session: { ...session, sequence } }
-}
-
-const decodeCommand = (machine: Machine, envelope: Envelope.Envelope): Tagged | undefined => {
-  if (machine.kind === "Memory")
-    return machine.command.decodeBody({ ...envelope, body: new Uint8Array(envelope.body) })
-  const evaluated = EvaluatedCommand.decode(envelope)
-  return evaluated && EvaluatedCommand.toNameAndCaller(evaluated)
 }

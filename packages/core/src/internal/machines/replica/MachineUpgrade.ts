@@ -15,6 +15,7 @@ import { messageOf, type SpecificReason } from "../../../RaftError.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import * as SupportedVersion from "./SupportedVersion.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
+import * as Versions from "../definition/Versions.ts"
 import * as Replica from "./Replica.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
@@ -90,12 +91,26 @@ const checkUpgrade = Effect.fnUntraced(function* (
   to: number
 ) {
   // Only the simulator keeps a state with versions in files.
-  const isInFiles = replica === replicas.onDisk && replica.lifecycle() !== "Absent"
+  const isInFiles = replica.isInFiles && replica.lifecycle() !== "Absent"
   yield* (isInFiles ? Effect.void : rehearse(replica, replicas.clock, to)).pipe(
-    Effect.andThen(Effect.try(() => replica.checkSchedule(to))),
+    Effect.andThen(Effect.try(() => checkSchedule(replica, to))),
     Effect.mapError(({ cause }) => messageOf(cause))
   )
 })
+
+/** Throws if that version could not run an item of the schedule. */
+const checkSchedule = ({ machine, schedule }: Replica.Replica, to: number): void => {
+  for (const item of schedule.iterate({ state: "Pending" })) {
+    try {
+      Versions.checkItem(machine, to, item.kind === "Job", item.payload)
+    } catch (cause) {
+      throw new Error(
+        `the scheduled item ${item.id} could not run: ${messageOf(cause)}. Keep its command or job, or cancel it`,
+        { cause }
+      )
+    }
+  }
+}
 
 /**
  * Upgrades a copy of the state. A `migrate` that throws after its entry is committed would stop every node, and the previous

@@ -7,15 +7,10 @@
  */
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
-import { Heap } from "../model/Heap.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
-import type { NodeState } from "../../raft/consensus/NodeState.ts"
-import type { DiskState } from "../database/DiskState.ts"
+import type { Heap } from "../model/Heap.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
-import type { AppliedProgress } from "../../raft/RaftHandle.ts"
+import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import type { Replica } from "./Replica.ts"
-import type { Replicas } from "./Replicas.ts"
 
 export interface Quota {
   readonly replicas: ReadonlyArray<Replica>
@@ -25,14 +20,7 @@ export interface Quota {
   readonly run: Effect.Effect<never>
 }
 
-/** What the quotas need of their node. */
-interface QuotaNode {
-  readonly replicas: Replicas
-  readonly config: ResolvedConfig
-  readonly disk: DiskState | undefined
-  readonly state: () => NodeState
-}
-
+type QuotaNode = Pick<RaftHandle<unknown>, "applier" | "config" | "state">
 type Proposer = Pick<ProposingNode, "propose">
 
 /** What a quota limits. */
@@ -49,9 +37,6 @@ interface Resource extends Pick<Quota, "replicas" | "quotaBytes"> {
   readonly untilNeeded?: Effect.Effect<void>
 }
 
-/** The default quota. A node also needs room for its log, and for two copies while it installs a snapshot. */
-const defaultShareOfDisk = 1 / 4
-
 /** The default quota. A node also needs room for garbage, and for a second state while it installs a snapshot. */
 const defaultShareOfHeap = 0.4
 
@@ -63,33 +48,8 @@ const warnShare = 0.8
 /** The warning is repeated only after the use has fallen below this share. */
 const resetShare = 0.75
 
-export const make = (
-  node: QuotaNode,
-  applier: AppliedProgress,
-  calls: Proposer
-): Effect.Effect<ReadonlyArray<Quota>> =>
-  Effect.map(Effect.serviceOption(Heap), (heap) => {
-    const { all } = node.replicas
-    return [findDisk(node, all), findMemory(node, all, Option.getOrUndefined(heap))]
-      .filter((resource) => resource !== undefined)
-      .map((resource) => makeQuota(resource, node, applier, calls))
-  })
-
-const findDisk = ({ config, disk }: QuotaNode, all: ReadonlyArray<Replica>): Resource | undefined => {
-  const replica = all.find(({ machine }) => machine.usedBytes !== undefined)
-  if (replica === undefined) return undefined
-  return {
-    replicas: [replica],
-    name: replica.machine.name,
-    setting: "diskQuotaBytes",
-    quotaBytes:
-      config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes ?? Infinity)),
-    // The idempotency keys have an allowance of their own. No command could delete them to make room.
-    measure: () => Math.max(0, replica.machine.usedBytes!(replica.view().state) - replica.keys.diskBytes)
-  }
-}
-
-const findMemory = (
+/** Returns `undefined` if no machine counts towards the quota of the heap. */
+export const findMemory = (
   { config }: QuotaNode,
   all: ReadonlyArray<Replica>,
   heap?: Heap["Service"]
@@ -114,7 +74,8 @@ const findMemory = (
   }
 }
 
-const makeQuota = (resource: Resource, node: QuotaNode, applier: AppliedProgress, calls: Proposer): Quota => {
+export const make = (resource: Resource, node: QuotaNode, calls: Proposer): Quota => {
+  const { applier } = node
   const { name, quotaBytes, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
   let usedBytes = 0
   let isNearQuota = false

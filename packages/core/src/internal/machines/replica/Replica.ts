@@ -7,8 +7,7 @@
  */
 import type * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import * as MutableRef from "effect/MutableRef"
-import { CommandFailed, messageOf, MachineNotActive } from "../../../RaftError.ts"
+import { CommandFailed, MachineNotActive } from "../../../RaftError.ts"
 import type { CommandMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as Envelope from "../model/Envelope.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
@@ -16,36 +15,28 @@ import type { AppliedState } from "../model/AppliedState.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { Subscribe, Tagged } from "../model/Handler.ts"
+import type { MachineStatus } from "../model/RaftStatus.ts"
 import * as Sender from "../model/Sender.ts"
 import * as Signature from "../../raft/model/Signature.ts"
-import {
-  type MigrationHistory as History,
-  nameStateAt,
-  type Restoration,
-  type Section,
-  type StateName
-} from "../../raft/model/Snapshot.ts"
+import type { Restoration, Section } from "../../raft/model/Snapshot.ts"
 import * as StateDigest from "../../raft/model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { Planner } from "../schedule/Planner.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
-import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import * as ScheduleRules from "../schedule/ScheduleRules.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as EntryResult from "../sessions/EntryResult.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
 import type { KeptAnswers } from "../live/KeptAnswers.ts"
 import * as LiveQueries from "../live/LiveQueries.ts"
-import type { Machine, Interceptor } from "../definition/Machine.ts"
+import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { StateBackend } from "../definition/StateBackend.ts"
-import type { ReplayCheck } from "../definition/ReplayCheck.ts"
 import * as Requests from "../live/Requests.ts"
 import * as Commands from "./Commands.ts"
-import * as DiskBackend from "./DiskBackend.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
-import * as MigrationHistory from "../database/MigrationHistory.ts"
 import { KeyTable } from "../sessions/KeyTable.ts"
+import * as ReplicaTables from "./ReplicaTables.ts"
 
 /** The group has not switched to `version`, and the state is unchanged. */
 export interface UpgradeFailure {
@@ -62,22 +53,20 @@ export const describeFailure = ({ machine, version }: Replica, failure: UpgradeF
  * process has used up its stack or memory, or runs an older binary.
  */
 export interface Replica extends Commands.CommandTarget {
-  /** Only a state on disk has one. */
-  readonly stateName: () => StateName | undefined
-  /** Only a state on disk has one. */
-  readonly replayCheck: ReplayCheck | undefined
+  /** Whether its state is in files, which snapshots leave out. */
+  readonly isInFiles: boolean
+  /** The last entry that the files had when they were opened, or 0. The replica gets no entry and no snapshot up to there. */
+  readonly openedIndex: number
   /** "Absent" until the first entry of this machine is applied. */
   readonly lifecycle: () => "Absent" | "Present" | "Removed"
   /** The error for a read after the machine was removed. */
   readonly checkRemoved: () => MachineNotActive | undefined
   /** The version that the group runs, which may be older than `machine`. */
   readonly version: () => number
-  /** The index of the entry with which that version began; `undefined` for version 0. */
-  readonly upgradeIndex: () => LogIndex | undefined
-  /** The migrations that a state on disk has had. Replaced at each change. */
-  readonly migrations: () => History
-  /** The index of the entry that has applied the last of them. */
-  readonly migrationIndex: () => LogIndex | undefined
+  /** The last entry before which the log may need a different binary, such as that of an upgrade; 0 if there is none. */
+  readonly changeIndex: () => number
+  /** The fields of the status that only some kinds of state have. */
+  readonly stateStatus: () => Partial<MachineStatus>
   /** The last upgrade that has failed on this node since it started. It is no part of the replicated state. */
   upgradeFailure: UpgradeFailure | undefined
   /** Waits until the alarm of its quota is raised for the first time. */
@@ -86,14 +75,14 @@ export interface Replica extends Commands.CommandTarget {
   readonly advance: (from: LogClock, to: LogClock) => void
   /** Applies an entry of this machine. `decoded` is the entry's command, if the newest version has decoded it. */
   readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => EntryResult.EntryResult
+  /** Copies the command of an applied entry out of the log, for its readers. */
+  readonly readCommand: (envelope: Envelope.Envelope) => Tagged | undefined
   /** The current state for reads, which must neither modify nor keep it. */
   readonly view: () => AppliedState
   readonly subscribe: Subscribe
   readonly liveQueries: () => LiveQueries.LiveQueries
   /** Switches the version without an entry, so that the leader can try a migration on a copy. */
   readonly upgrade: (clock: LogClock, to: number) => void
-  /** Throws if that version could not run an item of the schedule. */
-  readonly checkSchedule: (version: number) => void
   /** Drops the state, the sessions and the schedule. */
   readonly remove: () => void
   /** Captures the sessions, the schedule, and the state unless that is in files. Later entries do not change the chunks. */
@@ -106,37 +95,30 @@ export interface Replica extends Commands.CommandTarget {
   readonly restore: (section: Section, index: LogIndex) => Restoration
 }
 
-type Files = { readonly state: unknown }
-
-/** A machine's initial state, or the one in its open `files`. */
-export const makeBackend = (
-  machine: Machine,
-  files?: Files,
-  schedule = new ScheduleTable()
-): StateBackend => {
-  const backend = machine.kind === "Disk" ? DiskBackend.make(machine, schedule) : MemoryBackend.make(machine)
-  const intercepted = machine.interceptors.reduce(applyInterceptor, backend)
-  return files === undefined ? intercepted : DiskBackend.inFiles(intercepted, files.state)
+export interface Options {
+  readonly keptAnswers?: KeptAnswers | undefined
+  /** Makes the initial state. Default: {@link makeBackend}, in memory. */
+  readonly initial?: () => StateBackend
+  readonly schedule?: ScheduleTable
+  /** Present if the state is in files. */
+  readonly openedIndex?: number | undefined
 }
 
-const applyInterceptor = (backend: StateBackend, interceptor: Interceptor): StateBackend => ({
-  ...backend,
-  ...interceptor(backend)
-})
+/** Wraps a backend in the interceptors of its machine. */
+export const makeBackend = (machine: Machine, inner = MemoryBackend.make(machine)): StateBackend =>
+  machine.interceptors.reduce((backend, interceptor) => ({ ...backend, ...interceptor(backend) }), inner)
 
-export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers): Replica => {
-  const { keyRows, scheduleRows } = machine
-  const schedule = new ScheduleTable(scheduleRows && (() => scheduleRows(backend.applied.state)))
-  let backend: StateBackend = makeBackend(machine, files, schedule)
-  const { replayCheck } = backend
+export const make = (machine: Machine, options: Options = {}): Replica => {
+  const { keptAnswers, openedIndex, schedule = new ScheduleTable() } = options
+  const { initial = () => makeBackend(machine) } = options
+  const { keyRows } = machine
+  let backend = initial()
   let liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
   const sessions = new SessionTable()
   const keys = new KeyTable(keyRows && (() => keyRows(backend.applied.state)))
   const planner = new Planner(machine, schedule)
   let version = machine.firstVersion
   let upgradeIndex: LogIndex | undefined
-  let migrations = MigrationHistory.empty
-  let migrationIndex: LogIndex | undefined
   let isFull = false
   let lifecycle: ReturnType<Replica["lifecycle"]> = "Absent"
   const firstAlarm = Latch.makeUnsafe()
@@ -144,10 +126,6 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
   const setFull = (isRaised: boolean): void => {
     isFull = isRaised
     if (isRaised) firstAlarm.openUnsafe()
-  }
-
-  const renameState = (name: StateName): void => {
-    if (backend.stateName !== undefined) MutableRef.set(backend.stateName, name)
   }
 
   const toMeta = (
@@ -186,17 +164,16 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
     onCommand: undefined,
     sessions,
     keys,
-    stateName: () => backend.stateName?.current,
-    replayCheck,
+    isInFiles: openedIndex !== undefined,
+    openedIndex: openedIndex ?? 0,
     lifecycle: () => lifecycle,
     checkRemoved: () =>
       lifecycle === "Removed"
         ? new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] })
         : undefined,
     version: () => version,
-    upgradeIndex: () => upgradeIndex,
-    migrations: () => migrations,
-    migrationIndex: () => migrationIndex,
+    changeIndex: () => upgradeIndex ?? 0,
+    stateStatus: () => ({}),
     isFull: () => isFull,
     firstAlarm: firstAlarm.await,
     advance: (from, to) => {
@@ -234,21 +211,11 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
         case "Upgrade":
           upgrade(clock, UpgradeEntry.fromPayload(payload))
           return EntryResult.done
-        case "Migration": {
-          const { change, engine } = MigrationHistory.decodeEntry(payload)
-          const { length } = migrations.hashes
-          backend.applied.reach(index)
-          // `MigrationPlan` predicts these changes.
-          renameState(nameStateAt(index))
-          replayCheck!.setEngine(engine, index)
-          migrations = MigrationHistory.applyChange(migrations, change, (next) =>
-            backend.migrate!(next, clock)
+        case "Migration":
+          throw new Error(
+            "the entry is of a state machine on disk, but this binary keeps that machine in memory"
           )
-          if (migrations.hashes.length > length) migrationIndex = index
-          return EntryResult.done
-        }
         case "Alarm":
-          renameState(nameStateAt(index))
           setFull(payload[0] === 1)
           return EntryResult.done
         case "Check":
@@ -257,6 +224,8 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
           return EntryResult.done
       }
     },
+    readCommand: (envelope) =>
+      machine.command.decodeBody({ ...envelope, body: new Uint8Array(envelope.body) }),
     view: () => backend.applied,
     subscribe: (request, onReady) => {
       const subscription = Requests.subscribe(machine, backend.applied, liveQueries, request, onReady)
@@ -270,18 +239,6 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
     },
     liveQueries: () => liveQueries,
     upgrade,
-    checkSchedule: (to) => {
-      for (const item of schedule.iterate({ state: "Pending" })) {
-        try {
-          Versions.checkItem(machine, to, item.kind === "Job", item.payload)
-        } catch (cause) {
-          throw new Error(
-            `the scheduled item ${item.id} could not run: ${messageOf(cause)}. Keep its command or job, or cancel it`,
-            { cause }
-          )
-        }
-      }
-    },
     remove: () => {
       if (lifecycle === "Removed") return
       lifecycle = "Removed"
@@ -292,103 +249,39 @@ export const make = (machine: Machine, files?: Files, keptAnswers?: KeptAnswers)
       // Wakes the subscribers, so that they fail.
       backend.applied.upgrade(state, version)
       liveQueries.onRemoved()
-      if (files !== undefined) return
+      if (replica.isInFiles) return
       // Frees the memory of the state.
-      backend = makeBackend(machine)
+      backend = initial()
       applyOnce = Commands.make(replica, backend, planner)
       liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
     },
     snapshot: () => {
-      const sessionTable = sessions.toSection() ?? new Uint8Array()
-      const items = schedule.snapshot()
-      const { chunks: keyChunks, totals } = keys.snapshot()
+      const { chunks, section } = ReplicaTables.snapshot(replica, backend.snapshot())
       return {
+        chunks,
         section: {
           name: machine.name,
           version,
           ...(upgradeIndex !== undefined && { upgradeIndex }),
-          ...(migrations !== MigrationHistory.empty && { migrations }),
-          ...(migrationIndex !== undefined && { migrationIndex }),
           ...(isFull && { isFull }),
-          ...ScheduleReport.summarize(schedule),
-          ...(backend.stateName && { stateName: backend.stateName.current }),
-          ...replayCheck?.saved,
           signatureHash: Signature.hash(machine.signatures()[version]!),
-          ...(totals && { keys: totals }),
-          sessionBytes: sessionTable.byteLength + (totals?.savedBytes ?? 0),
-          ...items.section
-        },
-        chunks: concat(
-          sessionTable.byteLength > 0 ? [sessionTable] : [],
-          keyChunks,
-          items.chunks,
-          backend.snapshot()
-        )
+          ...section
+        }
       }
     },
     encodeState: () => backend.snapshot(),
-    digest: () =>
-      StateDigest.combine([
-        StateDigest.ofChunks(
-          concat(
-            [sessions.toSection() ?? new Uint8Array()],
-            keys.snapshot().chunks,
-            schedule.snapshot().chunks
-          )
-        ),
-        backend.digest()
-      ]),
+    digest: () => StateDigest.combine([ReplicaTables.digest(replica), backend.digest()]),
     restore: (section, index) => {
-      const { scheduleBytes, sessionBytes, version: to } = section
-      Versions.checkSupported(machine, to, index)
-      const tableBytes = sessionBytes + scheduleBytes
-      const sessionTable = new Uint8Array(sessionBytes)
-      const items = schedule.restore(section)
-      let filled = 0
-      const restoration = backend.restore({ index, version: to })
-      return {
-        add: (chunk) => {
-          const taken = Math.min(tableBytes - filled, chunk.byteLength)
-          const ofSessions = chunk.subarray(0, Math.max(0, sessionBytes - filled))
-          if (filled < sessionBytes) sessionTable.set(ofSessions, filled)
-          items.add(chunk.subarray(ofSessions.byteLength, taken))
-          filled += taken
-          if (taken < chunk.byteLength) restoration.add(chunk.subarray(taken))
-        },
-        step: () => items.step?.() === true || restoration.step?.() === true,
-        finish: () => {
-          if (filled < tableBytes)
-            throw new RangeError(
-              `the snapshot has ${filled} bytes of ${machine.name}, but its metadata says that the sessions and the schedule have ${tableBytes}`
-            )
-          items.finish()
-          const keysStart = sessionBytes - (section.keys?.savedBytes ?? 0)
-          if (keysStart < 0)
-            throw new RangeError(`the snapshot lacks the idempotency keys of ${machine.name}`)
-          sessions.restore(keysStart === 0 ? undefined : sessionTable.subarray(0, keysStart))
-          keys.restore(section.keys, sessionTable.subarray(keysStart))
-          restoration.finish()
-          items.install()
-          version = to
-          schedule.pauses.set(section.paused)
-          setFull(section.isFull === true)
-          renameState(section.stateName ?? nameStateAt(0))
-          replayCheck?.restore(section)
-          upgradeIndex = section.upgradeIndex
-          migrations = section.migrations ?? MigrationHistory.empty
-          migrationIndex = section.migrationIndex
-          lifecycle = "Present"
-          keys.onRestored()
-        }
-      }
+      Versions.checkSupported(machine, section.version, index)
+      const state = backend.restore({ index, version: section.version })
+      return ReplicaTables.restore(replica, section, state, () => {
+        version = section.version
+        upgradeIndex = section.upgradeIndex
+        setFull(section.isFull === true)
+        lifecycle = "Present"
+      })
     }
   }
   let applyOnce = Commands.make(replica, backend, planner)
   return replica
 }
-
-const concat = <A>(...parts: ReadonlyArray<Iterable<A>>): Iterable<A> => ({
-  *[Symbol.iterator]() {
-    for (const part of parts) yield* part
-  }
-})

@@ -5,7 +5,6 @@ import type { SchedulingNode } from "../schedule/Scheduler.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import { withoutBuiltIns } from "../definition/Machine.ts"
 import type { Admission } from "./Admission.ts"
-import * as MigrationHistory from "../database/MigrationHistory.ts"
 import type { Replica } from "./Replica.ts"
 
 interface ReportingNode extends Pick<SchedulingNode, "nowMillis" | "state" | "wallMillis"> {
@@ -29,10 +28,7 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
     state: isRemoved ? "Removed" : node.admission.isWaiting(replica) ? "Waiting" : "Active",
     version,
     oldestVersion: inSnapshot?.version ?? machine.firstVersion,
-    ...(replica.replayCheck && { engine: replica.replayCheck.ownEngine }),
-    ...(machine.migrations && {
-      migrations: MigrationHistory.toStatus(replica.migrations(), machine.migrations.list.length)
-    }),
+    ...replica.stateStatus(),
     ...(hasFailed && { failedUpgrade: { version: failure.version, error: failure.error } }),
     ...(pendingUpgrade && { pendingUpgrade }),
     ...(replica.isFull() && { isOverQuota: true }),

@@ -2,13 +2,11 @@
  * The commands and jobs that a state machine has scheduled. Like the sessions, the table depends only on the log, is the same
  * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
  */
-import type { Table } from "../model/OnDisk.ts"
 import type { Restoration, Section } from "../../raft/model/Snapshot.ts"
 import { type Group, type Item, makeReader, sizeOf } from "./Item.ts"
-import { beforeAll, compare, type Cursor, type StoredItem, toGroupKey } from "./ItemStore.ts"
+import { beforeAll, compare, type Cursor, type ItemStore, type StoredItem, toGroupKey } from "./ItemStore.ts"
 import { Pauses } from "./Pauses.ts"
 import { MemoryStore } from "./MemoryStore.ts"
-import { RowStore } from "./RowStore.ts"
 
 /** Selects the items that match all of its fields. */
 export interface Filter {
@@ -37,8 +35,8 @@ type SectionFields = Pick<Section, "scheduleBytes" | "scheduleRows">
 const pageSize = 256
 
 export class ScheduleTable {
-  private readonly rows: (() => Table) | undefined
-  private store: MemoryStore | RowStore
+  private readonly rows: (() => ItemStore) | undefined
+  private store: ItemStore
   readonly pauses = new Pauses()
   /** The ids of the jobs that this node is running, for operators. It is no part of the replicated state. */
   readonly running = new Set<string>()
@@ -51,10 +49,10 @@ export class ScheduleTable {
   /** The sum of their {@link sizeOf}. */
   bytes = 0
 
-  /** Without `rows` the items are in memory. */
-  constructor(rows?: () => Table) {
+  /** `rows` opens a store whose items are a part of the state. Without it they are in memory. */
+  constructor(rows?: () => ItemStore) {
     this.rows = rows
-    this.store = rows === undefined ? new MemoryStore() : new RowStore(rows)
+    this.store = rows?.() ?? new MemoryStore()
   }
 
   get(id: string): StoredItem | undefined {

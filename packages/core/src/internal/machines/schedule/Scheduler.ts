@@ -26,7 +26,7 @@ import type { Group, Item } from "./Item.ts"
 import * as JobRunner from "./JobRunner.ts"
 import { toProposal } from "./ScheduleEntry.ts"
 import { countCrash, toLastError } from "./ScheduleRules.ts"
-import { type Filter, matches } from "./ScheduleTable.ts"
+import { type Filter, matches, type ScheduleTable } from "./ScheduleTable.ts"
 import { CommandFailed } from "../../../RaftError.ts"
 
 export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNode, "confirmRead"> {
@@ -68,26 +68,10 @@ export const make = (
   /** Set by `runJobs`. */
   let drainJobs: Effect.Effect<void> | undefined
 
-  const awaitItem = (filter: Filter) =>
-    Effect.suspend(() => {
-      if (table.totals(filter).count > 0) return Effect.void
-      const added = Deferred.makeUnsafe<void>()
-      const stop = table.onPut((item) => matches(item, filter) && Deferred.doneUnsafe(added, Effect.void))
-      return Deferred.await(added).pipe(Effect.ensuring(Effect.sync(stop)), Effect.andThen(Effect.yieldNow))
-    })
-
-  const awaitRemoval = ({ id }: Item) =>
-    Effect.suspend(() => {
-      if (table.get(id) === undefined) return Effect.void
-      const removed = Deferred.makeUnsafe<void>()
-      const stop = table.onRemove((item) => item.id === id && Deferred.doneUnsafe(removed, Effect.void))
-      return Effect.ensuring(Deferred.await(removed), Effect.sync(stop))
-    })
-
   /** The read makes sure that the table has the removals of earlier leaders, so that no job is repeated needlessly. */
   const whileLeading = (
     task: (leadership: Attempts.Leadership) => Effect.Effect<void>,
-    awaitWork: Effect.Effect<void> = awaitItem({})
+    awaitWork: Effect.Effect<void> = awaitItem(table, {})
   ): Effect.Effect<void> => {
     const lead = (term: number) =>
       node.confirmRead({ mayUseLease: false }).pipe(
@@ -187,7 +171,7 @@ export const make = (
         // A job that runs alone would be failed for their next crash.
         if (together.length > 0) yield* forkSuspects(together, isolation.together)
         for (const item of alone)
-          yield* forkSuspects([item], (run) => isolation.alone(run, awaitRemoval(item)))
+          yield* forkSuspects([item], (run) => isolation.alone(run, awaitRemoval(table, item)))
       } else yield* fire(queue, items, term)
       isFirst = false
     }
@@ -207,37 +191,17 @@ export const make = (
   const expireFailed = Effect.gen(function* () {
     const [oldest] = table.scan({ state: "Failed" }, 1)
     const untilMillis = logMillis() - keepFailedMillis
-    if (oldest === undefined) return yield* awaitItem({ state: "Failed" })
+    if (oldest === undefined) return yield* awaitItem(table, { state: "Failed" })
     if (oldest.dueMillis <= untilMillis)
       yield* node.propose(toProposal(machine, { _tag: "ExpireFailed", untilMillis }))
     // The extra minute lets one entry remove many items.
     else yield* Effect.sleep(oldest.dueMillis - untilMillis + 60_000)
   }).pipe(Effect.retry(Schedule.spaced("1 second")), Effect.forever)
 
-  /** Logs what is paused at the start of a term, and each change. */
-  const logPauses = Effect.gen(function* () {
-    const changed = Latch.makeUnsafe(table.pauses.current !== undefined)
-    const stop = table.pauses.onChange(() => changed.openUnsafe())
-    yield* Effect.addFinalizer(() => Effect.sync(stop))
-    let logged: Paused | undefined
-    while (true) {
-      yield* changed.await
-      changed.closeUnsafe()
-      const paused = table.pauses.current
-      if (paused === logged) continue
-      logged = paused
-      if (paused === undefined) yield* Effect.logInfo(`${machine.name}: the schedule is no longer paused`)
-      else
-        yield* Effect.logWarning(
-          `${machine.name}: the schedule is paused for ${paused === "All" ? "all items" : paused.join(", ")}, until an operator resumes it`
-        )
-    }
-  })
-
   const fireCommands = Effect.fnUntraced(function* (leadership: Attempts.Leadership) {
     yield* Effect.forkScoped(warnWithoutHandlers)
     yield* Effect.forkScoped(expireFailed)
-    yield* Effect.forkScoped(logPauses)
+    yield* Effect.forkScoped(logPauses(replica))
     const queue = yield* DueQueue.make(
       table,
       logMillis,
@@ -251,7 +215,7 @@ export const make = (
     runCrons: (activeVersion) =>
       whileLeading(
         () => CronRunner.run({ node, machine, table, logMillis, activeVersion }),
-        CronRunner.hasCrons(machine) ? Effect.void : awaitItem({})
+        CronRunner.hasCrons(machine) ? Effect.void : awaitItem(table, {})
       ),
     runJobs: Effect.fnUntraced(function* (options: JobRunner.Options) {
       const runner = yield* JobRunner.make(node, replica, attempts, isolation, options)
@@ -267,3 +231,39 @@ export const make = (
     drainJobs: Effect.suspend(() => drainJobs ?? Effect.void)
   }
 }
+
+const awaitItem = (table: ScheduleTable, filter: Filter) =>
+  Effect.suspend(() => {
+    if (table.totals(filter).count > 0) return Effect.void
+    const added = Deferred.makeUnsafe<void>()
+    const stop = table.onPut((item) => matches(item, filter) && Deferred.doneUnsafe(added, Effect.void))
+    return Deferred.await(added).pipe(Effect.ensuring(Effect.sync(stop)), Effect.andThen(Effect.yieldNow))
+  })
+
+const awaitRemoval = (table: ScheduleTable, { id }: Item) =>
+  Effect.suspend(() => {
+    if (table.get(id) === undefined) return Effect.void
+    const removed = Deferred.makeUnsafe<void>()
+    const stop = table.onRemove((item) => item.id === id && Deferred.doneUnsafe(removed, Effect.void))
+    return Effect.ensuring(Deferred.await(removed), Effect.sync(stop))
+  })
+
+/** Logs what is paused at the start of a term, and each change. */
+const logPauses = Effect.fnUntraced(function* ({ machine, schedule: table }: Attempts.ScheduledReplica) {
+  const changed = Latch.makeUnsafe(table.pauses.current !== undefined)
+  const stop = table.pauses.onChange(() => changed.openUnsafe())
+  yield* Effect.addFinalizer(() => Effect.sync(stop))
+  let logged: Paused | undefined
+  while (true) {
+    yield* changed.await
+    changed.closeUnsafe()
+    const paused = table.pauses.current
+    if (paused === logged) continue
+    logged = paused
+    if (paused === undefined) yield* Effect.logInfo(`${machine.name}: the schedule is no longer paused`)
+    else
+      yield* Effect.logWarning(
+        `${machine.name}: the schedule is paused for ${paused === "All" ? "all items" : paused.join(", ")}, until an operator resumes it`
+      )
+  }
+})

@@ -334,7 +334,7 @@ export const MembershipRecovery = Schema.Struct({
   previous: Schema.NullOr(Membership),
   /** The node on which the log was changed. */
   by: NodeId.NodeId,
-  /** The index after which the log continues, above all that the lost cluster has issued (`machines/checks/ForcedRecovery`). */
+  /** The index after which the log continues, above all that the lost cluster has issued (`machines/recovery/ForcedRecovery`). */
   continuesAfter: LogIndex
 })
 export type MembershipRecovery = typeof MembershipRecovery.Type

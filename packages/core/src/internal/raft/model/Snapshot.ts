@@ -71,7 +71,7 @@ export const Section = Schema.Struct({
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** Only for a state on disk. */
   stateName: Schema.optionalKey(StateName),
-  /** Only for a state on disk: the engine that the log has named last (see `machines/definition/ReplayCheck`). */
+  /** Only for a state on disk: the engine that the log has named last (see `machines/database/ReplayCheck`). */
   engine: Schema.optionalKey(Engine),
   /** The index of the entry with which that engine replaced a different one. */
   engineChangeIndex: Schema.optionalKey(LogIndex),

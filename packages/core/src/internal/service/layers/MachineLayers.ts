@@ -13,7 +13,7 @@ import * as RaftNode from "../../../RaftNode.ts"
 import type { Channel } from "../../machines/sessions/Channel.ts"
 import * as RemoteChannel from "../client/RemoteChannel.ts"
 import type { Tagged } from "../../machines/model/Handler.ts"
-import * as Replica from "../../machines/replica/Replica.ts"
+import * as DatabaseReplica from "../../machines/database/DatabaseReplica.ts"
 import type { JobHandler } from "../../machines/schedule/JobRunner.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import * as Session from "../../machines/sessions/Session.ts"
@@ -36,7 +36,7 @@ export interface Internals<Methods> {
    * For a tool that has a different copy of the core and of Effect than the class. A replica recognizes the errors of its machine
    * by their classes, so it must come from the same copy.
    */
-  readonly makeReplica: typeof Replica.make
+  readonly makeReplica: typeof DatabaseReplica.make
 }
 
 /** The channel that the methods of a node's own process use: with a session, and on behalf of the current caller. */
@@ -197,7 +197,7 @@ export const make = (name: string, written: WrittenDefinition) => {
     internals: {
       machine,
       makeMethods: (channel: Channel) => Methods.make(machine, channel),
-      makeReplica: Replica.make
+      makeReplica: DatabaseReplica.make
     }
   })
   return Object.assign(self, {

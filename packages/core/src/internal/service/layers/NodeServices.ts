@@ -90,7 +90,7 @@ export const toRaftNode = (
     ready: Reads.read(
       node,
       constVoid,
-      { mayUseLease: false, machine: node.replicas.onDisk?.machine.id },
+      { mayUseLease: false, machine: all.find(({ isInFiles }) => isInFiles)?.machine.id },
       () => {
         if (administration["~autopilot"].isLeaving()) return new ShuttingDown()
         // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
@@ -134,11 +134,11 @@ export const toRaftNode = (
     }, Semaphore.withPermit(removals)),
     retryMigration: Effect.fnUntraced(function* (given) {
       const valid = yield* validate("retryMigration", { machine: given })
-      const { machine, migrations } = yield* findReplica("retryMigration", valid.machine)
+      const { machine, stateStatus } = yield* findReplica("retryMigration", valid.machine)
       if (machine.migrations === undefined)
         return yield* invalid("retryMigration", `${machine.name} has no migrations; expected a SQL machine`)
       yield* confirmLeadership
-      if (migrations().failures.length === 0) return false
+      if (stateStatus().migrations!.failed.length === 0) return false
       yield* Effect.mapError(node.propose(MigrationHistory.toEntry(machine, "Retry")), fromReason)
       return true
     }),

@@ -7,7 +7,7 @@ import { InvalidOptions } from "../../../RaftConfig.ts"
 import { messageOf } from "../../../RaftError.ts"
 import type * as RaftNode from "../../../RaftNode.ts"
 import * as NodeOptions from "../../raft/layer/NodeOptions.ts"
-import type * as Host from "../../machines/host/Host.ts"
+import type * as MachineRecovery from "../../machines/recovery/MachineRecovery.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
 
 /** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
@@ -26,7 +26,7 @@ export const schemas = {
 } satisfies Record<keyof RaftNode.Options, Schema.Top>
 
 /** The validated options, as `Wiring` needs them. */
-export type Checked = Omit<Host.Options, "machines">
+export type Checked = Omit<MachineRecovery.Options, "machines">
 
 /** A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole copy. */
 const defaultsOnDisk = {

@@ -15,19 +15,16 @@ import type { AnnouncedStatus, NodeStatus } from "../../raft/model/NodeStatus.ts
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import type { Endpoint } from "../../raft/ports/RaftTransport.ts"
 import type { SnapshotStream } from "../../raft/snapshots/Snapshotter.ts"
-import type { Admission } from "../../machines/replica/Admission.ts"
 import type { Applier } from "../../raft/node/Applier.ts"
 import type { ArchiveSource } from "../../machines/host/ArchiveSource.ts"
 import type { Calls } from "../../raft/node/Calls.ts"
 import type { Handshakes } from "../../raft/peers/Handshakes.ts"
 import type { Reachability } from "../../raft/peers/Reachability.ts"
-import type { Releases } from "../../machines/database/Releases.ts"
 import type { HealthMonitor } from "../../raft/trace/Health.ts"
 import type { Host } from "../../machines/host/Host.ts"
 import type { MachineApplier } from "../../machines/host/MachineApplier.ts"
-import type { FinishSlowQuery } from "../../machines/host/SlowQueries.ts"
 import type { MachineCalls } from "../../machines/host/MachineCalls.ts"
-import type { MigrationGate } from "../../machines/replica/MigrationGate.ts"
+import type { FinishSlowQuery, Gate } from "../../machines/host/Machines.ts"
 import type { Quota } from "../../machines/replica/Quotas.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import type { Supervisor } from "../../raft/node/Supervisor.ts"
@@ -48,11 +45,10 @@ export interface RunningNode
     Pick<MachineApplier, "tookEffect">,
     Pick<Calls, "countRefusals" | "hasHandedOver">,
     Pick<MachineCalls, "check" | "proposeAll">,
-    Pick<Host, "config" | "owner" | "replicas" | "wallMillis">,
+    Pick<Host, "admission" | "config" | "owner" | "releases" | "replicas" | "wallMillis">,
     Pick<Handshakes, "clusterId">,
     Pick<Endpoint, "attributesOf">,
     Pick<Supervisor<SpecificReason>, "ended" | "failure" | "fork" | "runFork"> {
-  readonly admission: Admission
   readonly reachability: Reachability
   readonly administration: Administration<NodeStatus, NodeStopped>
   /** The finalizer with which a leader hands over before it stops. */
@@ -60,8 +56,7 @@ export interface RunningNode
   /** See `LogStore.isVolatile`. */
   readonly isVolatile: boolean
   readonly archive: ArchiveSource
-  readonly releases: Releases
-  readonly migrationGate: MigrationGate
+  readonly migrationGate: Gate
   /** The size of the newest snapshot, with the current size of a state on disk. */
   readonly estimateStateBytes: () => number
   readonly quotaOf: (replica: Replica) => Quota | undefined

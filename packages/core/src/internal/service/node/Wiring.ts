@@ -26,9 +26,9 @@ import { fromReason, type SpecificReason } from "../../../RaftError.ts"
 import type { StartError } from "../../../RaftNode.ts"
 import * as ReadQueue from "../../raft/calls/ReadQueue.ts"
 import * as Reads from "../../raft/calls/Reads.ts"
-import * as Host from "../../machines/host/Host.ts"
-import * as Machines from "../../machines/host/Machines.ts"
-import * as SlowQueries from "../../machines/host/SlowQueries.ts"
+import type { Host } from "../../machines/host/Host.ts"
+import type { Machines } from "../../machines/host/Machines.ts"
+import * as MachineRecovery from "../../machines/recovery/MachineRecovery.ts"
 import * as FirstAnswers from "../../machines/live/FirstAnswers.ts"
 import * as QuerySets from "../../machines/live/QuerySets.ts"
 import * as Requests from "../../machines/live/Requests.ts"
@@ -41,12 +41,9 @@ import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { RaftStorage } from "../../raft/ports/RaftStorage.ts"
 import type { RaftTransport } from "../../raft/ports/RaftTransport.ts"
 import * as MachineUpgrade from "../../machines/replica/MachineUpgrade.ts"
-import * as Quotas from "../../machines/replica/Quotas.ts"
 import * as SlowSteps from "../../machines/replica/SlowSteps.ts"
 import * as Attempts from "../../machines/schedule/Attempts.ts"
 import * as Scheduler from "../../machines/schedule/Scheduler.ts"
-import * as ArchiveSource from "../../machines/host/ArchiveSource.ts"
-import * as Migrator from "../../machines/host/Migrator.ts"
 import * as Administration from "../../raft/layer/Administration.ts"
 import * as TransferOnShutdown from "../../raft/layer/TransferOnShutdown.ts"
 import * as MachineMetrics from "./MachineMetrics.ts"
@@ -59,7 +56,7 @@ import type { Stop } from "../../raft/errors/Reason.ts"
 
 /** Starts a node, which runs until the Scope closes or the node fails. */
 export const make = (
-  options: Host.Options
+  options: MachineRecovery.Options
 ): Effect.Effect<RunningNode, StartError, RaftStorage | RaftTransport | Scope.Scope> =>
   NodeMetrics.withAttributes(
     options,
@@ -77,135 +74,57 @@ export const make = (
     })
   )
 
-const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Supervisor.Supervisor) {
+const start = Effect.fnUntraced(function* (
+  options: MachineRecovery.Options,
+  supervisor: Supervisor.Supervisor
+) {
   const { fork } = supervisor
-  const recovered = yield* Host.recover(options, supervisor)
+  const recovered = yield* MachineRecovery.recover(options, supervisor)
   // Only this function holds the whole Raft node. The machines get a handle.
   const raft = yield* Raft.make(recovered.raftOptions, supervisor)
-  const node = Host.make(recovered, RaftHandle.make(raft))
-  const { admission, migrationGate, releases, replicas, slowSteps } = node
-  const { applier, peers, statusWatch } = raft
-  const { application, calls, checks, migrationRequests, snapshots, tookEffect } = yield* Machines.make(node)
-  const quotas = yield* Quotas.make(node, applier, calls)
-  const makeSlices = (lengthMillis: number) =>
-    TimeSlice.makeShared(node.nowMillis, lengthMillis, node.config.heartbeatIntervalMillis / 2)
-  const slices = yield* makeSlices(TimeSlice.sliceMillis)
-  const querySlices = yield* makeSlices(TimeSlice.sliceMillis)
-  const subscriberSlices = yield* makeSlices(TimeSlice.subscriberSliceMillis)
-  const readQueue = ReadQueue.make(querySlices, {
-    timeoutMillis: node.config.requestTimeoutMillis,
-    nowMillis: node.nowMillis,
-    countRefusals: raft.calls.countRefusals
-  })
-  const makeReadApplied =
-    (inSlice: ReadQueue.ReadQueue["run"]): RunningNode["readApplied"] =>
-    (read, check) =>
-      Effect.flatten(
-        inSlice(() => {
-          const reason = node.supervisor.stopped() ?? check?.()
-          return reason === undefined ? Effect.succeed(slowSteps.time("a read", read)) : Effect.fail(reason)
-        })
-      )
-  const makeReadState =
-    (reader: () => Reads.ReadingNode<SpecificReason>): RunningNode["readState"] =>
-    (replica, f, consistency) => {
-      if (replica === migrationGate.pending)
-        return Effect.flatMap(migrationGate.wait, () => makeReadState(reader)(replica, f, consistency))
-      const { checkRemoved, machine, view } = replica
-      const read = () => f(view())
-      if (consistency === "stale") return reader().readApplied(read, checkRemoved)
-      const readOptions = { mayUseLease: consistency === "lease", machine: machine.id }
-      return Reads.read(reader(), read, readOptions, checkRemoved)
-    }
-
+  const { machines, node } = yield* recovered.attach(RaftHandle.make(raft))
+  const { replicas } = node
+  const { applier, peers } = raft
+  const { calls, checks, quotas } = machines
+  const { serve, ...reads } = yield* makeReads(node, machines, () => running)
   const untilOutdated = Effect.mapError(
     Effect.raceFirst(node.supervisor.ended, raft.node.health.untilOutdated),
     fromReason
   )
-  const catchUp = (machine?: MachineId) =>
-    Effect.suspend(() => Reads.read(running, constVoid, { mayUseLease: false, machine }))
-  const firstAnswers = new Map(
-    replicas.all.map((replica) => [
-      replica,
-      FirstAnswers.make(catchUp(replica.machine.id), supervisor.runFork)
-    ])
-  )
-  const querySets = new Map(
-    replicas.all.map((replica) => [
-      replica,
-      QuerySets.make({
-        ...replica,
-        afterCatchUp: firstAnswers.get(replica)!,
-        commitIndex: () => node.state().commitIndex,
-        nowMillis: node.nowMillis,
-        cpuMillis: () => Starvation.readCpuMillis() ?? node.nowMillis(),
-        // From this time on, `SlowSteps` warns of elections.
-        maxStepMillis: node.config.electionTimeoutMillis / 5
-      })
-    ])
-  )
   const metrics = {
     appliedIndex: applier.appliedIndex,
-    snapshotBytes: snapshots.sizeBytes,
+    snapshotBytes: machines.sizeBytes,
     queued: calls.queued
   }
   const running: RunningNode = {
-    replicas,
-    admission,
+    ...node,
+    ...calls,
+    ...reads,
+    ...makeSubscriptions(node, () => running),
     reachability: peers.reachability,
     administration: Administration.make(raft, metrics, options.attributes, yield* Effect.context()),
     transferOnShutdown: (exit) => TransferOnShutdown.run(raft, exit),
     isVolatile: raft.node.store.isVolatile === true,
-    releases,
-    migrationGate,
+    migrationGate: machines.gate,
     quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),
     schedulerOf: (replica) => schedulers.get(replica)!,
-    readState: makeReadState(() => running),
-    readForCaller: makeReadState(() => forCallers),
-    areReadsQueued: readQueue.isLong,
     countRefusals: raft.calls.countRefusals,
-    finishSlowQuery: SlowQueries.make(node, snapshots.onDisk, (f, check) => running.readApplied(f, check)),
-    awaitSubscriberTurn: subscriberSlices.awaitTurn,
-    timeRead: (read) => slowSteps.time("a read", read),
-    afterCatchUp: (replica) => firstAnswers.get(replica)!,
-    openQuerySet: (replica) => querySets.get(replica)!,
-    subscribeTo: (replica) => {
-      const { machine, subscribe } = replica
-      const host = {
-        machine,
-        checkExact: releases.checkExact,
-        afterCatchUp: running.afterCatchUp(replica),
-        openQuerySet: running.openQuerySet(replica)
-      }
-      return SlowSteps.timedSubscribe(machine, Requests.withLiveQueries(host, subscribe), slowSteps.time)
-    },
     appendedMillis: (index) => raft.node.proposals.appendedMillis(index),
-    owner: node.owner,
-    config: node.config,
-    state: node.state,
     status: raft.node.status,
-    nextStatus: statusWatch.next,
-    nowMillis: node.nowMillis,
-    wallMillis: node.wallMillis,
     health: raft.node.health,
     untilOutdated,
     clusterId: peers.handshakes.clusterId,
     attributesOf: peers.endpoint.attributesOf,
-    propose: calls.propose,
-    proposeAll: calls.proposeAll,
     hasHandedOver: raft.calls.hasHandedOver,
-    check: calls.check,
-    forward: calls.forward,
     confirmRead: node.calls.confirmRead,
     waiting: () => NodeMetrics.countWaiting(raft, calls.queued()),
-    readApplied: makeReadApplied(slices.run),
     backup: Effect.suspend(() =>
       node.checked.isOpen()
-        ? snapshots.backup
-        : Effect.andThen(Effect.raceFirst(node.checked.await, untilOutdated), snapshots.backup)
+        ? machines.backup
+        : Effect.andThen(Effect.raceFirst(node.checked.await, untilOutdated), machines.backup)
     ),
-    archive: ArchiveSource.make(node, yield* Effect.context()),
-    estimateStateBytes: snapshots.sizeBytes,
+    archive: machines.archive,
+    estimateStateBytes: machines.sizeBytes,
     appliedIndex: applier.appliedIndex,
     appliedBeyond: (index) =>
       Effect.suspend(() =>
@@ -214,16 +133,12 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
           : Effect.raceFirst(applier.appliedBeyond(index), untilOutdated)
       ),
     restoredIndex: applier.restoredIndex,
-    tookEffect,
+    tookEffect: machines.applier.tookEffect,
     fork,
     runFork: supervisor.runFork,
     stopped: node.supervisor.stopped,
     ended: node.supervisor.ended,
     failure: node.supervisor.failure
-  }
-  const forCallers: Reads.ReadingNode<SpecificReason> = {
-    ...running,
-    readApplied: makeReadApplied(readQueue.run)
   }
   for (const { machine, view } of replicas.listed) {
     const applied = view()
@@ -236,17 +151,9 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   )
 
   const forkFibers = Effect.gen(function* () {
-    yield* fork("reads", slices.serve)
-    yield* fork("queries", querySlices.serve)
-    yield* fork("subscribers", subscriberSlices.serve)
+    yield* serve
     for (const quota of quotas) yield* fork("quota", quota.run)
-    yield* checks.start(catchUp())
-    const database = migrationGate.pending
-    if (database !== undefined) {
-      yield* fork("engine", Migrator.announceEngine(node, calls, database))
-      yield* fork("migrationEntries", Migrator.serve(calls, database, migrationRequests))
-      yield* fork("migrator", Migrator.run(node, database, migrationRequests))
-    }
+    yield* machines.start(catchUp(() => running))
     for (const [replica, scheduler] of schedulers) {
       // After an upgrade, the previous binary could not start.
       yield* fork("machineUpgrade", node.checked.whenOpen(MachineUpgrade.run(running, replica)))
@@ -264,7 +171,7 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
       )
     }
   })
-  yield* Raft.start(raft, application, forkFibers)
+  yield* Raft.start(raft, machines.application, forkFibers)
 
   // No call may see a state that the replay has changed. `failure` reports why else the node may have stopped.
   yield* Effect.catch(Effect.raceFirst(checks.replayed, node.supervisor.ended), (reason) =>
@@ -272,3 +179,94 @@ const start = Effect.fnUntraced(function* (options: Host.Options, supervisor: Su
   )
   return { raft, running, metrics }
 })
+
+/** The node that is being made. Reads need it only when they run. */
+type Reader = () => Reads.ReadingNode<SpecificReason>
+
+const catchUp = (reader: Reader, machine?: MachineId) =>
+  Effect.suspend(() => Reads.read(reader(), constVoid, { mayUseLease: false, machine }))
+
+/** The node's own reads, those of callers, and subscribers each have their own time slices, which `serve` hands out. */
+const makeReads = Effect.fnUntraced(function* (node: Host, { gate, makeSlowQueries }: Machines, own: Reader) {
+  const { slowSteps, supervisor } = node
+  const makeSlices = (lengthMillis: number) =>
+    TimeSlice.makeShared(node.nowMillis, lengthMillis, node.config.heartbeatIntervalMillis / 2)
+  const slices = yield* makeSlices(TimeSlice.sliceMillis)
+  const querySlices = yield* makeSlices(TimeSlice.sliceMillis)
+  const subscriberSlices = yield* makeSlices(TimeSlice.subscriberSliceMillis)
+  const readQueue = ReadQueue.make(querySlices, {
+    timeoutMillis: node.config.requestTimeoutMillis,
+    nowMillis: node.nowMillis,
+    countRefusals: node.calls.countRefusals
+  })
+  const makeReadApplied =
+    (inSlice: ReadQueue.ReadQueue["run"]): RunningNode["readApplied"] =>
+    (read, check) =>
+      Effect.flatten(
+        inSlice(() => {
+          const reason = supervisor.stopped() ?? check?.()
+          return reason === undefined ? Effect.succeed(slowSteps.time("a read", read)) : Effect.fail(reason)
+        })
+      )
+  const makeReadState =
+    (reader: Reader): RunningNode["readState"] =>
+    (replica, f, consistency) => {
+      if (replica === gate.pending)
+        return Effect.flatMap(gate.wait, () => makeReadState(reader)(replica, f, consistency))
+      const { checkRemoved, machine, view } = replica
+      const read = () => f(view())
+      if (consistency === "stale") return reader().readApplied(read, checkRemoved)
+      const readOptions = { mayUseLease: consistency === "lease", machine: machine.id }
+      return Reads.read(reader(), read, readOptions, checkRemoved)
+    }
+
+  const readApplied = makeReadApplied(slices.run)
+  let forCallers: Reads.ReadingNode<SpecificReason> | undefined
+  return {
+    readApplied,
+    readState: makeReadState(own),
+    readForCaller: makeReadState(
+      () => (forCallers ??= { ...own(), readApplied: makeReadApplied(readQueue.run) })
+    ),
+    areReadsQueued: readQueue.isLong,
+    finishSlowQuery: makeSlowQueries(readApplied),
+    awaitSubscriberTurn: subscriberSlices.awaitTurn,
+    timeRead: <A>(read: () => A) => slowSteps.time("a read", read),
+    serve: Effect.all([
+      supervisor.fork("reads", slices.serve),
+      supervisor.fork("queries", querySlices.serve),
+      supervisor.fork("subscribers", subscriberSlices.serve)
+    ])
+  }
+})
+
+/** What the live queries and streams of each replica share. */
+const makeSubscriptions = (
+  node: Host,
+  reader: Reader
+): Pick<RunningNode, "afterCatchUp" | "openQuerySet" | "subscribeTo"> => {
+  const hosts = new Map(
+    node.replicas.all.map((replica) => {
+      const { machine } = replica
+      const afterCatchUp = FirstAnswers.make(catchUp(reader, machine.id), node.supervisor.runFork)
+      const openQuerySet = QuerySets.make({
+        ...replica,
+        afterCatchUp,
+        commitIndex: () => node.state().commitIndex,
+        nowMillis: node.nowMillis,
+        cpuMillis: () => Starvation.readCpuMillis() ?? node.nowMillis(),
+        // From this time on, `SlowSteps` warns of elections.
+        maxStepMillis: node.config.electionTimeoutMillis / 5
+      })
+      return [replica, { machine, checkExact: node.releases.checkExact, afterCatchUp, openQuerySet }]
+    })
+  )
+  return {
+    afterCatchUp: (replica) => hosts.get(replica)!.afterCatchUp,
+    openQuerySet: (replica) => hosts.get(replica)!.openQuerySet,
+    subscribeTo: (replica) => {
+      const subscribe = Requests.withLiveQueries(hosts.get(replica)!, replica.subscribe)
+      return SlowSteps.timedSubscribe(replica.machine, subscribe, node.slowSteps.time)
+    }
+  }
+}

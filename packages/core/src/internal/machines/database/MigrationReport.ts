@@ -6,10 +6,11 @@ import * as Effect from "effect/Effect"
 import type { NotYet } from "../../raft/Application.ts"
 import { formatRunningTime } from "../../raft/model/RunningMigration.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
-import type { PlannedMigration } from "../database/DiskState.ts"
-import { hashList } from "../database/MigrationHistory.ts"
+import type { PlannedMigration } from "./DiskState.ts"
+import { hashList } from "./MigrationHistory.ts"
 import { describeMigration } from "../definition/MigrationList.ts"
-import type { Host } from "./Host.ts"
+import type { Host } from "../host/Host.ts"
+import * as DatabaseReplica from "./DatabaseReplica.ts"
 
 const warningIntervalMillis = 10_000
 
@@ -31,7 +32,7 @@ export const wrap = (
   migrateThen: NotYet["withBatch"]
 ): NotYet["withBatch"] =>
   Effect.fnUntraced(function* (batch) {
-    const { machine, migrations } = node.replicas.onDisk!
+    const { machine, migrations } = DatabaseReplica.find(node.replicas)!
     const { requestTimeoutMillis } = node.config
     const earlierFailures = migrations().failures
     const sinceMillis = node.nowMillis()

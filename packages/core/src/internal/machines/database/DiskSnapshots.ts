@@ -12,17 +12,16 @@ import * as RaftLog from "../../raft/consensus/RaftLog.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../../raft/ports/RaftStorage.ts"
-import * as BackupCheck from "../database/BackupCheck.ts"
-import { bytesOf, type DiskState, type PlannedMigration } from "../database/DiskState.ts"
+import * as BackupCheck from "./BackupCheck.ts"
+import { bytesOf, type DiskState, type PlannedMigration } from "./DiskState.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
-import type { NodeState } from "../../raft/consensus/NodeState.ts"
-import type { AppliedProgress, ReadonlyLatch } from "../../raft/RaftHandle.ts"
-import type { Supervisor } from "../../raft/node/Supervisor.ts"
 import type { NotYet } from "../../raft/Application.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
-import * as MigrationPlan from "../replica/MigrationPlan.ts"
-import type { Replicas, ReplicasSnapshot } from "../replica/Replicas.ts"
+import * as MigrationPlan from "./MigrationPlan.ts"
+import type { Host } from "../host/Host.ts"
+import { describeSnapshot } from "../host/Machines.ts"
+import type { Replica } from "../replica/Replica.ts"
+import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 
 /** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
 const commitMillis = 100
@@ -38,6 +37,8 @@ const tableBytesPerCommit = 256 * 1024
 const heldLogFactor = 4
 
 export interface DiskSnapshots {
+  readonly disk: DiskState
+  readonly replica: Replica
   /** Makes the state on disk durable, and then writes the snapshot of the machines in memory. */
   readonly writer: (meta: SnapshotMeta) => ReturnType<SnapshotStore["writer"]>
   /** A snapshot of all machines after the same entry: the last applied or a later one. */
@@ -63,25 +64,10 @@ export interface DiskSnapshots {
   readonly run: Effect.Effect<never, StorageError>
 }
 
-/** What commits and copies need of their node. */
-interface CommittingNode {
-  readonly replicas: Replicas
-  readonly config: ResolvedConfig
-  readonly state: () => NodeState
-  /** Opens when the state has passed the start check. */
-  readonly checked: ReadonlyLatch
-  readonly supervisor: Pick<Supervisor, "runFork">
-  readonly health: { readonly isDiverged: boolean }
-}
-
-export const make = (
-  node: CommittingNode,
-  disk: DiskState,
-  applier: AppliedProgress,
-  describe: (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta
-): DiskSnapshots => {
-  const { replicas } = node
-  const replica = replicas.onDisk!
+export const make = (node: Host, disk: DiskState): DiskSnapshots => {
+  const { applier, replicas } = node
+  const replica = DatabaseReplicas.findInFiles(replicas)!
+  const describe: DatabaseReplicas.Describe = (taken) => describeSnapshot(node, taken)
   const backupCheck = BackupCheck.make(disk.machine)
   let copiesForPeers = 0
   const persisted = Latch.makeUnsafe(false)
@@ -107,7 +93,7 @@ export const make = (
     // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer known.
     const isKnown = index >= node.state().log.base.index
     return isKnown && (index > disk.index || (isRepeated && index === disk.index))
-      ? replicas.position(describe)
+      ? DatabaseReplicas.position(replicas, describe)
       : undefined
   }
 
@@ -160,7 +146,7 @@ export const make = (
       yield* Effect.uninterruptibleMask((restore) =>
         Effect.map(restore(committing.take(1)), () => (isHeld = true))
       )
-      const taken = yield* commitThen(replicas.snapshot)
+      const taken = yield* commitThen(() => replicas.snapshot())
       const snapshot: MachineSnapshot = { meta: describe(taken), chunks: taken.chunks }
       const hasFiles = taken.machines.at(-1)?.name === replica.machine.name
       return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }
@@ -186,6 +172,8 @@ export const make = (
   })
 
   return {
+    disk,
+    replica,
     writer: (meta) => Effect.andThen(commit, disk.markWriter(meta)),
     backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
       meta: snapshot.meta,

@@ -18,11 +18,12 @@ import type { LogStore } from "../../raft/ports/RaftStorage.ts"
 import type { DiskState } from "../database/DiskState.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
-import * as ConsistencyCheck from "./ConsistencyCheck.ts"
-import * as DigestComparison from "./DigestComparison.ts"
-import * as MigrationPlan from "../replica/MigrationPlan.ts"
-import * as Restoration from "../replica/Restoration.ts"
-import { completeMeta, Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
+import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
+import * as DigestComparison from "../checks/DigestComparison.ts"
+import * as MigrationPlan from "../database/MigrationPlan.ts"
+import * as DatabaseReplica from "../database/DatabaseReplica.ts"
+import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
+import { completeMeta, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 
 /**
@@ -47,9 +48,11 @@ export const complete = Effect.fnUntraced(function* (
 
   const tryAtIndex = <A>(index: LogEntry.LogEntry["index"], use: () => A) =>
     Effect.try({ try: use, catch: (cause) => SnapshotRestorer.failure(index, cause) })
-  const replicas = yield* tryAtIndex(last.index, () => new Replicas(machines, disk))
-  if (snapshot !== undefined) yield* Restoration.fromStore(replicas, disk, snapshots, snapshot.lastIndex)
-  const savedIndex = (machine: string) => Math.max(snapshotIndex, machine === disk?.machine ? disk.index : 0)
+  const replicas = yield* tryAtIndex(last.index, () => DatabaseReplicas.make(machines, disk))
+  if (snapshot !== undefined)
+    yield* DatabaseReplicas.restoreFromStore(replicas, disk, snapshots, snapshot.lastIndex)
+  const savedIndex = (machine: string) => replicas.savedIndex(machine, snapshotIndex)
+  const replayCheck = DatabaseReplica.find(replicas)?.replayCheck
   const checkReplay = Effect.fnUntraced(function* ({ digests, index, v8 }: RecordedDigests) {
     const names = digests.map(({ machine }) => machine).filter((name) => savedIndex(name) < index)
     const state = yield* tryAtIndex(index, () => replicas.digest(names))
@@ -78,17 +81,17 @@ export const complete = Effect.fnUntraced(function* (
       if (entry.index <= snapshotIndex) continue
       const plan = MigrationPlan.make(replicas, entry, (taken) => describeAt(taken.clock.index)(taken))
       if (plan !== undefined) yield* disk!.prepareMigration(plan)
-      else if (replicas.needsCommitBefore(entry))
-        yield* disk!.commit(() => replicas.position(describeAt(replicas.clock.index)))
+      else if (MigrationPlan.needsCommitBefore(replicas, entry))
+        yield* disk!.commit(() => DatabaseReplicas.position(replicas, describeAt(replicas.clock.index)))
       yield* tryAtIndex(entry.index, () => replicas.routeEntry(entry))
-      for (const finding of replicas.replayCheck?.findings.splice(0) ?? []) yield* Effect.logError(finding)
+      for (const finding of replayCheck?.findings.splice(0) ?? []) yield* Effect.logError(finding)
       if (entry.index === recorded?.index) yield* checkReplay(recorded)
     }
 
   const describe = describeAt(recovery.continuesAfter)
-  const taken = yield* tryAtIndex(last.index, replicas.snapshotWithoutDisk)
+  const taken = yield* tryAtIndex(last.index, () => DatabaseReplicas.snapshotWithoutFiles(replicas))
   const meta = describe(taken)
-  if (disk !== undefined) yield* disk.commit(() => replicas.position(describe))
+  if (disk !== undefined) yield* disk.commit(() => DatabaseReplicas.position(replicas, describe))
   const writer = yield* disk?.markWriter(meta) ?? snapshots.writer({ meta, purpose: "Take" })
   const chunks = taken.chunks[Symbol.iterator]()
   while (true) {

@@ -10,10 +10,11 @@ import { MigrationFailed } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import { describeBatch, describeMigration, maxBatchBytes } from "../definition/MigrationList.ts"
 import type { MigrationBatch, RequestMigration } from "../../raft/model/RaftMessage.ts"
-import * as EngineCheck from "../database/EngineCheck.ts"
-import * as MigrationHistory from "../database/MigrationHistory.ts"
-import type { Replica } from "../replica/Replica.ts"
-import type { Host } from "./Host.ts"
+import * as EngineCheck from "./EngineCheck.ts"
+import * as MigrationHistory from "./MigrationHistory.ts"
+import type { DatabaseReplica } from "./DatabaseReplica.ts"
+import type { MigrationGate } from "./MigrationGate.ts"
+import type { Host } from "../host/Host.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
 
 /** The requests that this node has got as the leader. One that is dropped is sent again. */
@@ -24,7 +25,7 @@ export const makeRequests: Effect.Effect<Requests> = Queue.sliding<RequestMigrat
 /** Proposes one request at a time, so that the requests of several nodes make one entry. */
 export const serve = Effect.fnUntraced(function* (
   calls: ProposingNode,
-  replica: Replica,
+  replica: DatabaseReplica,
   requests: Requests
 ) {
   const { machine, migrations } = replica
@@ -40,25 +41,25 @@ export const serve = Effect.fnUntraced(function* (
 export const announceEngine = Effect.fnUntraced(function* (
   node: Host,
   calls: ProposingNode,
-  replica: Replica
+  replica: DatabaseReplica
 ) {
   let checkedTerm = 0
   while (true) {
     yield* node.untilStatus(({ role, term }) => role === "Leader" && term > checkedTerm)
     const { currentTerm } = node.state()
     yield* node.untilApplied((applied) => applied > 0 && node.replicas.clock.term >= currentTerm)
-    if (replica.lifecycle() === "Removed" || !replica.replayCheck!.differsFrom()) checkedTerm = currentTerm
+    if (replica.lifecycle() === "Removed" || !replica.replayCheck.differsFrom()) checkedTerm = currentTerm
     else if (!(yield* Effect.isSuccess(calls.propose(MigrationHistory.toEntry(replica.machine, "None")))))
       yield* Effect.sleep(node.config.heartbeatIntervalMillis)
   }
 })
 
 /** Whether the database is still being created: it has at most a part of its first list, and no command has written to it since. */
-const isNew = ({ migrations, stateName }: Replica): boolean =>
-  migrations().hashes.length === 0 || (migrations().isPartial === true && stateName()?.[0] === 0)
+const isNew = ({ migrations, stateName }: DatabaseReplica): boolean =>
+  migrations().hashes.length === 0 || (migrations().isPartial === true && stateName()[0] === 0)
 
 /** Why the cluster will not apply these pending migrations. */
-const findRefusal = (replica: Replica, batch: MigrationBatch): MigrationFailed | undefined => {
+const findRefusal = (replica: DatabaseReplica, batch: MigrationBatch): MigrationFailed | undefined => {
   const { machine, migrations } = replica
   const failure = MigrationHistory.findFailure(migrations(), batch)
   if (failure !== undefined)
@@ -77,7 +78,12 @@ const findRefusal = (replica: Replica, batch: MigrationBatch): MigrationFailed |
 }
 
 /** Opens the gate when the state has all migrations of this binary. Fails, which stops the node, if it never will. */
-export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, requests: Requests) {
+export const run = Effect.fnUntraced(function* (
+  node: Host,
+  replica: DatabaseReplica,
+  gate: MigrationGate,
+  requests: Requests
+) {
   const { calls, peers } = node
   const { lifecycle, machine, migrations } = replica
   const { list } = machine.migrations!
@@ -118,7 +124,7 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
     // The only voter passes its check before it has replayed its log.
     yield* node.untilApplied((applied) => applied >= startIndex)
     // A machine that is being added waits for all members. If this node were not ready, the rollout would not reach them.
-    if (node.migrationGate.isAdding()) node.setMigrationPending(false)
+    if (gate.isAdding()) node.setMigrationPending(false)
     yield* node.untilApplied(() => !node.admission.isWaiting(replica))
     while (!isDecided()) {
       const history = migrations()
@@ -137,5 +143,5 @@ export const run = Effect.fnUntraced(function* (node: Host, replica: Replica, re
   const changed = findChanged()
   if (changed !== undefined) return yield* changed
   node.setMigrationPending(false)
-  node.migrationGate.open()
+  gate.open()
 })

@@ -1,6 +1,6 @@
 /**
  * Holds the calls of a state machine until its state has all migrations that this binary lists, because the handlers are
- * written for that schema. Migrations are never undone, so the gate opens once, and `host/Migrator` does that.
+ * written for that schema. Migrations are never undone, so the gate opens once, and `Migrator` does that.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -12,39 +12,20 @@ import {
   type SpecificReason
 } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
-import type { RunningMigration } from "../../raft/model/RunningMigration.ts"
-import type { ReadonlyLatch } from "../../raft/RaftHandle.ts"
-import type { Admission } from "./Admission.ts"
-import type { Replica } from "./Replica.ts"
-import type { Replicas } from "./Replicas.ts"
+import type { Replica } from "../replica/Replica.ts"
+import type { Host } from "../host/Host.ts"
+import type { Gate } from "../host/Machines.ts"
 import { withMigration } from "../errors/Migrations.ts"
 
-export interface MigrationGate {
-  /** The replica whose calls must wait. A node has at most one with migrations. */
-  readonly pending: Replica | undefined
-  /** Whether that machine is being added to a running cluster, and so waits for all members. */
-  readonly isAdding: () => boolean
-  /** Why a call of the pending replica is not answered now. */
-  readonly refusal: () => SpecificReason
-  /** Waits until the gate is open, for at most the request timeout. */
-  readonly wait: Effect.Effect<void, SpecificReason>
+export interface MigrationGate extends Gate {
   readonly open: () => void
   /** The node stops: ends all waits. */
   readonly failAll: (reason: SpecificReason) => void
 }
 
-interface GatedNode {
-  readonly config: ResolvedConfig
-  readonly state: () => NodeState.NodeState
-  /** Opens when the node has caught up, and passed its start check. */
-  readonly checked: ReadonlyLatch
-  readonly health: { readonly runningMigration: () => RunningMigration | undefined }
-}
-
-export const make = (node: GatedNode, replicas: Replicas, admission: Admission): MigrationGate => {
+export const make = (node: Host, replica: Replica): MigrationGate => {
+  const { admission, replicas } = node
   const { maxQueuedRequests, requestTimeoutMillis } = node.config
-  const replica = replicas.all.find(({ machine }) => machine.migrations !== undefined)
   const opened = Deferred.makeUnsafe<void, SpecificReason>()
   const startIndex = node.state().commitIndex
   let waiting = 0
@@ -52,10 +33,10 @@ export const make = (node: GatedNode, replicas: Replicas, admission: Admission):
   // Until then the log may still create the machine. The only voter passes its check before it has replayed its log.
   const hasCaughtUp = () => node.checked.isOpen() && replicas.clock.index >= startIndex
   const isAdding = () => gate.pending !== undefined && hasCaughtUp() && admission.isWaiting(gate.pending)
-  const findLacking = () => (isAdding() ? admission.lacking(replica!.machine) : [])
+  const findLacking = () => (isAdding() ? admission.lacking(replica.machine) : [])
 
   const refusal = (): SpecificReason => {
-    const machine = replica!.machine.name
+    const machine = replica.machine.name
     const lacking = findLacking()
     if (lacking.length > 0) return new MachineNotActive({ machine, isRemoved: false, lacking })
     const migration = node.health.runningMigration()
@@ -84,7 +65,7 @@ export const make = (node: GatedNode, replicas: Replicas, admission: Admission):
   })
 
   const gate: MigrationGate & { pending: Replica | undefined } = {
-    pending: replica,
+    pending: replica.machine.migrations && replica,
     isAdding,
     refusal,
     wait,

@@ -6,19 +6,39 @@ import * as Bytes from "effect/Bytes"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import type { MigrationBatch } from "../../raft/model/RaftMessage.ts"
 import { nameStateAt } from "../../raft/model/Snapshot.ts"
-import type { PlannedMigration } from "../database/DiskState.ts"
-import * as MigrationHistory from "../database/MigrationHistory.ts"
+import type { PlannedMigration } from "./DiskState.ts"
+import * as MigrationHistory from "./MigrationHistory.ts"
 import { describeBatch } from "../definition/MigrationList.ts"
-import type { Replicas } from "./Replicas.ts"
+import type { Replicas } from "../replica/Replicas.ts"
+import * as DatabaseReplica from "./DatabaseReplica.ts"
+import * as DatabaseReplicas from "./DatabaseReplicas.ts"
+
+/** The replica of a `Migration` entry that its files have not had. */
+const findMigrated = (replicas: Replicas, { index, kind, machine }: LogEntry) => {
+  const replica = kind === "Migration" ? DatabaseReplica.find(replicas) : undefined
+  return replica?.machine.id === machine && replica.isInFiles && index > replica.openedIndex
+    ? replica
+    : undefined
+}
+
+/**
+ * Whether the files must be committed before this entry, because it changes their engine. Otherwise a start could have to
+ * replay entries of two engines, and neither engine might be able to apply them all.
+ */
+export const needsCommitBefore = (replicas: Replicas, entry: LogEntry): boolean =>
+  findMigrated(replicas, entry)?.replayCheck.differsFrom(
+    MigrationHistory.decodeEntry(entry.payload).engine
+  ) === true
 
 /** Returns `undefined` if applying the entry will run no SQL in the files. */
 export const make = (
   replicas: Replicas,
   entry: LogEntry,
-  describe: Parameters<Replicas["position"]>[0]
+  describe: DatabaseReplicas.Describe
 ): PlannedMigration | undefined => {
-  if (!replicas.migratesFiles(entry) || replicas.onDisk!.lifecycle() === "Removed") return undefined
-  const [replica, replayCheck] = [replicas.onDisk!, replicas.replayCheck!]
+  const replica = findMigrated(replicas, entry)
+  if (replica === undefined || replica.lifecycle() === "Removed") return undefined
+  const { replayCheck } = replica
   const { change, engine } = MigrationHistory.decodeEntry(entry.payload)
   // The entry will stop this node.
   if (engine.name !== replayCheck.ownEngine.name && !replayCheck.runsAnyMigration) return undefined
@@ -40,7 +60,7 @@ export const make = (
     position: batch.position,
     scripts: batch.migrations.map(({ sql }) => sql),
     clock,
-    before: replicas.position(describe),
+    before: DatabaseReplicas.position(replicas, describe),
     after: {
       meta: describe({ clock, machines: [migrated], removed: [] }),
       tables: Bytes.concat(Array.from(chunks))

@@ -1,7 +1,7 @@
 /** The items of a state on disk, as rows of that state. So they are committed, copied and scrubbed with it. */
 import type { StoredRow, Table } from "../model/OnDisk.ts"
-import { decodeItem, encodeItem, type Group, type Item, sizeOf } from "./Item.ts"
-import { type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "./ItemStore.ts"
+import { decodeItem, encodeItem, type Group, type Item, sizeOf } from "../schedule/Item.ts"
+import { type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "../schedule/ItemStore.ts"
 
 const maxCachedBytes = 256 * 1024
 

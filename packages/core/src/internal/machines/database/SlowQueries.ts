@@ -2,29 +2,23 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
-import type { SpecificReason } from "../../../RaftError.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import { AppliedState } from "../model/AppliedState.ts"
-import type { SlowQuery } from "../model/SlowQuery.ts"
+import type { FinishSlowQuery } from "../host/Machines.ts"
 import { toQueryFailure } from "../sessions/Channel.ts"
 import type { DiskSnapshots } from "./DiskSnapshots.ts"
-import type { Host } from "./Host.ts"
-
-/** Call it in the step in which `ask` has thrown `slow`. */
-export type FinishSlowQuery = <A>(
-  slow: SlowQuery,
-  ask: (view: AppliedState) => A
-) => Effect.Effect<A, SpecificReason>
+import type { Host } from "../host/Host.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
 
 /** How long a query waits for a commit that it can do without. */
 const optionalCommitMillis = 500
 
 export const make = (
   node: Host,
-  onDisk: DiskSnapshots | undefined,
+  { commitAgain, disk, replica }: DiskSnapshots,
   readApplied: ReadingNode<SpecificReason>["readApplied"]
 ): FinishSlowQuery => {
-  const { config, disk, replicas, supervisor } = node
+  const { config, supervisor } = node
   let committing: Fiber.Fiber<void> | undefined
 
   /** The commit has a fiber of its own, because a caller's interruption must not end it halfway. */
@@ -34,7 +28,7 @@ export const make = (
       if (!node.checked.isOpen()) return Effect.void
       // The committer stops the node if a commit fails.
       if (committing === undefined || committing.pollUnsafe() !== undefined)
-        committing = supervisor.runFork(Effect.ignore(onDisk!.commitAgain))
+        committing = supervisor.runFork(Effect.ignore(commitAgain))
       return Effect.asVoid(Effect.timeoutOption(Fiber.await(committing), timeoutMillis))
     })
 
@@ -44,9 +38,9 @@ export const make = (
       // The query may have waited for seconds. Its first state would be linearizable, but `allow` should see a ban since then.
       const currentIndex = node.applier.appliedIndex()
       // The first wait may be for a commit that has begun too early.
-      for (let attempts = 0; attempts < 2 && disk!.index < currentIndex; attempts++)
-        yield* commitWithin(disk!.index < seenIndex ? config.requestTimeoutMillis / 2 : optionalCommitMillis)
-      return disk!.index >= seenIndex
+      for (let attempts = 0; attempts < 2 && disk.index < currentIndex; attempts++)
+        yield* commitWithin(disk.index < seenIndex ? config.requestTimeoutMillis / 2 : optionalCommitMillis)
+      return disk.index >= seenIndex
     })
     const finished = slow.finish({
       ask: (state) => {
@@ -56,7 +50,7 @@ export const make = (
           return Exit.fail(toQueryFailure(cause))
         }
       },
-      inTimeSlice: (work) => readApplied(work, replicas.onDisk!.checkRemoved),
+      inTimeSlice: (work) => readApplied(work, replica.checkRemoved),
       commit,
       commitAgain: commitWithin(optionalCommitMillis),
       countRefusals: node.calls.countRefusals

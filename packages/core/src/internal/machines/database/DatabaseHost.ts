@@ -1,0 +1,193 @@
+/**
+ * The machines of a node that has a database. It wraps those of a node without one, as the appliers of etcd wrap each other.
+ *
+ * A SQL machine is evaluated and in files, but each of the two also occurs alone. A node without a directory has no files, and the
+ * simulator keeps any machine in files.
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Queue from "effect/Queue"
+import * as PendingCalls from "../../raft/calls/PendingCalls.ts"
+import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
+import * as MessageCheck from "../../raft/consensus/MessageCheck.ts"
+import type { Host } from "../host/Host.ts"
+import * as MachineCalls from "../host/MachineCalls.ts"
+import * as Machines from "../host/Machines.ts"
+import * as Quotas from "../replica/Quotas.ts"
+import { completeMeta } from "../replica/Replicas.ts"
+import * as DatabaseApplier from "./DatabaseApplier.ts"
+import * as DatabaseReplica from "./DatabaseReplica.ts"
+import { snapshotWithoutFiles } from "./DatabaseReplicas.ts"
+import * as DiskSnapshots from "./DiskSnapshots.ts"
+import type { DiskState } from "./DiskState.ts"
+import * as EngineCheck from "./EngineCheck.ts"
+import * as Evaluator from "./Evaluator.ts"
+import * as Handover from "./Handover.ts"
+import * as MigrationGate from "./MigrationGate.ts"
+import * as Migrator from "./Migrator.ts"
+import * as SlowQueries from "./SlowQueries.ts"
+import { withMigration } from "../errors/Migrations.ts"
+
+export const make = Effect.fnUntraced(function* (node: Host, disk: DiskState | undefined) {
+  if (disk !== undefined) disk.storeId = node.state().storeId
+  const replica = DatabaseReplica.find(node.replicas)
+  const evaluation = replica && (yield* startEvaluation(node, replica, disk))
+  const snapshots = disk && DiskSnapshots.make(node, disk)
+  if (snapshots !== undefined) yield* node.supervisor.fork("committer", snapshots.run)
+
+  const checkOptions = { database: replica?.machine.name, commit: snapshots?.commit }
+  const inner = yield* Machines.make(node, evaluation?.steps, checkOptions)
+  const applier = DatabaseApplier.wrap(node, inner, snapshots, evaluation?.expireWrites ?? constVoid)
+  let machines: Machines.Machines = {
+    ...inner,
+    application: { ...inner.application, ...applier },
+    quotas: [...makeQuota(node, disk, inner.calls), ...inner.quotas]
+  }
+  if (snapshots !== undefined) machines = withFiles(node, machines, snapshots)
+  return evaluation === undefined ? machines : yield* withEvaluation(node, machines, evaluation)
+})
+
+/** The default quota. A node also needs room for its log, and for two copies while it installs a snapshot. */
+const defaultShareOfDisk = 1 / 4
+
+const makeQuota = (node: Host, disk: DiskState | undefined, calls: MachineCalls.MachineCalls) => {
+  const replica = node.replicas.all.find(({ machine }) => machine.usedBytes !== undefined)
+  if (replica === undefined) return []
+  const { keys, machine, view } = replica
+  const quotaBytes =
+    node.config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes ?? Infinity))
+  // The idempotency keys have an allowance of their own. No command could delete them to make room.
+  const measure = () => Math.max(0, machine.usedBytes!(view().state) - keys.diskBytes)
+  const { name } = machine
+  return [
+    Quotas.make({ replicas: [replica], name, setting: "diskQuotaBytes", quotaBytes, measure }, node, calls)
+  ]
+}
+
+/** The files take the place of the machine's snapshots, and finish its slow queries. */
+const withFiles = (
+  node: Host,
+  inner: Machines.Machines,
+  snapshots: DiskSnapshots.DiskSnapshots
+): Machines.Machines => {
+  const { files } = snapshots.disk
+  return {
+    ...inner,
+    application: {
+      ...inner.application,
+      snapshot: (ofRaft) => {
+        const taken = snapshotWithoutFiles(node.replicas)
+        const meta = completeMeta(ofRaft, taken)
+        return { meta, chunks: taken.chunks, writer: snapshots.writer(meta) }
+      },
+      snapshotHints: () => ({
+        ...inner.application.snapshotHints!(),
+        isLogHeld: snapshots.isLogHeld(),
+        onDiskBytes: files.sizeBytes()
+      }),
+      copyForPeer: snapshots.copyForPeer,
+      onTurn: snapshots.onTurn
+    },
+    backup: snapshots.backup,
+    sizeBytes: () => inner.sizeBytes() + files.sizeBytes(),
+    makeSlowQueries: (readApplied) => SlowQueries.make(node, snapshots, readApplied)
+  }
+}
+
+/** Wraps the steps in front of the log: calls wait for the migrations, and the evaluator submits what their handlers have done. */
+const startEvaluation = Effect.fnUntraced(function* (
+  node: Host,
+  replica: DatabaseReplica.DatabaseReplica,
+  disk: DiskState | undefined
+) {
+  const { calls, config, nowMillis, supervisor } = node
+  const inner = MachineCalls.makeSteps(node)
+  const gate = MigrationGate.make(node, replica)
+  node.explainWaits((reason) => withMigration(reason, node.health.runningMigration()))
+  const handover = yield* Handover.make(node, replica.machine, inner.check)
+  const evaluator = yield* Evaluator.make(
+    node,
+    replica,
+    disk,
+    (proposal) => inner.checkMachine(proposal) ?? calls.offerAtOnce(proposal)
+  )
+  const timeouts = {
+    timeoutMillis: config.requestTimeoutMillis,
+    nowMillis,
+    extensionMillis: node.health.slownessSince,
+    calls: [evaluator.queue]
+  }
+  yield* supervisor.fork("handover", handover.run)
+  yield* supervisor.fork("evaluator", evaluator.run)
+  yield* supervisor.fork("evaluatorTimeouts", PendingCalls.runTimeouts(timeouts))
+
+  const needsHandlers = ({ kind, machine }: CheckedEntry): boolean =>
+    machine === replica.machine.id && (kind === "Command" || kind === "Session" || kind === "Schedule")
+  const steps: MachineCalls.Steps = {
+    ...inner,
+    check: handover.check,
+    // If the wait fails, the call is refused too.
+    afterCreation: (entry, call) =>
+      gate.pending !== undefined && entry !== undefined && needsHandlers(entry)
+        ? Effect.flatMap(Effect.result(gate.wait), call)
+        : inner.afterCreation(entry, call),
+    offer: (proposal) => {
+      if (gate.pending !== undefined && needsHandlers(proposal)) return gate.refusal()
+      if (!evaluator.accepts(proposal)) return inner.offer(proposal)
+      return inner.checkMachine(proposal) ?? evaluator.offer(proposal)
+    },
+    queued: () => inner.queued() + evaluator.queue.size
+  }
+  const expireWrites = (sinceMillis: number): void => {
+    evaluator.queue.expire(sinceMillis)
+    calls.expireProposals(sinceMillis)
+  }
+  return { replica, gate, handover, evaluator, steps, expireWrites }
+})
+
+/** Adds the messages and fibers of migrations and engines, and tells the evaluator what happens to the node. */
+const withEvaluation = Effect.fnUntraced(function* (
+  node: Host,
+  inner: Machines.Machines,
+  { evaluator, gate, handover, replica }: Effect.Success<ReturnType<typeof startEvaluation>>
+): Effect.fn.Return<Machines.Machines> {
+  const { application, archive, calls } = inner
+  const { fork, runFork } = node.supervisor
+  const requests = yield* Migrator.makeRequests
+  const checkEngines = EngineCheck.make(replica.replayCheck.ownEngine, node.peers)
+  return {
+    ...inner,
+    application: {
+      ...application,
+      onTurn: (turn) => {
+        if (turn.before.role._tag === "Leader" && turn.after.role._tag !== "Leader") evaluator.onStepDown()
+        application.onTurn?.(turn)
+        const warnings = checkEngines(turn)
+        if (warnings !== undefined) runFork(warnings)
+      },
+      onMessage: (from, message) => {
+        if (message._tag === "ForwardProposal") return handover.answerProbe(from, message)
+        if (message._tag === "RequestMigration" && MessageCheck.isMember(node.state(), from))
+          Queue.offerUnsafe(requests, message)
+        return application.onMessage!(from, message)
+      },
+      onStop: () => {
+        const reason = node.supervisor.stopped()!
+        evaluator.failAll(reason)
+        gate.failAll(reason)
+      }
+    },
+    gate,
+    archive: {
+      ...archive,
+      lastChangeIndex: () => Math.max(archive.lastChangeIndex(), replica.migrationIndex() ?? 0)
+    },
+    start: Effect.fnUntraced(function* (catchUp) {
+      yield* inner.start(catchUp)
+      if (gate.pending === undefined) return
+      yield* fork("engine", Migrator.announceEngine(node, calls, replica))
+      yield* fork("migrationEntries", Migrator.serve(calls, replica, requests))
+      yield* fork("migrator", Migrator.run(node, replica, gate, requests))
+    })
+  }
+})

@@ -1,0 +1,183 @@
+/**
+ * Starts the state machines of a node in two steps, with the Raft node in between: Raft needs to know what they have recovered.
+ * The first step checks that the store's data belongs to these machines, opens their files, and completes an operator's recovery.
+ */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as MutableRef from "effect/MutableRef"
+import * as Scope from "effect/Scope"
+import * as Monotonic from "../../../Monotonic.ts"
+import * as LogIndex from "../../raft/model/LogIndex.ts"
+import type { Membership } from "../../raft/model/Membership.ts"
+import * as Signature from "../../raft/model/Signature.ts"
+import type { RecordedDigests } from "../../raft/model/StateDigest.ts"
+import { openStore, type Prepared } from "../../raft/node/Recovery.ts"
+import type { Supervisor } from "../../raft/node/Supervisor.ts"
+import type { LogStore } from "../../raft/ports/RaftStorage.ts"
+import type * as Raft from "../../raft/Raft.ts"
+import type { RaftHandle } from "../../raft/RaftHandle.ts"
+import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
+import * as SchemaCheck from "../checks/SchemaCheck.ts"
+import * as DatabaseHost from "../database/DatabaseHost.ts"
+import * as DatabaseReplica from "../database/DatabaseReplica.ts"
+import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
+import * as DiskState from "../database/DiskState.ts"
+import * as EngineCheck from "../database/EngineCheck.ts"
+import * as FilesCheck from "../database/FilesCheck.ts"
+import type { Machine } from "../definition/Machine.ts"
+import type { ArchiveObserver, Host } from "../host/Host.ts"
+import * as Machines from "../host/Machines.ts"
+import * as KeptAnswers from "../live/KeptAnswers.ts"
+import * as V8Version from "../model/V8Version.ts"
+import * as Admission from "../replica/Admission.ts"
+import * as Releases from "../replica/Releases.ts"
+import * as SlowSteps from "../replica/SlowSteps.ts"
+import * as SupportedVersion from "../replica/SupportedVersion.ts"
+import type { Reply } from "../sessions/EntryResult.ts"
+import * as ForcedRecovery from "./ForcedRecovery.ts"
+import type { SpecificReason } from "../../../RaftError.ts"
+
+/** The options of a node. The caller has checked all ids. */
+export interface Options extends Omit<Raft.Options, "location" | "machines" | "prepared" | "store"> {
+  readonly machines: ReadonlyArray<Machine>
+  /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
+  readonly membership: Membership
+  readonly acceptHistory?: boolean | undefined
+  readonly release?: string | undefined
+  readonly attributes: Readonly<Record<string, string>>
+}
+
+/** Opens the store and recovers the state machines. Run it in the Scope of the supervisor. */
+export const recover = Effect.fnUntraced(function* (
+  options: Options,
+  supervisor: Pick<Supervisor, "runFork" | "scope">
+) {
+  const { address, attributes, clusterName, config, groupId, machines, nodeId } = options
+  const clock = yield* Clock.Clock
+  const store = yield* openStore({ clusterName, groupId, nodeId })
+  const { digests, disk, history, prepared } = yield* prepare(store, options)
+  const slowSteps = SlowSteps.make({
+    electionTimeoutMillis: config.electionTimeoutMillis,
+    nowMillis: () => Monotonic.millisOf(clock),
+    warn: (message) => supervisor.runFork(Effect.logWarning(message))
+  })
+  const keptAnswers = KeptAnswers.make(config.maxLiveQueryBytes, supervisor.runFork)
+  const replicas = yield* Effect.try({
+    try: () =>
+      DatabaseReplicas.make(
+        machines.map((machine) => SlowSteps.timed(machine, slowSteps.time)),
+        disk,
+        (machine, open) => DatabaseReplica.make(machine, open, keptAnswers)
+      ),
+    catch: (cause) => SnapshotRestorer.failure(disk?.position?.meta.lastIndex ?? LogIndex.zero, cause)
+  })
+  const lastScope = yield* Scope.fork(supervisor.scope)
+
+  const v8 = V8Version.read()
+  const engine = DatabaseReplica.find(replicas)?.replayCheck.ownEngine
+  const release = Releases.toAttributes(machines, options.release)
+  const introduction = {
+    location: [address ?? "an unknown address", ...Object.values(attributes)].join(", "),
+    machines: machines.map(({ name, signatures }) => ({
+      name,
+      signatureHashes: signatures().map((signature) => signature && Signature.hash(signature))
+    })),
+    attributes: {
+      ...attributes,
+      ...release,
+      ...SupportedVersion.toAttributes(machines, config),
+      ...(v8 !== undefined && { [V8Version.attribute]: v8 }),
+      ...EngineCheck.attributesOf(engine)
+    }
+  }
+  const raftOptions: Raft.Options = { ...options, ...introduction, store, prepared }
+
+  /** Joins the recovered machines to the node that was made from their `raftOptions`. */
+  const attach = Effect.fnUntraced(function* (raft: RaftHandle<Reply, SpecificReason>) {
+    const { peers, state } = raft
+    const { attributesOf } = peers
+    const node: Host = {
+      ...raft,
+      replicas,
+      recovered: { ...raft.recovered, digests, history },
+      v8,
+      slowSteps,
+      admission: Admission.make({ identity: raft.identity, state, attributesOf }),
+      releases: Releases.make({ own: release, state, connected: peers.connected, attributesOf }),
+      archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
+      lastScope
+    }
+    const hasDatabase = machines.some(({ onDisk }) => onDisk !== undefined)
+    return { node, machines: hasDatabase ? yield* DatabaseHost.make(node, disk) : yield* Machines.make(node) }
+  })
+  return { raftOptions, attach }
+})
+
+/** The files stay open until the Scope closes. */
+const prepare = Effect.fnUntraced(function* (store: LogStore, options: Options) {
+  const { machines } = options
+  const lacking = SchemaCheck.checkNames(store.recovered, machines)
+  if (lacking !== undefined) return yield* lacking
+  const disk = yield* DiskState.open(store, machines)
+  const incompatible =
+    SchemaCheck.check(store.recovered, machines) ??
+    FilesCheck.checkMigrations(store.recovered, machines, disk)
+  if (incompatible !== undefined) return yield* incompatible
+  // An entry is applied when a quorum has it, so a power failure can take it from this log.
+  const recorded = store.recovered.identity?.digests
+  const digests =
+    recorded !== undefined && SchemaCheck.hasEntry(store.recovered, recorded)
+      ? withoutDatabase(recorded, machines)
+      : undefined
+  const history = yield* decideHistory(store, options)
+  const expected = history === "Accept" ? undefined : digests
+  const snapshot = yield* ForcedRecovery.complete(store, machines, disk, expected)
+  if (disk !== undefined) yield* FilesCheck.checkImported(store.snapshots, snapshot, machines, disk)
+  if (disk?.position !== undefined)
+    yield* FilesCheck.checkPosition(store, disk.position.meta, snapshot?.lastIndex)
+  const prepared: Prepared = {
+    snapshot,
+    // Files and digests exist only for entries that are committed.
+    committed: Math.max(disk?.index ?? 0, digests?.index ?? 0),
+    identity: describeMachines(store, options),
+    needsCheck: true
+  }
+  return { prepared, digests, history, disk }
+})
+
+/** What the store records about its state machines from now on. */
+const describeMachines = (
+  { recovered }: LogStore,
+  { acceptHistory, machines, membership }: Options
+): Prepared["identity"] => {
+  const { digests, hasAcceptedHistory } = recovered.identity ?? {}
+  const names = membership.voters.length === 0 ? [] : machines.map(({ name }) => name)
+  // Until there is data, the node may be started with any other machines.
+  const known = SchemaCheck.hasData(recovered) ? recovered.identity : undefined
+  return {
+    ...(digests !== undefined && { digests }),
+    ...(acceptHistory === true && hasAcceptedHistory === true && { hasAcceptedHistory }),
+    machines: SchemaCheck.toStore(known?.machines ?? [], machines),
+    bootstrapMachines: known?.bootstrapMachines ?? names
+  }
+}
+
+/** Recorded digests guard against edited handlers, and no handler runs when the entries of a database are replayed. */
+const withoutDatabase = (recorded: RecordedDigests, machines: ReadonlyArray<Machine>): RecordedDigests => {
+  const database = machines.find(({ kind }) => kind === "Disk")?.name
+  return { ...recorded, digests: recorded.digests.filter(({ machine }) => machine !== database) }
+}
+
+/** What the node does about the history in its log (see StartCheck). A bootstrap member without data has none. */
+const decideHistory = Effect.fnUntraced(function* ({ recovered }: LogStore, options: Options) {
+  if (!SchemaCheck.hasData(recovered) && options.membership.voters.length > 0) return "None" as const
+  if (options.acceptHistory !== true) return "Check" as const
+  if (recovered.identity?.hasAcceptedHistory === true) {
+    yield* Effect.logWarning("acceptHistory is ignored, because it applies to one start only. Remove it")
+    return "Check" as const
+  }
+  yield* Effect.logWarning(
+    "acceptHistory: this start accepts whatever state its handlers compute from the log"
+  )
+  return "Accept" as const
+})
