@@ -13,7 +13,7 @@ import * as BackupFormat from "@effect-raft/core/internal/machines/backup/Backup
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
 import * as ServiceOptions from "@effect-raft/core/internal/raft/layer/NodeOptions"
-import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
+import { MachineConfig } from "@effect-raft/core/internal/machines/model/MachineConfig"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeOptions from "@effect-raft/node/internal/Options"
@@ -179,7 +179,7 @@ Command.scenario(
 
     const ofCore = [
       ...varyOptions(values, RaftOptions.schemas),
-      ...varyOptions(values, Struct.pick(ResolvedConfig.fields, RaftOptions.configNames)).map((config) => ({
+      ...varyOptions(values, Struct.pick(MachineConfig.fields, RaftOptions.configNames)).map((config) => ({
         config
       }))
     ]
@@ -196,9 +196,9 @@ Command.scenario(
 
     const ofService = [
       ...varyOptions(values, ServiceOptions.schemas),
-      ...varyOptions(values, Struct.pick(ResolvedConfig.fields, ServiceOptions.configNames)).map(
-        (config) => ({ config })
-      )
+      ...varyOptions(values, Struct.pick(MachineConfig.fields, ServiceOptions.configNames)).map((config) => ({
+        config
+      }))
     ]
     const startOne = Raft.Raft.use((raft) =>
       Effect.timeoutOption(Effect.andThen(raft.readIndex, raft.start(Uint8Array.of(1))), "30 millis")

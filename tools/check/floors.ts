@@ -31,8 +31,8 @@ const floors = [
   {
     name: "machines",
     folders: [
-      "errors",
       "model",
+      "errors",
       "state",
       "definition",
       "sessions",

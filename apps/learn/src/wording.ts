@@ -48,12 +48,9 @@ const inWords = (flight: Flight): string => {
       return "Your term is over."
     case "TimeoutNow":
       return "Start an election now."
-    case "RequestMigration":
-      return "Please apply my migration"
     case "Note":
       return "May I stop?"
-    case "RequestCheck":
-    case "StateDigest":
+    case "ApplicationMessage":
       return "Is your state like mine?"
     case "ForwardProposal":
       return "A client wants this written down."

@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
-import { RaftMetrics } from "@effect-raft/core/unstable"
+import { MachineMetrics, RaftMetrics } from "@effect-raft/core/unstable"
 import * as Autopilot from "@effect-raft/node/internal/autopilot/Metrics"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { describe, expect, it } from "@effect/vitest"
@@ -31,7 +31,7 @@ const found = (files: string, pattern: RegExp): ReadonlySet<string> =>
 
 /** The metrics of a node. Some exist only after a fault; reading them here is enough. */
 const metrics = Effect.gen(function* () {
-  for (const metric of [RaftMetrics, gauges, Autopilot.metrics].flatMap((all) =>
+  for (const metric of [RaftMetrics, MachineMetrics, gauges, Autopilot.metrics].flatMap((all) =>
     Object.values<Metric.Metric<number, unknown>>(all)
   ))
     yield* Metric.value(metric)

@@ -4,7 +4,7 @@
  * It needs only the state machine, as a node or as a client: neither the definitions of the workflows nor `Sharding`.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { fromReason, OutcomeUnknown, RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"

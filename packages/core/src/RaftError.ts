@@ -137,6 +137,6 @@ export type AnyRaftError = RaftError<AnyReason>
  * @category functions
  * @since 0.1.0
  */
-export const fromReason: <Reason extends SpecificReason | OtherReason>(
+export const fromReason = <Reason extends SpecificReason | OtherReason>(
   reason: Reason
-) => RaftError<RaftErrorReason | Extract<Reason, OtherReason>> = Generic.fromReason
+): RaftError<RaftErrorReason | Extract<Reason, OtherReason>> => Generic.fromReason(reason)

@@ -52,14 +52,9 @@ export {
   ScheduledItem,
   ScheduledItemDetails
 } from "./internal/machines/model/RaftStatus.ts"
-export {
-  describeClock,
-  describeHealth,
-  Health,
-  isServing,
-  Role,
-  statesOf
-} from "./internal/raft/model/NodeStatus.ts"
+import type { Health } from "./internal/machines/model/Health.ts"
+export { describeHealth, Health, isServing, statesOf } from "./internal/machines/model/Health.ts"
+export { describeClock, Role } from "./internal/raft/model/NodeStatus.ts"
 export type { Committed } from "./internal/machines/replica/CommittedCommands.ts"
 
 /**
@@ -113,13 +108,16 @@ export interface Options extends Omit<Raft.Options, "config"> {
   readonly acceptHistory?: boolean | undefined
 }
 
+/** The health of a node with machines has more states than that of Raft. */
+type AnyStatus = Omit<Raft.NodeStatus, "health"> & { readonly health: Health }
+
 /**
  * What `RaftNode` and the `Raft` service have in common. Take this type in code that operates either kind of node.
  *
  * @category models
  * @since 0.1.0
  */
-export type Administration = Raft.Administration<Raft.NodeStatus, NodeStopped>
+export type Administration = Raft.Administration<AnyStatus, NodeStopped>
 
 /**
  * Why a node could not start.

@@ -65,7 +65,7 @@ export type {
   ScheduleOptions
 } from "./internal/machines/model/ApplyMeta.ts"
 export { CommandDefect } from "./internal/machines/model/Handler.ts"
-export { ofBytes as digestOf } from "./internal/raft/model/StateDigest.ts"
+export { ofBytes as digestOf } from "./internal/machines/model/StateDigest.ts"
 
 /**
  * The methods of every state machine whose state has a Schema.

@@ -1,6 +1,6 @@
 /** `NodeRaft.launch` ends the process when its node has failed, so that the process can be started again. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { fromReason, type NodeStopped, RaftError, StorageFailure } from "@effect-raft/core/RaftError"
+import { fromReason, type NodeStopped, type RaftError, StorageFailure } from "@effect-raft/core/RaftError"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"

@@ -4,7 +4,7 @@ import { NotLeader } from "@effect-raft/core/RaftError"
 import * as ClusterIdentity from "@effect-raft/core/internal/raft/model/ClusterIdentity"
 import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
-import * as MachineId from "@effect-raft/core/internal/raft/model/MachineId"
+import { machineIdOf } from "@effect-raft/core/internal/machines/model/StateDigest"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
@@ -22,6 +22,7 @@ import * as HandshakeFrames from "@effect-raft/transport-tcp/internal/peers/Hand
 import * as Option from "effect/Option"
 import { type Format, format } from "./Recorded.ts"
 import { encodeReason } from "@effect-raft/core/internal/machines/errors/Forwarded"
+import { Kind } from "@effect-raft/core/unstable"
 
 /** A frame that `encode` writes and `decode` reads. */
 export const frame = <A>(example: A, { decode, encode }: SchemaFrame<A>): Format =>
@@ -92,7 +93,7 @@ const snapshot: SnapshotMeta = {
 
 const bytes = Uint8Array.of(0, 1, 2, 254, 255)
 
-const machine = MachineId.fromName("app/Bank")
+const machine = machineIdOf("app/Bank")
 
 /** An entry of each kind. */
 const block = LogEntry.encodeBlock(
@@ -101,21 +102,21 @@ const block = LogEntry.encodeBlock(
     { kind: "Command", machine, payload: bytes },
     { kind: "Configuration", payload: Membership.toPayload(membership) },
     {
-      kind: "Session",
+      kind: Kind.Session,
       machine,
       payload: SessionRecord.encode({ _tag: "Close", session: { index: at(5), term } })
     },
-    { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(1) },
-    { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(UpgradeEntry.removed) },
+    { kind: Kind.Upgrade, machine, payload: UpgradeEntry.toPayload(1) },
+    { kind: Kind.Upgrade, machine, payload: UpgradeEntry.toPayload(UpgradeEntry.removed) },
     {
-      kind: "Schedule",
+      kind: Kind.Schedule,
       machine,
       payload: ScheduleEntry.encode({ _tag: "Fire", id: "mxy3k2-15-0", command: bytes })
     },
-    { kind: "Schedule", machine, payload: ScheduleEntry.encode({ _tag: "Done", id: "mxy3k2-15-1" }) },
-    { kind: "Check", payload: new Uint8Array() },
-    { kind: "Alarm", machine, payload: Uint8Array.of(1) },
-    { kind: "Migration", machine, payload: new TextEncoder().encode('"Retry"') }
+    { kind: Kind.Schedule, machine, payload: ScheduleEntry.encode({ _tag: "Done", id: "mxy3k2-15-1" }) },
+    { kind: Kind.Check, payload: new Uint8Array() },
+    { kind: Kind.Alarm, machine, payload: Uint8Array.of(1) },
+    { kind: Kind.Migration, machine, payload: new TextEncoder().encode('"Retry"') }
   ],
   { firstIndex: at(41), term, timestampMillis: 1_797_850_000_001 }
 )
@@ -182,23 +183,7 @@ const examples: Examples = {
   ForwardQueued: { term, requestId: 9 },
   ForwardReply: { term, requestId: 9, outcome: { _tag: "Applied", reply: bytes, index: at(46), term } },
   Note: { term, text: "{}" },
-  RequestCheck: { term },
-  RequestMigration: {
-    term,
-    machine: 7,
-    batch: {
-      position: 2,
-      previousHash: 9,
-      migrations: [{ name: "price", sql: "ALTER TABLE seats ADD price" }],
-      isPartial: false
-    }
-  },
-  StateDigest: {
-    term,
-    index: at(46),
-    digests: [{ machine: "app/Bank", digest: 123_456_789 }],
-    isChecked: true
-  }
+  ApplicationMessage: { term, payload: bytes }
 }
 
 const message = (example: RaftMessage): Format =>

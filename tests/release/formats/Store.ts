@@ -5,7 +5,7 @@ import { toContext, toList } from "@effect-raft/core/internal/service/layers/Mac
 import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import type { SessionId } from "@effect-raft/core/internal/raft/model/SessionId"
+import type { SessionId } from "@effect-raft/core/internal/machines/model/SessionId"
 import * as Session from "@effect-raft/core/internal/machines/sessions/Session"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"

@@ -106,6 +106,9 @@ const kvAdvice: Record<KvErrorReason["_tag"], string> = {
   Refused: credentials
 }
 
+const { Compacted, MembershipRejected, SpecificReason, TransferFailed } = RaftError
+const classes = [...SpecificReason.members, Compacted, MembershipRejected, TransferFailed]
+
 const causesOf = (tag: string): Record<string, string> | undefined => causeAdvice[tag as Group["_tag"]]
 
 /** Asks the real getter of the reason or of all its causes, with two values of each field on which its result can depend. */
@@ -120,7 +123,7 @@ const describe = (tag: string, property: "outcome" | "isRetryable"): string => {
         rejection: { _tag: flag ? "ChangeInFlight" : "NotAMember" },
         ...(name === "SessionExpired" && { outcome: flag ? "unknown" : "none" })
       }
-      const { prototype } = RaftError[name as RaftError.SpecificReason["_tag"]]
+      const { prototype } = classes.find(({ identifier }) => identifier === name)!
       return String((Object.setPrototypeOf(fields, prototype) as RaftError.AnyReason)[property])
     })
   )

@@ -1,7 +1,7 @@
 /** The limits that have no setting of their own, from their constants. */
 import { maxMillis, maxPartBytes } from "../../../packages/core/src/internal/machines/database/Limits.ts"
 import { inMemory, onDisk } from "../../../packages/core/src/internal/machines/sessions/KeyTable.ts"
-import { ResolvedConfig } from "../../../packages/core/src/internal/raft/model/ResolvedConfig.ts"
+import { MachineConfig } from "../../../packages/core/src/internal/machines/model/MachineConfig.ts"
 import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
 import { constantOf } from "./Source.ts"
 import { table } from "./Table.ts"
@@ -22,7 +22,7 @@ const limit = (module: string, name: string): string => {
 const describeAllowance = (name: keyof typeof onDisk): string =>
   `${formatBytes(inMemory[name])}; in a SQL machine ${formatBytes(onDisk[name])}`
 
-const settings = ResolvedConfig.make({})
+const settings = MachineConfig.make({})
 
 export const limits = (): string =>
   table(

@@ -30,7 +30,8 @@ ${limits()}`
     "Metrics",
     `A node serves these at \`/metrics\` for Prometheus; [monitoring](../guides/operate/monitoring.md) has alerts. Names that end in
 \`_total\` are counters, those in \`_duration_seconds\` histograms, the others gauges. The \`raft_\` metrics have the labels
-\`node\` and \`group\`, and [some have more](../../packages/core/src/internal/raft/trace/RaftMetrics.ts).
+\`node\` and \`group\`, and some of those of [Raft](../../packages/core/src/internal/raft/trace/RaftMetrics.ts) and of
+[the machines](../../packages/core/src/internal/machines/model/MachineMetrics.ts) have more.
 
 ${metrics()}`
   ),

@@ -162,11 +162,8 @@ const describeMessage = (message: RaftMessage): string => {
         : `(term ${message.term}) I want your snapshot from byte ${message.offset} on`
     case "Note":
       return `(term ${message.term}) ${message.text}`
-    case "RequestCheck":
-    case "RequestMigration":
-      return `(term ${message.term}) I have started: let us compare our states`
-    case "StateDigest":
-      return `(term ${message.term}) my state at ${message.index} has the digests ${message.digests.map(({ digest }) => digest).join(", ")}`
+    case "ApplicationMessage":
+      return `(term ${message.term}) ${message.payload.byteLength} bytes for your application`
     case "StaleTerm":
       return `(term ${message.term}) your term is over`
     case "TimeoutNow":

@@ -1,6 +1,7 @@
 /**
  * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It changes neither.
  */
+import { BackupHeader } from "@effect-raft/core/Backup"
 import * as SqlAdmin from "@effect-raft/sqlite/SqlAdmin"
 import * as SqlBackup from "@effect-raft/sqlite/SqlBackup"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
@@ -83,11 +84,14 @@ const ofDirectory = Effect.fnUntraced(function* (path: string, json: boolean) {
   }
 })
 
+/** The storage does not validate what state machines add to the metadata. If that is invalid, the node refuses to start. */
+const machinesOf = (meta: unknown) => (Schema.is(BackupHeader.fields.snapshot)(meta) ? meta : {})
+
 /** The report as text. */
 const of = (report: InspectionReport): string =>
   [
     ...about(report),
-    ...MachinesText.formatStored(report.snapshots.at(-1)?.meta ?? {}, report.machines),
+    ...MachinesText.formatStored(machinesOf(report.snapshots.at(-1)?.meta), report.machines),
     ...section(
       "segments",
       report.segments.map(({ name, records, entries, usedBytes, fileBytes, isSealed, problem }) => [

@@ -1,5 +1,5 @@
 /** The state machines of a cluster, a directory or a backup, as text. */
-import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
+import type { BackupHeader } from "@effect-raft/core/Backup"
 import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
 import * as Duration from "effect/Duration"
 import * as Table from "./Table.ts"
@@ -119,6 +119,7 @@ const formatFailing = ({
         )
       ]
 
+type SnapshotMeta = BackupHeader["snapshot"]
 type Section = NonNullable<SnapshotMeta["machines"]>[number]
 
 const formatPaused = (machine: string, paused: Section["paused"]): ReadonlyArray<string> =>

@@ -1,5 +1,5 @@
 /** A workflow that was accepted ends, whatever the limits of the store. */
-import { fromReason, CommandTooLarge, RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, CommandTooLarge, type RaftError } from "@effect-raft/core/RaftError"
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"

@@ -15,13 +15,13 @@ type Internals = Pick<
 it("the machines have neither the whole node, nor its queues, nor its writable state", () => {
   expectTypeOf<Extract<keyof Host, keyof Internals | "node" | "raft">>().toBeNever()
   expectTypeOf<keyof Host["checked"]>().toEqualTypeOf<"await" | "isOpen" | "whenOpen">()
-  expectTypeOf<Pick<Host["health"], "isDiverged">>().toEqualTypeOf<{ readonly isDiverged: boolean }>()
+  expectTypeOf<Extract<keyof Host["health"], "hasDiverged">>().toBeNever()
   expectTypeOf<keyof Host["snapshots"]>().toEqualTypeOf<"reader">()
 })
 
 it("the machines cannot send a message of the rules", () => {
-  type Sent = Parameters<Host["peers"]["send"]>[1]["_tag"]
-  expectTypeOf<Extract<Sent, "AppendEntries" | "RequestVote">>().toBeNever()
+  expectTypeOf<Parameters<Host["peers"]["send"]>[1]>().toEqualTypeOf<Uint8Array>()
+  expectTypeOf<Parameters<Host["peers"]["reply"]>[1]["_tag"]>().toEqualTypeOf<"ForwardReply">()
 })
 
 it("apply returns a reply, a failure or a postponement, and the proposer gets only the reply", () => {

@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
 import { LogIndex } from "../../src/internal/raft/model/LogIndex.ts"
-import type { SessionLimits } from "../../src/internal/raft/model/SessionId.ts"
+import type { SessionLimits } from "../../src/internal/machines/model/SessionId.ts"
 import { Term } from "../../src/internal/raft/model/Term.ts"
 import { Replicas } from "../../src/internal/machines/replica/Replicas.ts"
 import * as Session from "../../src/internal/machines/sessions/Session.ts"
@@ -14,6 +14,7 @@ import { toSessionAnswer } from "../../src/internal/machines/replica/Replies.ts"
 import * as SessionRecord from "../../src/internal/machines/sessions/SessionRecord.ts"
 import { decodeCount, encodeText } from "../../../../tests/support/fixtures/Journal.ts"
 import type { Machine } from "../../src/internal/machines/definition/Machine.ts"
+import { Kind } from "../../src/internal/machines/model/EntryKinds.ts"
 
 export interface Options {
   readonly limits: SessionLimits
@@ -42,7 +43,7 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
         const reply = replicas.routeEntry({
           index: LogIndex.make(records.push(record)),
           term: Term.make(1),
-          kind: "Session",
+          kind: Kind.Session,
           machine: machine.id,
           timestampMillis: nowMillis?.() ?? 0,
           payload: SessionRecord.encode(record)

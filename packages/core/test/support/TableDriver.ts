@@ -2,11 +2,12 @@
 import type { ApplyMeta } from "../../src/internal/machines/model/ApplyMeta.ts"
 import type { LogEntry } from "../../src/internal/raft/model/LogEntry.ts"
 import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"
-import type { SessionId, SessionLimits } from "../../src/internal/raft/model/SessionId.ts"
+import type { SessionId, SessionLimits } from "../../src/internal/machines/model/SessionId.ts"
 import { Term } from "../../src/internal/raft/model/Term.ts"
 import type { SessionAnswer } from "../../src/internal/machines/sessions/SessionRecord.ts"
 import * as SessionRecord from "../../src/internal/machines/sessions/SessionRecord.ts"
 import { SessionTable } from "../../src/internal/machines/sessions/SessionTable.ts"
+import { Kind } from "../../src/internal/machines/model/EntryKinds.ts"
 
 export const limits: SessionLimits = { timeoutMillis: 1_000, maxReplies: 3, maxReplyBytes: 100 }
 
@@ -34,7 +35,7 @@ export class TableDriver {
   entry(
     at: number,
     record: SessionRecord.SessionRecord | undefined,
-    kind: LogEntry["kind"] = "Session"
+    kind: LogEntry["kind"] = Kind.Session
   ): LogEntry {
     this.index += 1
     return {

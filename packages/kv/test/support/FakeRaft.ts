@@ -4,7 +4,7 @@
  */
 import * as Backup from "@effect-raft/core/Backup"
 import * as Sender from "@effect-raft/core/internal/machines/model/Sender"
-import { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
+import { MachineConfig } from "@effect-raft/core/internal/machines/model/MachineConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { NodeStopped, RaftError } from "@effect-raft/core/RaftError"
 import { ClusterId, StoreId } from "@effect-raft/core/Identity"
@@ -152,7 +152,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     isRetry: () => false,
     apisDiffer: () => false
   }
-  const config = ResolvedConfig.make({})
+  const config = MachineConfig.make({})
   const proposeRecord = () => Effect.die(new Error("a fake node has no sessions"))
   const query: LocalChannel["query"] = (bytes, options, caller) =>
     Effect.flatten(

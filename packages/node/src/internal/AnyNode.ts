@@ -9,6 +9,9 @@ import * as Schedule from "effect/Schedule"
 
 export type AnyNode = RaftNode["Service"] | Raft.Raft["Service"]
 
+/** What the statuses of both kinds have in common. */
+export type AnyStatus = Effect.Success<Administration["status"]>
+
 export const hasMachines = (node: Administration): node is RaftNode["Service"] => "~machines" in node
 
 /**

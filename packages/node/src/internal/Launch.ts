@@ -1,7 +1,7 @@
 /**
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
-import { type NodeStatus, Raft } from "@effect-raft/core/Raft"
+import { Raft } from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { IncompatibleSchema, RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -20,7 +20,7 @@ import * as Latch from "effect/Latch"
 import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
-import { type AnyNode, hasMachines } from "./AnyNode.ts"
+import { type AnyNode, type AnyStatus, hasMachines } from "./AnyNode.ts"
 import { Autopilot } from "./autopilot/Service.ts"
 import * as ExitCode from "./ExitCode.ts"
 import * as HangUp from "./HangUp.ts"
@@ -105,7 +105,7 @@ const drainAndWait = Effect.fnUntraced(function* (
 const logDelay = "1 second"
 
 /** Logs each term in which the node becomes the leader, with the time, a second later. */
-export const logLeadership = <E>(changes: Stream.Stream<NodeStatus, E>): Effect.Effect<void, E> =>
+export const logLeadership = <E>(changes: Stream.Stream<AnyStatus, E>): Effect.Effect<void, E> =>
   changes.pipe(
     Stream.filter(({ role }) => role === "Leader"),
     Stream.mapEffect((status) => Effect.map(DateTime.now, (since) => ({ ...status, since }))),

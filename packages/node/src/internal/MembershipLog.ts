@@ -3,9 +3,9 @@
  * contacts such a node, so without these lines its log would be empty while it is not ready.
  */
 import * as Membership from "@effect-raft/core/Membership"
-import type { NodeStatus } from "@effect-raft/core/Raft"
 import * as Effect from "effect/Effect"
 import type { Autopilot } from "./autopilot/Service.ts"
+import type { AnyStatus } from "./AnyNode.ts"
 
 const checkIntervalMillis = 5_000
 
@@ -16,7 +16,7 @@ const maxReminderMillis = 3_600_000
 type Standing = "Waiting" | "Removed" | "Member"
 
 /** A new member replays configurations from before it was added, so a node counts as removed only if no leader contacts it. */
-const standingOf = ({ health, membership, nodeId, term }: NodeStatus): Standing => {
+const standingOf = ({ health, membership, nodeId, term }: AnyStatus): Standing => {
   if (membership.voters.length === 0) return term === 0 ? "Waiting" : "Member"
   const isListed = Membership.allMembers(membership).some(({ id }) => id === nodeId)
   return !isListed && health.state === "NoLeader" ? "Removed" : "Member"
@@ -25,7 +25,7 @@ const standingOf = ({ health, membership, nodeId, term }: NodeStatus): Standing 
 /** The declared members, if an autopilot adds and removes them. */
 type Declared = ReadonlyArray<string> | null
 
-const describeWaiting = ({ nodeId }: NodeStatus, declared: Declared): string => {
+const describeWaiting = ({ nodeId }: AnyStatus, declared: Declared): string => {
   const waiting = `${nodeId} has no data, and waits to be added to a cluster`
   if (declared === null)
     return (
@@ -37,7 +37,7 @@ const describeWaiting = ({ nodeId }: NodeStatus, declared: Declared): string => 
     : `${waiting}, but it is not among the declared members (${declared.join(", ")})`
 }
 
-const describeRemoved = ({ membership, nodeId }: NodeStatus, declared: Declared): string => {
+const describeRemoved = ({ membership, nodeId }: AnyStatus, declared: Declared): string => {
   const members = Membership.allMembers(membership).map(({ id }) => id)
   const cure = declared?.includes(nodeId)
     ? "It is declared, so the autopilot of the leader will add it. If that does not happen"
@@ -48,7 +48,7 @@ const describeRemoved = ({ membership, nodeId }: NodeStatus, declared: Declared)
 const logChange = (
   from: Standing,
   to: Standing,
-  status: NodeStatus,
+  status: AnyStatus,
   declared: Declared
 ): Effect.Effect<void> => {
   if (to === "Waiting") return Effect.logInfo(describeWaiting(status, declared))
@@ -58,7 +58,7 @@ const logChange = (
 
 const remind = (
   standing: Exclude<Standing, "Member">,
-  status: NodeStatus,
+  status: AnyStatus,
   declared: Declared
 ): Effect.Effect<void> => {
   if (standing === "Removed") return Effect.logWarning(describeRemoved(status, declared))
@@ -72,7 +72,7 @@ const remind = (
 /** Logs when the node begins or ends to be outside a cluster, and reminds of it meanwhile. Runs until `status` fails. */
 export const run = Effect.fnUntraced(
   function* <E>(
-    status: Effect.Effect<NodeStatus, E>,
+    status: Effect.Effect<AnyStatus, E>,
     autopilot?: Pick<Autopilot["Service"], "status">
   ): Effect.fn.Return<never, E> {
     // Until its source has answered, an autopilot cannot tell which advice fits.

@@ -5,7 +5,7 @@ import * as MigrationHistory from "@effect-raft/core/internal/machines/database/
 import * as MigrationReads from "@effect-raft/core/internal/machines/database/MigrationReads"
 import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
-import { SessionRecord, SharedQuerySets } from "@effect-raft/core/unstable"
+import { Kind, SessionRecord, SharedQuerySets } from "@effect-raft/core/unstable"
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -130,7 +130,7 @@ const makeLog = Effect.fnUntraced(function* (...scripts: ReadonlyArray<string>) 
   const toEntry = (sql: string) =>
     MigrationHistory.toEntry(machine, MigrationHistory.toBatch([...machine.migrations!.list, { sql }], 1))
   const payload = SessionRecord.encode(SessionRecord.makeOpen(node.config))
-  yield* proposeAll(...scripts.map(toEntry), { kind: "Session", machine: machine.id, payload }, add("a"))
+  yield* proposeAll(...scripts.map(toEntry), { kind: Kind.Session, machine: machine.id, payload }, add("a"))
   const { commitIndex, log } = node.state()
   const countReadable = (state = { commitIndex, log }) =>
     MigrationReads.make(RaftLog.entryAt(log, first), () => state)() - first

@@ -12,6 +12,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { dropPages, makeClub, newBook, oldBook } from "../support/Club.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
+import { PeerMessage } from "@effect-raft/core/unstable"
 
 const makeCounter = (step: number) =>
   StateMachine.Service<"Counter">()("test/Counter", {
@@ -210,7 +211,10 @@ it.effect(
           ...options,
           handler: {
             ...handler,
-            onMessage: (from, message) => message._tag === "StateDigest" || handler.onMessage(from, message)
+            onMessage: (from, message) =>
+              (message._tag === "ApplicationMessage" &&
+                PeerMessage.decode(message.payload)?._tag === "StateDigest") ||
+              handler.onMessage(from, message)
           }
         })
       )

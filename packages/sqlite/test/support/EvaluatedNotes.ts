@@ -1,7 +1,7 @@
 /** A machine whose handler does what a test tells it, and a cluster that runs it. */
 import type { CheckedEntry } from "@effect-raft/core/internal/raft/calls/Proposals"
 import type { EvaluationMeta } from "@effect-raft/core/StateMachine"
-import { EntryResult, SessionRecord } from "@effect-raft/core/unstable"
+import { EntryResult, Kind, SessionRecord } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -62,7 +62,7 @@ export const start = Effect.fnUntraced(function* (
     payload: machine.command.encode({ _tag: "Add", text } as never)
   })
   const toEntry = (record: SessionRecord.SessionRecord): CheckedEntry => ({
-    kind: "Session",
+    kind: Kind.Session,
     machine: machine.id,
     payload: SessionRecord.encode(record)
   })

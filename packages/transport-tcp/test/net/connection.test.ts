@@ -44,7 +44,8 @@ const connectionOver = (incoming: Pipe, outgoing: Pipe): Connection => {
     }),
     write,
     writeLast: write,
-    close: (detail = "closed") => void Deferred.doneUnsafe(closed, Effect.fail(new ConnectionLost({ detail }))),
+    close: (detail = "closed") =>
+      void Deferred.doneUnsafe(closed, Effect.fail(new ConnectionLost({ detail }))),
     closed: Deferred.await(closed),
     isOpen: () => !Deferred.isDoneUnsafe(closed),
     isCongested: () => !Latch.isOpen(outgoing.room),

@@ -239,6 +239,25 @@ describe("two processes with the id of one peer", () => {
     }).pipe(quietly)
   )
 
+  it.live.each([true, false])("a refused node learns whether it is the second: %s", (isSecondProcess) =>
+    Effect.gen(function* () {
+      const ignore = { onMessage: () => undefined, onPeerLost: () => undefined }
+      const site = yield* TcpTransport.make(anyPort)
+      const onIntroduced = () => ({ detail: "no", isTemporary: false, isSecondProcess })
+      yield* openNode(site, b, {}, { handler: { ...ignore, onIntroduced } })
+      const refusals = yield* Queue.unbounded<[string, boolean]>()
+      const onRefused = (_peer: NodeId, detail: string, isSecond = false) =>
+        void Queue.offerUnsafe(refusals, [detail, isSecond])
+      yield* openNode(
+        yield* TcpTransport.make(anyPort),
+        a,
+        { [b]: site.address },
+        { handler: { ...ignore, onRefused } }
+      )
+      assert.deepStrictEqual(yield* Queue.take(refusals), ["no", isSecondProcess])
+    }).pipe(quietly)
+  )
+
   it.live("the second is accepted if the first has ended without a sign", () =>
     Effect.gen(function* () {
       const { asked, introduced, peer, site } = yield* withFirst

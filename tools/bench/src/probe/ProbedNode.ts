@@ -11,6 +11,7 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Schedule from "effect/Schedule"
 import * as Blocks from "./Blocks.ts"
+import { PeerMessage } from "@effect-raft/core/unstable"
 
 const options = JSON.parse(process.argv[2] ?? "") as NodeRaft.Options<never>
 const newcomer = { nodeId: "n3", address: process.argv[3] ?? "" }
@@ -41,7 +42,8 @@ const mapTransport = (transport: RaftTransport["Service"]): RaftTransport["Servi
     Effect.map(transport.open(endpointOptions), (endpoint) => ({
       ...endpoint,
       send: (to, message) => {
-        if (message._tag === "StateDigest") digests.add(message.index)
+        const sent = message._tag === "ApplicationMessage" ? PeerMessage.decode(message.payload) : undefined
+        if (sent?._tag === "StateDigest") digests.add(sent.index)
         return endpoint.send(to, message)
       }
     }))

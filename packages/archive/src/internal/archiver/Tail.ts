@@ -5,7 +5,7 @@
  * log's blocks, up to a size. Followers keep one too, because a new leader needs what the previous one has not archived.
  */
 import type { EntryBlock, LogEntry as Entry, SnapshotMeta } from "@effect-raft/core/LogEntry"
-import { Envelope, LogEntry, LogIndex, RaftLog } from "@effect-raft/core/unstable"
+import { Envelope, Kind, LogEntry, LogIndex, RaftLog } from "@effect-raft/core/unstable"
 import * as Latch from "effect/Latch"
 import * as Forks from "../Forks.ts"
 import { type BackupName, unknownHash } from "../Keys.ts"
@@ -24,7 +24,9 @@ const after = (index: number) => LogIndex.plus(LogIndex.zero, index + 1)
 
 /** Elections, checks and idle sessions add entries that change no data. */
 const isWrite = ({ kind, payload }: Entry): boolean =>
-  kind === "Session" ? Envelope.readSessionTag(payload) === "Command" : kind !== "NoOp" && kind !== "Check"
+  kind === Kind.Session
+    ? Envelope.readSessionTag(payload) === "Command"
+    : kind !== "NoOp" && kind !== Kind.Check
 
 export class Tail {
   private log = RaftLog.empty()

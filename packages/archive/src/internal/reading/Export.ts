@@ -6,9 +6,8 @@
  */
 import * as Backup from "@effect-raft/core/Backup"
 import { NodeId } from "@effect-raft/core/Identity"
-import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { LogEntry, LogReplay, MachineId } from "@effect-raft/core/unstable"
+import { LogEntry, LogReplay, machineIdOf } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
@@ -162,7 +161,7 @@ const scan = Effect.fnUntraced(function* (job: Job) {
   const scanned: Scanned = { digests: new Map(), names: new Map(), used: new Set() }
   const addHeader = (segment: Segment): void => {
     for (const { digests, index } of segment.digests) scanned.digests.set(index, digests)
-    for (const machine of segment.machines) scanned.names.set(MachineId.fromName(machine.name), machine)
+    for (const machine of segment.machines) scanned.names.set(machineIdOf(machine.name), machine)
   }
   yield* Stream.runForEach(readEntries(job, "checking segments"), ({ entries, segment }) =>
     Effect.sync(() => {
@@ -184,19 +183,19 @@ const scan = Effect.fnUntraced(function* (job: Job) {
 const selectMachines = Effect.fnUntraced(function* (
   options: ExportOptions,
   { names, used }: Scanned,
-  meta: SnapshotMeta
+  meta: Backup.BackupHeader["snapshot"]
 ) {
   const needed = new Map<number, Reader.MachineName>()
   for (const { name, kind } of options.machines?.map(Reader.toMachineName) ?? [])
-    if (used.has(MachineId.fromName(name))) needed.set(MachineId.fromName(name), { name, kind })
+    if (used.has(machineIdOf(name))) needed.set(machineIdOf(name), { name, kind })
   for (const id of used)
     needed.set(
       id,
       names.get(id) ?? needed.get(id) ?? { name: `the machine with the id ${id}`, kind: "Memory" }
     )
   for (const { name, stateName } of meta.machines ?? [])
-    needed.set(MachineId.fromName(name), { name, kind: stateName === undefined ? "Memory" : "Disk" })
-  for (const { name } of meta.removed ?? []) needed.delete(MachineId.fromName(name))
+    needed.set(machineIdOf(name), { name, kind: stateName === undefined ? "Memory" : "Disk" })
+  for (const { name } of meta.removed ?? []) needed.delete(machineIdOf(name))
 
   const all = Array.from(needed.values())
   const hasDatabase = all.some(({ kind }) => kind === "Disk")

@@ -1,5 +1,5 @@
 /** Reads the archived entries around a time, without applying them. */
-import { EntrySummary, LogEntry, type Machine, MachineId, toMillis } from "@effect-raft/core/unstable"
+import { EntrySummary, LogEntry, type Machine, machineIdOf, toMillis } from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -83,7 +83,7 @@ export const log = (
     let nextIndex = objects[0]?.firstIndex ?? 0
     const readLines = Effect.fnUntraced(function* (segment: Segment) {
       for (const machine of segment.machines) {
-        const id = MachineId.fromName(machine.name)
+        const id = machineIdOf(machine.name)
         if (!machines.has(id))
           machines.set(id, { name: machine.name, code: Reader.findCode(options, machine)?.machine })
       }

@@ -1,6 +1,6 @@
 /**
  * The port through which Raft sees the state machine that it replicates (the "service" of the labs). Commands, replies and
- * snapshots are opaque here: sessions, versions, timers and SQL are all behind this interface. `RaftHandle` is the other direction.
+ * snapshots are opaque here: whatever gives them a meaning is behind this interface. `RaftHandle` is the other direction.
  *
  * Two members are required, and `layer/ApplyChannel.ts` implements them in a few lines. The optional ones are for an application
  * that leaves the timing of snapshots to Raft, keeps its state in files of its own, or has its own calls and messages.
@@ -20,6 +20,7 @@ import type { SnapshotMeta } from "./model/Snapshot.ts"
 import type { SnapshotReader, StorageError } from "./ports/RaftStorage.ts"
 import type { Failure, Restored, SnapshotRestoration } from "./snapshots/SnapshotRestorer.ts"
 import type { CapturedSnapshot, SnapshotHints } from "./snapshots/Snapshotter.ts"
+import type { Report } from "./trace/Health.ts"
 import type { Turn } from "./trace/RaftTrace.ts"
 
 /** `Reply` is what the proposer of an entry gets. By default there is none. */
@@ -39,6 +40,8 @@ export interface Application<Reply = void> {
   readonly snapshot?: (meta: SnapshotMeta) => CapturedSnapshot
   /** Lets followers forward commands to the leader. Without it, those messages are dropped. */
   readonly forwarding?: ForwardingApplication
+  /** Adds the application's own states to the health that the node logs. */
+  readonly reportHealth?: Report
 
   /**
    * Loads the state when the node starts, if the application's own files are newer than the stored snapshot. It calls

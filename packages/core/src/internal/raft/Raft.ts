@@ -89,7 +89,7 @@ export const start = <Reply>(
     yield* fork("inbox", readInbox(raft, application))
     yield* fork("statusWatch", raft.statusWatch.run)
     yield* fork("pauses", node.pauses.run)
-    yield* fork("health", node.health.run)
+    yield* fork("health", node.health.run(application.reportHealth))
     yield* fork("actor", Actor.run(node, peers, calls, snapshots, application))
     yield* forkOthers
 

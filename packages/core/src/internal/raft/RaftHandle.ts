@@ -15,14 +15,14 @@ import type { StoredIdentity } from "./model/ClusterIdentity.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
 import type { NodeId } from "./model/NodeId.ts"
 import type { AnnouncedStatus } from "./model/NodeStatus.ts"
-import type { RaftMessage } from "./model/RaftMessage.ts"
+import type { ForwardReply } from "./model/RaftMessage.ts"
 import type { ResolvedConfig } from "./model/ResolvedConfig.ts"
 import type { Calls } from "./node/Calls.ts"
 import type { Supervisor } from "./node/Supervisor.ts"
 import type { LogStore, SnapshotStore, StoreOwner } from "./ports/RaftStorage.ts"
 import type { Endpoint } from "./ports/RaftTransport.ts"
 import type { Raft } from "./Raft.ts"
-import type { BegunMigration, HealthMonitor } from "./trace/Health.ts"
+import type { HealthMonitor } from "./trace/Health.ts"
 import type { ReadingNode } from "./calls/Reads.ts"
 import type { Reason } from "./errors/Reason.ts"
 
@@ -56,8 +56,15 @@ export interface RaftHandle<Reply, Failure = Reason> {
   /** The index of the last read that a leader has confirmed, even if that read has timed out since. */
   readonly reads: { readonly lastReadIndex: number | undefined }
   /** Whether the node is up to date, and how slow it has been. */
-  readonly health: Readonly<
-    Pick<HealthMonitor, "current" | "isDiverged" | "leaderCommitIndex" | "runningMigration" | "slownessSince">
+  readonly health: Pick<
+    HealthMonitor,
+    | "current"
+    | "isDiverged"
+    | "lagMillis"
+    | "leaderCommitIndex"
+    | "pausedMillis"
+    | "slownessSince"
+    | "whyOutdated"
   >
   /** Opens with {@link RaftHandle.markChecked}. */
   readonly checked: ReadonlyLatch
@@ -81,10 +88,6 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly setCheckHeldUp: (isHeldUp: () => boolean) => void
   /** Reports in the node's health whether its state differs from that of the other voters. */
   readonly setDiverged: (isDiverged: boolean) => void
-  /** Reports in the node's health whether its state lacks migrations of its release. */
-  readonly setMigrationPending: (isPending: boolean) => void
-  /** Reports the migration that the node runs, or its end, in the node's health and in the errors of the writes that wait. */
-  readonly setRunningMigration: (migration: BegunMigration | undefined) => void
   /** Lets the application add to the errors of writes that wait what holds them up. */
   readonly explainWaits: (explain: ExplainWait) => void
   /** Saves the application's fields, such as digests for its next start. All others must be those of `identity`. */
@@ -112,10 +115,10 @@ export interface ReadonlyLatch {
 interface ApplicationCalls<Reply, Failure> {
   /** Proposes an entry on this node, and waits until it is applied. */
   readonly propose: ForwardingNode<Reply, Failure>["propose"]
-  /** Begins a proposal without waiting. The application may pass its own `offer`, to refuse it or to queue it first. */
+  /** Begins a proposal without waiting. The application chooses the `offer`, and may wrap it to refuse the proposal or to queue it first. */
   readonly submit: Calls["submit"]
-  /** The default `offer`, which lets a command wait for room in the log. */
-  readonly offerByKind: Calls["offerByKind"]
+  /** The `offer` that lets a command wait for room in the log. */
+  readonly offer: Calls["admission"]["offer"]
   /** The `offer` for an entry that must not wait, or has waited elsewhere. */
   readonly offerAtOnce: Calls["admission"]["offerAtOnce"]
   /** The commands that wait for room in the log. */
@@ -146,19 +149,15 @@ export interface SubmittedProposals<Reply, Failure = Reason> {
   ) => Effect.Effect<void>
 }
 
-/** The messages that an application may send. None of them reaches the rules of its receiver. */
-type ApplicationMessage = Extract<
-  RaftMessage,
-  { readonly _tag: "ForwardReply" | "RequestCheck" | "RequestMigration" | "StateDigest" }
->
-
 interface ApplicationPeers {
   /** The peers to which this node has a connection now. */
   readonly connected: ReadonlySet<NodeId>
   /** What a peer has announced when it last connected. */
   readonly attributesOf: Endpoint["attributesOf"]
-  /** Sends a message, which may be lost. Returns `false` if it was dropped at once. */
-  readonly send: (to: NodeId, message: ApplicationMessage) => boolean
+  /** Sends bytes to the application of a peer, less than 1 MiB. They may be lost. */
+  readonly send: (to: NodeId, payload: Uint8Array) => void
+  /** Answers a forwarded command that `Application.onMessage` has taken. */
+  readonly reply: (to: NodeId, message: ForwardReply) => void
 }
 
 /** The node must be started with an `Application<Reply>`. */
@@ -187,7 +186,7 @@ export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => 
     calls: {
       propose: calls.propose,
       submit: calls.submit,
-      offerByKind: calls.offerByKind,
+      offer: admission.offer,
       offerAtOnce: admission.offerAtOnce,
       queue: admission.queue,
       describeBlockedLog: admission.describeBlockedLog,
@@ -202,12 +201,16 @@ export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => 
       transferLeadership: calls.admin.transferLeadership
     },
     proposals: node.proposals,
-    peers: { connected: peers.connected, attributesOf: peers.endpoint.attributesOf, send: peers.send },
+    peers: {
+      connected: peers.connected,
+      attributesOf: peers.endpoint.attributesOf,
+      send: (to, payload) =>
+        peers.send(to, { _tag: "ApplicationMessage", term: node.state().currentTerm, payload }),
+      reply: peers.send
+    },
     markChecked: Effect.asVoid(node.checked.open),
     setCheckHeldUp: (isHeldUp) => void (node.health.isCheckHeldUp = isHeldUp),
-    setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
-    setMigrationPending: (isPending) => void (node.health.isMigrationPending = isPending),
-    setRunningMigration: (migration) => void (node.health.migration = migration),
+    setDiverged: (isDiverged) => void (node.health.hasDiverged = isDiverged),
     explainWaits: (explain) => void (node.waits.explain = explain),
     saveIdentity: (identity) => node.store.saveIdentity(identity),
     refuseProposals: calls.refuseProposals

@@ -48,5 +48,5 @@ export const hasSteps = (message: string): boolean => message.includes(listSteps
 /** The steps for a node whose own data is wrong. */
 export const replaceNodeSteps = [
   "Move the node's directory away, and start it again with an empty directory",
-  'Unless the autopilot makes it a voter again, do that with "effect-raft member add"'
+  "Unless the autopilot makes it a voter again, add it to the members yourself (docs/guides/operate/repair.md)"
 ]

@@ -9,7 +9,7 @@ import * as Struct from "effect/Struct"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as SchemaSignature from "../../../src/internal/machines/state/SchemaSignature.ts"
-import * as Signature from "../../../src/internal/raft/model/Signature.ts"
+import * as Signature from "../../../src/internal/machines/model/Signature.ts"
 
 type Fields = Record<string, Schema.Codec<unknown, unknown>>
 
@@ -104,11 +104,32 @@ it.effect("a store without signatures, as after the restore of a backup, is chec
     yield* cluster.stop("n1")
     yield* Effect.scoped(
       Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
-        saveIdentity(Struct.omit(recovered.identity!, ["machines"]))
+        saveIdentity({
+          storeId: recovered.identity!.storeId,
+          cluster: recovered.identity!.cluster,
+          ...Struct.omit(recovered.identity!, ["machines"])
+        })
       )
     )
     const { message } = yield* Effect.flip(cluster.deploy("n1", WithPrice))
     assert.include(message, "the snapshot or backup was written with different Schemas")
+  })
+)
+
+it.effect("a store whose identity has invalid signatures is reported as damaged", () =>
+  Effect.gen(function* () {
+    const disk = Faults.makeMemoryDisk()
+    const cluster = yield* RaftTest.make(Seats, { size: 1, disk })
+    yield* cluster.client(Seats).Hold({ id: "1" })
+    const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
+    yield* cluster.stop("n1")
+    yield* Effect.scoped(
+      Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
+        saveIdentity({ ...recovered.identity!, machines: [{ name: "test/Seats", signatures: 7 }] })
+      )
+    )
+    const { message } = yield* Effect.flip(cluster.deploy("n1", Seats))
+    assert.match(message, /damaged[^]*signatures/i)
   })
 )
 

@@ -6,15 +6,16 @@ import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftMetrics from "../../../src/internal/raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "../../../src/internal/machines/model/MachineMetrics.ts"
 import type { EntryKind } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
-import type { Steps } from "../../../src/internal/raft/model/StateDigest.ts"
+import type { Steps } from "../../../src/internal/machines/model/StateDigest.ts"
 import * as Term from "../../../src/internal/raft/model/Term.ts"
 import * as ConsistencyCheck from "../../../src/internal/machines/checks/ConsistencyCheck.ts"
 import * as DigestComparison from "../../../src/internal/machines/checks/DigestComparison.ts"
+import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((id) => NodeId.make(id)) as [NodeId, NodeId, NodeId]
 const votersOf = (count: number) =>
@@ -135,7 +136,7 @@ it.effect("after a suspicion a node asks for a check until a later round confirm
     assert.strictEqual(requests, 1)
     yield* TestClock.adjust(500)
     assert.strictEqual(requests, 2)
-    apply(6, 0, () => 1, "Check")
+    apply(6, 0, () => 1, Kind.Check)
     yield* receive(n2, 6, checked(1))
     yield* TestClock.adjust("1 minute")
     assert.strictEqual(requests, 2)
@@ -157,7 +158,7 @@ it.effect("a single member with another state is logged by name and counted, onc
       lines[0]!,
       /^At index 6 the state of Bank on n3 differs from that on n1: .* Do not stop or roll back/
     )
-    assert.strictEqual((yield* Metric.value(RaftMetrics.stateDifferences)).count, 1)
+    assert.strictEqual((yield* Metric.value(MachineMetrics.stateDifferences)).count, 1)
   }).pipe(
     Effect.provideServiceEffect(
       Metric.MetricRegistry,
@@ -199,12 +200,12 @@ it.effect(
       const { apply, check, sent } = yield* start({ replayedIndex: 2 })
       check.onRestored(900)
       for (const [index, time, kind] of [
-        [2, 950, "Check"],
+        [2, 950, Kind.Check],
         [3, 950, "Command"],
         [4, 1100, "Command"],
         [5, 1900, "Command"],
         [6, 2000, "Command"],
-        [7, 2000, "Check"]
+        [7, 2000, Kind.Check]
       ] as const) {
         apply(index, time, undefined, kind)
         yield* settle

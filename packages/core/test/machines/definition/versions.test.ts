@@ -12,6 +12,7 @@ import * as UpgradeEntry from "../../../src/internal/machines/model/UpgradeEntry
 import * as ProposalCheck from "../../../src/internal/machines/replica/ProposalCheck.ts"
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
 import { specificOf } from "../../../src/RaftError.ts"
+import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 
@@ -280,7 +281,7 @@ describe("a command with another filter in the next version", () => {
         machine: New.internals.machine.id,
         payload
       } as LogEntry)
-    apply(1, "Upgrade", UpgradeEntry.toPayload(1))
+    apply(1, Kind.Upgrade, UpgradeEntry.toPayload(1))
     const command: StateMachine.CommandOf<typeof Old> = { _tag: "Add", by: 1 }
     assert.deepInclude(apply(2, "Command", Old.internals.machine.command.encode(command)), {
       _tag: "CommandFailed",

@@ -8,6 +8,7 @@ import type { LogEntry } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as UpgradeEntry from "../../../src/internal/machines/model/UpgradeEntry.ts"
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
 import { specificOf } from "../../../src/RaftError.ts"
+import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 
 const define = StateMachine.Service<never>()
 const [name, state] = ["test/Deleted", Schema.Int]
@@ -135,7 +136,7 @@ it.effect("a node refuses a log of the old version, and starts again with the ol
 
 it.each([
   ["Command", V0.internals.machine.command.encode({ _tag: "Plan" })],
-  ["Upgrade", UpgradeEntry.toPayload(0)]
+  [Kind.Upgrade, UpgradeEntry.toPayload(0)]
 ] as const)("a new member does not apply a leader's %s entry of the old version", (kind, payload) => {
   const { machine } = Alone.internals
   const entry = { index: 1, term: 1, timestampMillis: 0, kind, machine: machine.id, payload } as LogEntry

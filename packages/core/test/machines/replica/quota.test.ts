@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import type { RaftConfig } from "../../../src/RaftConfig.ts"
 import type { RaftError } from "../../../src/RaftError.ts"
 import { Heap } from "../../../src/RaftNode.ts"
-import * as Signature from "../../../src/internal/raft/model/Signature.ts"
+import * as Signature from "../../../src/internal/machines/model/Signature.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {

@@ -6,7 +6,7 @@ import { restoreFrom } from "../../../src/internal/machines/model/Handler.ts"
 import type { LogEntry } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
-import type { SnapshotMeta } from "../../../src/internal/raft/model/Snapshot.ts"
+import type { SnapshotMeta } from "../../../src/internal/machines/model/SnapshotMeta.ts"
 import { Term } from "../../../src/internal/raft/model/Term.ts"
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
 import { toSessionAnswer } from "../../../src/internal/machines/replica/Replies.ts"
@@ -15,6 +15,7 @@ import { append, encodeText, Journal } from "../../../../../tests/support/fixtur
 import { limits } from "../../support/TableDriver.ts"
 import { intercept } from "../../../src/internal/machines/definition/Machine.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
+import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 
 const { machine } = Journal.internals
 
@@ -34,7 +35,7 @@ const session = { index: LogIndex.plus(LogIndex.zero, 1), term: Term.make(1) }
 const ofSession = (index: number, sequence: number, text: string) =>
   entry(
     index,
-    "Session",
+    Kind.Session,
     SessionRecord.encode({
       _tag: "Command",
       session,
@@ -44,7 +45,7 @@ const ofSession = (index: number, sequence: number, text: string) =>
     })
   )
 
-const opening = entry(1, "Session", SessionRecord.encode({ _tag: "Open", limits, maxSessions: 1 }))
+const opening = entry(1, Kind.Session, SessionRecord.encode({ _tag: "Open", limits, maxSessions: 1 }))
 
 const makeMeta = (sessionBytes: number): SnapshotMeta => ({
   id: "s",
@@ -158,7 +159,7 @@ describe("Replica", () => {
   })
 
   it("of a machine in memory throws at the entry of a migration", () => {
-    const migration = entry(1, "Migration", new Uint8Array())
+    const migration = entry(1, Kind.Migration, new Uint8Array())
     assert.throws(() => new Replicas([machine]).routeEntry(migration), /keeps that machine in memory/)
   })
 

@@ -9,7 +9,7 @@ import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { fromReason, NotLeader, type RaftError, specificOf } from "../../../src/RaftError.ts"
-import type { SessionId } from "../../../src/internal/raft/model/SessionId.ts"
+import type { SessionId } from "../../../src/internal/machines/model/SessionId.ts"
 import * as Session from "../../../src/internal/machines/sessions/Session.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
@@ -18,6 +18,8 @@ import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { makeProposer, openSession } from "../../support/LocalSessions.ts"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 import { decodeCount, encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
+import { readMeta } from "../../../src/internal/machines/model/SnapshotMeta.ts"
+import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 
 const journal = (all: ReadonlyArray<string>) => all
 
@@ -159,7 +161,7 @@ clusterTest(
       const { follower } = yield* elect(cluster)
       const opened = () =>
         cluster.applied(follower).filter((entry) => {
-          return entry.kind === "Session" && SessionRecord.decode(entry.payload)._tag === "Open"
+          return entry.kind === Kind.Session && SessionRecord.decode(entry.payload)._tag === "Open"
         }).length
       const propose = yield* makeProposer(cluster.hosted(follower).channel)
       assert.strictEqual(opened(), 0)
@@ -198,7 +200,7 @@ clusterTest(
       for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: `filler ${i}` })
       yield* settled(cluster)
       for (const nodeId of cluster.nodeIds) {
-        assert.isAbove(cluster.state(nodeId).snapshot?.machines?.[0]?.sessionBytes ?? 0, 0)
+        assert.isAbove(readMeta(cluster.state(nodeId).snapshot!).machines?.[0]?.sessionBytes ?? 0, 0)
         yield* cluster.kill(nodeId)
       }
       yield* Effect.forEach(cluster.nodeIds, cluster.start)
@@ -223,7 +225,7 @@ clusterTest(
       cluster.network.heal()
       yield* settled(cluster)
       assert.isEmpty(
-        cluster.applied(follower).filter((entry) => entry.kind === "Session" && entry.index > first.index),
+        cluster.applied(follower).filter((entry) => entry.kind === Kind.Session && entry.index > first.index),
         "it has them from a snapshot"
       )
       // The old leader is gone, so the answer comes from the restored sessions.

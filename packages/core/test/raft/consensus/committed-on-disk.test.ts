@@ -73,7 +73,7 @@ describe("a restarted node", () => {
     expect(() => Snapshotting.reconcile(recoveredWith(3), () => {})).toThrow("replace the committed entry")
   })
 
-  it("drops the entries of a removed machine if it crashed between the snapshot and the compaction", () => {
+  it("drops obsolete entries if it crashed between the snapshot and the compaction", () => {
     const recovered = NodeState.initial({
       self: Build.id("n1"),
       storeId: Build.storeOf(Build.id("n1")),
@@ -83,7 +83,7 @@ describe("a restarted node", () => {
       base: Build.logBase(Build.start),
       blocks: Build.blocks([1, 1, 1, 1]),
       committed: index(0),
-      snapshot: { ...Build.snapshot(at(3, 1)), removed: [{ name: "test/Old", index: index(2) }] },
+      snapshot: { ...Build.snapshot(at(3, 1)), obsoleteIndex: index(2) },
       firstRequestId: 0,
       readings: { nowMillis: 0, wallMillis: 0, jitter: 0 }
     })

@@ -119,7 +119,9 @@ describe("members that send plausible but contradictory messages", () => {
       const rng = makeRng(seed)
       let { state } = make({ term: 4, log: [1, 1, 2, 2, 3] })
       const unwritten: Array<Action> = []
-      const emit = (action: Action) => void (action._tag === "Persist" && unwritten.push(action))
+      const emit = (action: Action) => {
+        if (action._tag === "Persist") unwritten.push(action)
+      }
       for (let step = 0; step < 100; step++) {
         const nowMillis = 200 + 20 * step
         const context = { nowMillis, wallMillis: 0, jitter: 0, appliedIndex: state.commitIndex, emit }

@@ -175,10 +175,7 @@ describe("a message that no correct member sends is dropped", () => {
       "a chunk after the end of its snapshot",
       Build.installSnapshot({ term: 3, last, sizeBytes: 5, offset: 5 })
     ],
-    [
-      "a snapshot with a removal after its end",
-      snapshotOf({ removed: [{ name: "test/Old", index: index(1_000) }] })
-    ],
+    ["a snapshot with obsolete entries after its end", snapshotOf({ obsoleteIndex: index(1_000) })],
     ["a snapshot of a later term", snapshotOf({ lastTerm: Build.staleTerm(4).term })],
     ["a snapshot of a cluster without voters", snapshotOf({ membership: none })]
   ])("to a follower: %s", (_, message) => {

@@ -33,7 +33,7 @@ const brokenPromise = (disk: RecoveredState, to: NodeId, message: RaftMessage): 
   }
   // A pre-vote names a term that no node has reached. The others only ask the leader of their term, or do not concern consensus.
   const { _tag } = message
-  if (["PreVote", "ReadIndex", "RequestCheck", "StateDigest"].includes(_tag) || _tag.startsWith("Forward"))
+  if (["PreVote", "ReadIndex", "ApplicationMessage"].includes(_tag) || _tag.startsWith("Forward"))
     return undefined
   return message.term > currentTerm ? `term ${message.term}; the disk has ${currentTerm}` : undefined
 }

@@ -33,7 +33,8 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const { currentTerm, config } = cluster.state(leader)
+      const { currentTerm } = cluster.state(leader)
+      const { config } = cluster.local(leader).running
       yield* cluster.advance("1 second")
       full.clear()
       const command = encodeText("x")

@@ -16,6 +16,7 @@ import * as Term from "../../../src/internal/raft/model/Term.ts"
 import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 import { proposeMany } from "../../support/SnapshotKit.ts"
+import * as PeerMessage from "../../../src/internal/machines/model/PeerMessage.ts"
 
 const id = (name: string) => NodeId.make(name)
 
@@ -302,14 +303,15 @@ clusterTest(
     })
 )
 
-const stateDigests: Array<Extract<RaftMessage, { readonly _tag: "StateDigest" }>> = []
+const stateDigests: Array<Extract<PeerMessage.PeerMessage, { readonly _tag: "StateDigest" }>> = []
 
 clusterTest(
   "the state digest of a process that is not a member is not compared",
   {
     size: 3,
     observeNetwork: ({ message }) => {
-      if (message._tag === "StateDigest") stateDigests.push(message)
+      const sent = message._tag === "ApplicationMessage" ? PeerMessage.decode(message.payload) : undefined
+      if (sent?._tag === "StateDigest") stateDigests.push(sent)
     }
   },
   (cluster) =>
@@ -321,10 +323,12 @@ clusterTest(
       yield* cluster.at().Append({ text: "x" })
       yield* cluster.until("the digests were sent", () => stateDigests.length >= 6)
       const last = stateDigests.at(-1)!
+      const digests = last.digests.map((each) => ({ ...each, digest: each.digest + 1 }))
       for (const nodeId of cluster.nodeIds)
         cluster.network.inject(Outsider.outsider, nodeId, {
-          ...last,
-          digests: last.digests.map((each) => ({ ...each, digest: each.digest + 1 }))
+          _tag: "ApplicationMessage",
+          term: cluster.state(nodeId).currentTerm,
+          payload: PeerMessage.encode({ ...last, digests })
         })
       yield* cluster.advance("100 millis")
       assert.deepStrictEqual(yield* differences, before)

@@ -74,14 +74,16 @@ it.effect("only a member can tell a node that another process has its id", () =>
       handler: { onMessage: () => undefined, onPeerLost: () => undefined }
     })
     const running = yield* Effect.forkChild(Effect.flip(handshakes.run(endpoint)), { startImmediately: true })
-    const { detail } = ClusterCreation.secondProcess(
+    const { detail, isSecondProcess } = ClusterCreation.secondProcess(
       { nodeId: n1, introduction },
       { nodeId: n1, introduction: { ...introduction, runId: 1 } }
     )
-    handshakes.onRefused(stranger, detail)
+    handshakes.onRefused(stranger, detail, isSecondProcess)
+    // The text alone stops nobody: the node that refuses a second process gets it too.
+    handshakes.onRefused(n2, detail)
     yield* Effect.repeat(Effect.yieldNow, { times: 16 })
     assert.isUndefined(running.pollUnsafe())
-    handshakes.onRefused(n2, detail)
+    handshakes.onRefused(n2, detail, isSecondProcess)
     assert.strictEqual((yield* Fiber.join(running))._tag, "DuplicateNode")
   }).pipe(Effect.scoped)
 )

@@ -1,8 +1,13 @@
 /**
  * The handlers for the node's status, metrics and backups, and for operators.
  */
-import type { NodeStatus } from "@effect-raft/core/Raft"
-import { type AnyRaftError, fromReason, NotLeader, RaftError, specificOf } from "@effect-raft/core/RaftError"
+import {
+  type AnyRaftError,
+  fromReason,
+  NotLeader,
+  type RaftError,
+  specificOf
+} from "@effect-raft/core/RaftError"
 import { JsonCall, Membership } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
@@ -13,7 +18,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
-import { type AnyNode, hasMachines, isCaughtUp } from "../AnyNode.ts"
+import { type AnyNode, type AnyStatus, hasMachines, isCaughtUp } from "../AnyNode.ts"
 import { Autopilot, type Status as AutopilotStatus } from "../autopilot/Service.ts"
 import * as ApiError from "../http/ApiError.ts"
 import * as Api from "./Api.ts"
@@ -64,7 +69,7 @@ const layerNode = ({ node, scrape, url }: Options) =>
       const piloting: Effect.Effect<AutopilotStatus | undefined> = autopilot?.status ?? Effect.undefined
       const staying = Effect.filterOrFail(piloting, (pilot) => pilot?.isStopping !== true)
       const backup = hasMachines(node) ? Backups.make(node).take : noMachines
-      const status: Effect.Effect<NodeStatus & Partial<RaftNode.RaftStatus>> = node.status
+      const status: Effect.Effect<AnyStatus & Partial<RaftNode.RaftStatus>> = node.status
       const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
       const healthy = Effect.filterOrFail(status, ({ health }) => RaftNode.isServing(health))
 
@@ -109,7 +114,7 @@ const serving = ({
   missingBootstrapMembers,
   nodeId,
   refusals
-}: NodeStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
+}: AnyStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
   creationObstacle !== null
     ? unhealthy(null, `the node has no data, and creates no cluster, because ${creationObstacle}`)
     : missingBootstrapMembers.length > 0
@@ -129,7 +134,7 @@ const serving = ({
           ? unhealthy(leader, RaftNode.describeHealth(health))
           : Effect.succeed({ status: "ok", leader })
 
-const reasonsOf = (refusals: NodeStatus["refusals"]): string =>
+const reasonsOf = (refusals: AnyStatus["refusals"]): string =>
   refusals.map(({ reason }) => `; ${reason}`).join("")
 
 /** Requests are not forwarded; other nodes answer with the leader's URL. */
@@ -175,10 +180,11 @@ const layerOperator = ({ node, url }: Options) => {
     yield* catchUp
     return { machines: (yield* status).machines }
   })
+  const status: Effect.Effect<AnyStatus> = node.status
   return HttpApiBuilder.group(Api.api, "operator", (handlers) =>
     handlers.handleAll({
       changeMembership: ({ payload }) =>
-        Effect.zipWith(node.changeMembership(payload), node.status, (membership, { peers, refusals }) => ({
+        Effect.zipWith(node.changeMembership(payload), status, (membership, { peers, refusals }) => ({
           members: toMembers(node, url(), { membership, peers, refusals })
         })).pipe(Effect.mapError(toFailure)),
       transferLeadership: ({ payload }) =>

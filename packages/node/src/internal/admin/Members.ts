@@ -2,8 +2,7 @@
  * The members of a cluster as the admin API shows them.
  */
 import { Membership } from "@effect-raft/core/unstable"
-import type * as Raft from "@effect-raft/core/Raft"
-import { hasMachines } from "../AnyNode.ts"
+import { type AnyStatus, hasMachines } from "../AnyNode.ts"
 import type { Member } from "./Api.ts"
 import type { Administration } from "@effect-raft/core/RaftNode"
 
@@ -17,7 +16,7 @@ import type { Administration } from "@effect-raft/core/RaftNode"
 export const toMembers = (
   node: Administration,
   url: string,
-  { membership, peers, refusals }: Pick<Raft.NodeStatus, "membership" | "peers" | "refusals">
+  { membership, peers, refusals }: Pick<AnyStatus, "membership" | "peers" | "refusals">
 ): ReadonlyArray<Member> => {
   const sets = Membership.votingSets(membership)
   return Membership.allMembers(membership).map(({ address, id }) => {

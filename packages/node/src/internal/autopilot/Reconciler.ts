@@ -1,5 +1,4 @@
 /** The fiber that takes the steps of `Steps.ts` while its node leads, one at a time. */
-import type { NodeStatus } from "@effect-raft/core/Raft"
 import type { Administration } from "@effect-raft/core/RaftNode"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Clock from "effect/Clock"
@@ -9,6 +8,7 @@ import * as Result from "effect/Result"
 import type * as Metrics from "./Metrics.ts"
 import type { Source } from "./Source.ts"
 import * as Steps from "./Steps.ts"
+import type { AnyStatus } from "../AnyNode.ts"
 
 /** In election timeouts: the wait before a step is repeated for one node, which doubles up to the second limit. */
 const firstBackoff = 10
@@ -68,7 +68,7 @@ export const make = Effect.fnUntraced(function* (
   })
 
   /** Returns whether it has taken a step. One that has to wait does not hold up the others. */
-  const takeStep = Effect.fnUntraced(function* (status: NodeStatus) {
+  const takeStep = Effect.fnUntraced(function* (status: AnyStatus) {
     let waiting: string | undefined
     for (const step of status.role === "Leader" ? Steps.findSteps(status, declared()) : []) {
       const obstacle = yield* attempt(step)

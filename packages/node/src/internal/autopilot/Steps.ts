@@ -3,14 +3,14 @@
  * and the core decides whether it is safe now (thesis, chapter 4), so a wrong step can cost availability, but no data.
  */
 import type { MembershipChange } from "@effect-raft/core/Membership"
-import type { NodeStatus } from "@effect-raft/core/Raft"
 import { Membership, Quorum } from "@effect-raft/core/unstable"
+import type { AnyStatus } from "../AnyNode.ts"
 
 /** The declared members with their addresses; `undefined` without a source, or while that has no answer. */
 export type Declared = ReadonlyMap<string, string> | undefined
 
 /** What the rules need of the leader's status. */
-export type View = Pick<NodeStatus, "membership" | "nodeId" | "peers">
+export type View = Pick<AnyStatus, "membership" | "nodeId" | "peers">
 
 export type Step =
   | {
@@ -105,7 +105,7 @@ export const veto = (
 }
 
 /** Why the members are not as declared although no step is due; `undefined` if they are. */
-export const describeObstacle = (status: NodeStatus, declared: Declared): string | undefined => {
+export const describeObstacle = (status: AnyStatus, declared: Declared): string | undefined => {
   const { health, membership, peers, role } = status
   const voters = membership.voters.map(({ id }) => id)
   if (declared !== undefined && status.clusterId !== null) {

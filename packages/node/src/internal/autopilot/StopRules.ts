@@ -6,11 +6,11 @@
  * have seen its notice and have no earlier one. Then the last in that order that goes leaves a majority of which nobody has gone.
  */
 import { StoreId } from "@effect-raft/core/Identity"
-import type { NodeStatus } from "@effect-raft/core/Raft"
 import { Membership, Quorum } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
 import type { StopVerdict } from "./Service.ts"
 import { type Declared, toFollow } from "./Steps.ts"
+import type { AnyStatus } from "../AnyNode.ts"
 
 /** The place of a node's notice in the order; `null` if it is not stopping. */
 export const Ticket = Schema.NullOr(Schema.Natural)
@@ -30,7 +30,7 @@ export const Answer = Schema.Struct({
 export type Answer = typeof Answer.Type
 
 export interface Situation {
-  readonly status: Pick<NodeStatus, "health" | "membership" | "nodeId" | "storeId">
+  readonly status: Pick<AnyStatus, "health" | "membership" | "nodeId" | "storeId">
   readonly ticket: Ticket
   readonly declared: Declared
   /** The members to which this node is connected, and the answers of those that have answered in time. */

@@ -2,6 +2,7 @@
  * Puts a server together: the listener with its bounds, the checks of requests, and the routes. Only processes that serve
  * HTTP load it.
  */
+import type { Administration } from "@effect-raft/core/RaftNode"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Context from "effect/Context"
@@ -154,7 +155,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: AnyNode
  * it has any effect.
  */
 const checkClusterHeader = <E, R>(
-  node: AnyNode,
+  node: Administration,
   handle: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
 ) => {
   // It never changes once the node has one.

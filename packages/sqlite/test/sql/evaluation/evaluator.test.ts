@@ -1,6 +1,13 @@
 /** Only the leader runs a handler, and what that did takes effect once, on the state that it has seen. */
 import * as MigrationHistory from "@effect-raft/core/internal/machines/database/MigrationHistory"
-import { CommittedCommands, EvaluatedCommand, LogIndex, RaftLog, Term } from "@effect-raft/core/unstable"
+import {
+  CommittedCommands,
+  EvaluatedCommand,
+  Kind,
+  LogIndex,
+  RaftLog,
+  Term
+} from "@effect-raft/core/unstable"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -44,7 +51,7 @@ it.effect("commands that an alarm overtakes are evaluated again in their order, 
       } as never)
     }
     yield* proposeAll(
-      { kind: "Alarm", machine: machine.id, payload: Uint8Array.of(0) },
+      { kind: Kind.Alarm, machine: machine.id, payload: Uint8Array.of(0) },
       add("a"),
       inSession(0, "b"),
       byAnn
@@ -186,7 +193,7 @@ it.effect("no client or peer can propose an evaluated command", () =>
 it.effect("a command that an alarm overtakes returns the position at which it has taken effect", () =>
   Effect.gen(function* () {
     const { add, cluster, machine, node } = yield* start()
-    const alarm = node.propose({ kind: "Alarm", machine: machine.id, payload: Uint8Array.of(0) })
+    const alarm = node.propose({ kind: Kind.Alarm, machine: machine.id, payload: Uint8Array.of(0) })
     const [first, { index }] = yield* cluster.drive(
       Effect.all([alarm, node.propose(add("a"))], { concurrency: 2 })
     )

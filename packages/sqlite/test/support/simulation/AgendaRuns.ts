@@ -1,6 +1,6 @@
 /** Simulated runs of the agenda, which check from the application's side what has become of each timer, job and cron. */
 import { PermanentFailure } from "@effect-raft/core/StateMachine"
-import { LogIndex, ScheduleEntry } from "@effect-raft/core/unstable"
+import { Kind, LogIndex, ScheduleEntry } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"
 import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
@@ -81,7 +81,7 @@ const readScheduleEntries = (cluster: Cluster<unknown, unknown>) => {
   for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {
     const entry = cluster.appliedAt(index)
     if (entry === undefined) return entries
-    if (entry.kind === "Schedule")
+    if (entry.kind === Kind.Schedule)
       entries.push({ ...ScheduleEntry.decode(entry.payload), atMillis: entry.timestampMillis })
   }
 }

@@ -88,7 +88,12 @@ const Version = Schema.Struct({ formatVersion: Schema.Natural })
 
 const decodeVersion = Schema.decodeEffect(Schema.fromJsonString(Version))
 const codec = Schema.fromJsonString(
-  Schema.toCodecJson(Schema.Struct({ ...Version.fields, ...StoredIdentity.fields }))
+  Schema.toCodecJson(
+    Schema.StructWithRest(
+      Schema.Struct({ ...Version.fields, ...StoredIdentity.schema.fields }),
+      StoredIdentity.records
+    )
+  )
 )
 const encode = Schema.encodeSync(codec)
 const decode = Schema.decodeEffect(codec)
@@ -124,7 +129,7 @@ export const read = Effect.fnUntraced(function* (directory: ReadableDirectory) {
     const reason = new UnsupportedFormat({ location, found, supported: formatVersion })
     return yield* new StorageError({ reason })
   }
-  const { formatVersion: _, ...identity } = yield* orDamaged(decode(text))
+  const { checksum: _checksum, formatVersion: _, ...identity } = yield* orDamaged(decode(text))
   return identity satisfies StoredIdentity
 })
 

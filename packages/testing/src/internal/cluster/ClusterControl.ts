@@ -2,7 +2,7 @@
 import { GroupId } from "@effect-raft/core/Identity"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { StartError } from "@effect-raft/core/RaftNode"
-import { decodeOption, type RaftOptions, ResolvedConfig } from "@effect-raft/core/unstable"
+import { decodeOption, type RaftOptions, MachineConfig } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -145,7 +145,7 @@ const scaleTimeouts = Effect.fnUntraced(function* (config: RaftOptions.Options["
       option: "timeoutScale",
       detail: `expected a whole number from 1 to 100,000, got ${scale}`
     })
-  const defaults = new ResolvedConfig({})
+  const defaults = new MachineConfig({})
   return {
     ...config,
     heartbeatIntervalMillis: scale * (config?.heartbeatIntervalMillis ?? defaults.heartbeatIntervalMillis),

@@ -6,13 +6,14 @@
  * A trace depends only on the seed, so two runs of a seed can be compared byte by byte.
  */
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { NodeState, RaftTrace } from "@effect-raft/core/unstable"
+import { Kind, NodeState, PeerMessage, RaftTrace } from "@effect-raft/core/unstable"
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Logger from "effect/Logger"
 import type { Fate } from "../disk/FaultyDisk.ts"
 import { show } from "../invariants/Difference.ts"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 
 /** An object whose fields are printed, after its tag if it has one. */
 type Details = object
@@ -162,13 +163,23 @@ const formatNodeLine = ({ details, prefix, source, state }: NodeLine): string =>
     prefix + formatFields(details, source)
   ].join(" ")
 
-const formatFields = ({ _tag, ...fields }: { readonly _tag?: string }, source: Source): string =>
-  [
+/** Names what is opaque to Raft: the messages of state machines, and their kinds of entries. */
+const withNames = (details: { readonly _tag?: string }): { readonly _tag?: string } => {
+  const message = details as RaftMessage
+  const kind = "kind" in details && Object.entries(Kind).find(([, code]) => code === details.kind)?.[0]
+  if (kind) return Object.assign({}, details, { kind })
+  return message._tag === "ApplicationMessage" ? (PeerMessage.decode(message.payload) ?? details) : details
+}
+
+const formatFields = (details: { readonly _tag?: string }, source: Source): string => {
+  const { _tag, ...fields } = withNames(details)
+  return [
     ...(_tag === undefined ? [] : [_tag]),
     ...Object.entries(fields).flatMap(([name, value]) =>
       value === undefined ? [] : [`${name}=${formatValue(value, source)}`]
     )
   ].join(" ")
+}
 
 const formatValue = (value: unknown, source: Source): string => {
   if (value === null) return "-"

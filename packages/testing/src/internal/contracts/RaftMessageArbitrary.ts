@@ -28,9 +28,7 @@ const Plain = Schema.Union([
   RaftMessage.ForwardQueued,
   RaftMessage.ForwardReply,
   RaftMessage.Note,
-  RaftMessage.RequestCheck,
-  RaftMessage.RequestMigration,
-  RaftMessage.StateDigest
+  RaftMessage.ApplicationMessage
 ])
 
 const NewEntries = Schema.NonEmptyArray(

@@ -4,7 +4,7 @@
  * detected at the first index where the replies or state digests of two nodes differ.
  */
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
-import { encodeReply, EntryResult, parseEntry, type RaftTrace } from "@effect-raft/core/unstable"
+import { encodeReply, EntryResult, parseEntry, type RaftTrace, PeerMessage } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Difference from "./Difference.ts"
 import type { Internals } from "./MachineChecks.ts"
@@ -69,8 +69,9 @@ export const makeTracer = (
   }
 
   return (nodeId) => ({
-    onSend: (_to, message) => {
-      if (message._tag !== "StateDigest") return
+    onSend: (_to, sent) => {
+      const message = sent._tag === "ApplicationMessage" ? PeerMessage.decode(sent.payload) : undefined
+      if (message?._tag !== "StateDigest") return
       const { index } = message
       for (const { digest, machine } of message.digests) {
         const key = `${index} ${machine}`

@@ -1,6 +1,6 @@
 /** Counts messages and bytes by sender and kind, because tests limit both. */
 import type { NodeId } from "@effect-raft/core/Identity"
-import { type RaftMessage, Snapshot } from "@effect-raft/core/unstable"
+import type { RaftMessage } from "@effect-raft/core/unstable"
 
 /** A number of messages and their encoded size. */
 export interface Traffic {
@@ -67,12 +67,9 @@ const bodyBytes = (message: RaftMessage.RaftMessage): number => {
         5 * numberBytes
       )
     case "InstallSnapshot":
-      return (
-        4 * numberBytes +
-        Snapshot.toPayload(message.snapshot).byteLength +
-        lengthBytes +
-        message.data.byteLength
-      )
+      return 4 * numberBytes + JSON.stringify(message.snapshot).length + lengthBytes + message.data.byteLength
+    case "ApplicationMessage":
+      return numberBytes + lengthBytes + message.payload.byteLength
     case "ForwardProposal":
       return 2 * numberBytes + 1 + lengthBytes + message.payload.byteLength
     case "ForwardReply":

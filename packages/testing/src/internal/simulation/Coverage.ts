@@ -183,7 +183,8 @@ const count = (counters: Counters, action: Action, { log }: NodeState.NodeState)
       return
     case "RestoreMachine":
       counters.snapshotsInstalled += 1
-      if ((action.snapshot.machines?.length ?? 0) > 1) counters.mixedSnapshotsInstalled += 1
+      if (Array.isArray(action.snapshot["machines"]) && action.snapshot["machines"].length > 1)
+        counters.mixedSnapshotsInstalled += 1
       return
     case "SendNow":
     case "SendWhenDurable":

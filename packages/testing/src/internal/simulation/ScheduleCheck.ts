@@ -8,16 +8,17 @@ import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type { ApplyMeta, CommandMeta, ScheduleOptions } from "@effect-raft/core/StateMachine"
 import {
-  type Machine,
+  EntryResult,
   type EvaluatedCommand,
+  intercept,
+  Kind,
+  type Machine,
+  MissingReply,
   moveItemId,
   nextItemNumber,
-  EntryResult,
-  MissingReply,
   type RaftTrace,
   ScheduleEntry,
   toItemId,
-  intercept,
   Versions
 } from "@effect-raft/core/unstable"
 import * as DateTime from "effect/DateTime"
@@ -101,7 +102,7 @@ export class ScheduleCheck {
 
   private apply(entry: LogEntry, applied: EntryResult.EntryResult): void {
     this.last = entry
-    if (entry.kind === "Schedule") this.applySchedule(entry, applied)
+    if (entry.kind === Kind.Schedule) this.applySchedule(entry, applied)
     if (this.steps.length === 0) return
     for (const step of this.steps.splice(0)) {
       const key = typeof step === "string" ? step : step.key

@@ -10,6 +10,7 @@ import * as Semaphore from "effect/Semaphore"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import {
   EntryResult,
+  Kind,
   type RaftTrace,
   Session,
   type SessionId,
@@ -55,7 +56,7 @@ export class SessionModel {
       for (const session of this.sessions) session.lastActiveMillis += timestampMillis - this.lastMillis
     } else this.sessions = this.sessions.filter((session) => !this.isOverdue(session, timestampMillis))
     this.lastMillis = timestampMillis
-    return kind === "Session" ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
+    return kind === Kind.Session ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
   }
 
   /** The command that was just admitted has not run, because it was evaluated on a different state. */
@@ -276,7 +277,7 @@ export const make = (
   const first = (entry: LogEntry, answer: SessionRecord.SessionAnswer | undefined): void => {
     modelIndex = entry.index
     const expected = model.apply(
-      entry.kind === "Session" && entry.machine !== machineId ? { ...entry, kind: "Command" } : entry
+      entry.kind === Kind.Session && entry.machine !== machineId ? { ...entry, kind: "Command" } : entry
     )
     if (answer === undefined) return
     known.set(entry.index, { answer, expected: JSON.stringify(expected) })
@@ -337,7 +338,7 @@ export const make = (
       if (entry === undefined) return undefined
       if (entry.machine !== machineId || staleIndexes.has(entry.index))
         return { ...entry, kind: "NoOp", payload: nothing }
-      if (entry.kind !== "Session") return entry
+      if (entry.kind !== Kind.Session) return entry
       const answer = known.get(entry.index)?.answer
       const record = SessionRecord.decode(entry.payload)
       const wasApplied = answer?._tag === "Applied" && !answer.isRepeated && record._tag === "Command"

@@ -18,7 +18,9 @@ export const frameTypes = {
   KeepAlive: 67,
   Introduce: 68,
   Ping: 69,
-  Pong: 70
+  Pong: 70,
+  /** Like `Refuse`, if the reason is that another process with the id of the dialling node is connected. */
+  RefuseSecondProcess: 71
 } as const
 
 export type Attributes = Readonly<Record<string, string>>

@@ -146,7 +146,7 @@ export class PeerDialler {
           `The node that answers for ${this.link.name} is not trusted: ${error.message}`
         )
       case "Refused":
-        this.link.handler?.onRefused?.(this.link.peer, error.message)
+        this.link.handler?.onRefused?.(this.link.peer, error.message, error.isSecondProcess)
         return this.options.warn(
           error.byThisNode === true
             ? `This node refuses ${this.link.name}: ${error.message}`

@@ -5,9 +5,9 @@ import { FrameReader } from "../frames/FrameReader.ts"
 import * as Preamble from "../frames/Preamble.ts"
 import * as Connection from "../net/Connection.ts"
 import * as Handshake from "../net/Handshake.ts"
-import { CertificateRejected, type PeerError, type Refused } from "../tls/PeerError.ts"
+import { CertificateRejected, type PeerError, Refused } from "../tls/PeerError.ts"
 import type { CheckedSocket } from "../tls/SecureSocket.ts"
-import { type About, Accept, Hello } from "./HandshakeFrames.ts"
+import { type About, Accept, frameTypes, Hello } from "./HandshakeFrames.ts"
 
 const protocol = Preamble.peerProtocol
 
@@ -33,7 +33,12 @@ export const sendHello: (
   }
   yield* connection.write(Hello.encode(hello))
   yield* Handshake.receiveVersion(connection, protocol)
-  return { connection, about: yield* Handshake.receive(connection, protocol, Accept.decode) }
+  const answer = yield* Handshake.receive(connection, protocol, (frame) =>
+    frame.type === frameTypes.RefuseSecondProcess
+      ? new Refused({ detail: Preamble.decodeRefuse(frame), isSecondProcess: true })
+      : Accept.decode(frame)
+  )
+  return answer instanceof Refused ? yield* answer : { connection, about: answer }
 })
 
 /** The listener's first part: waits for the hello and compares it with the dialling node's certificate. */
@@ -59,8 +64,16 @@ export const receiveHello: (
 })
 
 /** The listener refuses the dialling node, and the effect fails with the reason. */
-export const refuse = (connection: Connection.Connection, detail: string): Effect.Effect<never, Refused> =>
-  Handshake.refuse(connection, protocol, detail)
+export const refuse = (
+  connection: Connection.Connection,
+  detail: string,
+  isSecondProcess = false
+): Effect.Effect<never, Refused> =>
+  Handshake.refuse(
+    connection,
+    isSecondProcess ? { ...protocol, refuseType: frameTypes.RefuseSecondProcess } : protocol,
+    detail
+  )
 
 const begin = Effect.fnUntraced(function* (socket: CheckedSocket) {
   const connection = yield* Connection.open(socket, new FrameReader(Handshake.maxBytes))

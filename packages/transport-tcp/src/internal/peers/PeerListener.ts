@@ -61,7 +61,8 @@ const acceptHandshake = Effect.fnUntraced(function* (accepted: Accepted, open: H
   const link = yield* endpoint.accept(hello.from)
   const refusal = yield* link.checkIntroduction(hello.introduction)
   if (refusal?.isTemporary === true) return yield* new NotOpenYet({ detail: refusal.detail })
-  if (refusal !== undefined) return yield* PeerHandshake.refuse(connection, refusal.detail)
+  if (refusal !== undefined)
+    return yield* PeerHandshake.refuse(connection, refusal.detail, refusal.isSecondProcess)
   // A peer is never evicted: it would connect again at once.
   accepted.slot.isIdle = () => false
   link.attributes = hello.attributes

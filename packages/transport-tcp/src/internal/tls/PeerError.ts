@@ -26,7 +26,9 @@ export class NotAPeer extends Schema.TaggedError<NotAPeer>()("NotAPeer", { detai
 export class Refused extends Schema.TaggedError<Refused>()("Refused", {
   detail: Schema.String,
   /** This end refused the other end after it had answered. */
-  byThisNode: Schema.optionalKey(Schema.Boolean)
+  byThisNode: Schema.optionalKey(Schema.Boolean),
+  /** The other end is connected to another process with the id of this node. */
+  isSecondProcess: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
     return this.detail

@@ -31,7 +31,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import { ClusterName, GroupId, NodeId } from "../../raft/model/NodeId.ts"
-import { SnapshotMeta } from "../../raft/model/Snapshot.ts"
+import { SnapshotMeta } from "../model/SnapshotMeta.ts"
 import * as Sections from "../model/Sections.ts"
 
 /** The next digest of the chain. */
@@ -209,6 +209,7 @@ const checkRanges = ({ snapshot, takenAtMillis }: BackupHeader): string | undefi
     ["takenAtMillis", takenAtMillis, maxMillis],
     ["lastTimestampMillis", snapshot.lastTimestampMillis, maxMillis],
     ["termStartMillis", snapshot.termStartMillis, snapshot.lastTimestampMillis],
+    ["obsoleteIndex", snapshot.obsoleteIndex ?? 0, snapshot.lastIndex],
     ["uptimeMillis", snapshot.uptimeMillis ?? 0, maxMillis],
     ...(snapshot.machines ?? []).flatMap(
       ({ engineChangeIndex = 0, migrationIndex = 0, scheduleBytes, sessionBytes, upgradeIndex = 0 }) => [

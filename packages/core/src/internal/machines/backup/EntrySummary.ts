@@ -9,6 +9,7 @@ import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import { decodeEntry } from "../database/MigrationHistory.ts"
 import { parseEntry } from "../replica/Commands.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export interface EntrySummary {
   /** The name of a command, or in parentheses what else the entry does. */
@@ -28,7 +29,7 @@ export const summarize = (entry: LogEntry, machine: Machine | undefined): EntryS
     return text === undefined ? undefined : { command: `(${text})` }
   }
   const { id, kind } =
-    entry.kind === "Schedule" ? Sender.timer : (envelope.caller ?? Sender.anonymousOperator)
+    entry.kind === Kind.Schedule ? Sender.timer : (envelope.caller ?? Sender.anonymousOperator)
   const caller = { kind, id }
   if (machine?.evaluation === undefined) {
     return { command: machine?.nameItem(false, envelope.body) ?? "(command)", caller }
@@ -48,12 +49,12 @@ export const summarize = (entry: LogEntry, machine: Machine | undefined): EntryS
 
 const describeOther = ({ kind, payload }: LogEntry): string | undefined => {
   if (kind === "Configuration") return "change of members"
-  if (kind === "Schedule") return `schedule: ${ScheduleEntry.decode(payload)._tag}`
-  if (kind === "Upgrade") {
+  if (kind === Kind.Schedule) return `schedule: ${ScheduleEntry.decode(payload)._tag}`
+  if (kind === Kind.Upgrade) {
     const version = UpgradeEntry.fromPayload(payload)
     return version === UpgradeEntry.removed ? "removal of the machine" : `version ${version}`
   }
-  if (kind !== "Migration") return undefined
+  if (kind !== Kind.Migration) return undefined
   const { change, engine } = decodeEntry(payload)
   if (change === "None") return `change to ${engine.name} of ${engine.runtime}`
   return change === "Retry" ? "retry of migrations" : describeBatch(change)

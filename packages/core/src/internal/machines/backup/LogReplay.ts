@@ -12,21 +12,21 @@ import { type EngineMismatch, messageOf } from "../../../RaftError.ts"
 import * as Configurations from "../../raft/consensus/Configurations.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
-import * as MachineId from "../../raft/model/MachineId.ts"
+import { type MachineDigests, machineIdOf } from "../model/StateDigest.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
-import type { SnapshotMeta } from "../../raft/model/Snapshot.ts"
-import type { MachineDigests } from "../../raft/model/StateDigest.ts"
 import * as MigrationPlan from "../database/MigrationPlan.ts"
 import * as DatabaseReplica from "../database/DatabaseReplica.ts"
 import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { completeMeta, type Replicas } from "../replica/Replicas.ts"
+import type { SnapshotMeta } from "../model/SnapshotMeta.ts"
 import { bytesOf } from "../database/DiskState.ts"
 import * as Sections from "../model/Sections.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import { checkSignature } from "./BackupCheck.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import { findDifference } from "../checks/DigestComparison.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** A state machine has thrown at `index`, or has a different state there than the cluster had. */
 class ReplayFailed extends Schema.TaggedError<ReplayFailed>()("ReplayFailed", {
@@ -120,7 +120,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
 
   const applyEntries = Effect.fnUntraced(function* (entries: ReadonlyArray<LogEntry>) {
     for (const entry of entries) {
-      if (entry.kind === "Migration") yield* prepareMigration(entry)
+      if (entry.kind === Kind.Migration) yield* prepareMigration(entry)
       yield* attempt(entry.index, () => applyEntry(entry))
       for (const finding of replayCheck?.findings.splice(0) ?? []) yield* Effect.logWarning(finding)
       if (options.digests.has(entry.index)) yield* checkDigests(entry.index)
@@ -160,7 +160,7 @@ const load = Effect.fnUntraced(function* <E>(
   const { lastIndex, machines: sections = [] } = meta
   const parts = yield* attempt(lastIndex, () =>
     sections.map((section) => {
-      const replica = replicas.get(MachineId.fromName(section.name))
+      const replica = replicas.get(machineIdOf(section.name))
       checkSignature(replica?.machine, section)
       return replica?.restore(section, lastIndex)
     })

@@ -21,11 +21,13 @@ import type { EntryId, LogEntry } from "../../raft/model/LogEntry.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
-import type { Captured, MachineDigests, RecordedDigests } from "../../raft/model/StateDigest.ts"
+import type { Captured, MachineDigests, RecordedDigests } from "../model/StateDigest.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
-import { databaseCause, describeCause, type V8Difference } from "../errors/Divergence.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import { databaseCause, describeCause } from "../errors/Divergence.ts"
+import * as MachineMetrics from "../model/MachineMetrics.ts"
 import * as DigestComparison from "./DigestComparison.ts"
+import { Kind } from "../model/EntryKinds.ts"
+import type { V8Difference } from "../model/V8Version.ts"
 
 /** The digests of a member after the entry at `index`. */
 export interface ReportAt extends DigestComparison.Report {
@@ -174,7 +176,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
       disputed ??= round
     const unlogged = differing.filter((peer) => (logged.get(peer) ?? 0) < index)
     for (const peer of unlogged) logged.set(peer, index)
-    yield* Metric.update(RaftMetrics.stateDifferences, unlogged.length)
+    yield* Metric.update(MachineMetrics.stateDifferences, unlogged.length)
     const isDatabase = machine === options.database
     if (outvotedBy !== undefined)
       return yield* new StateDiverged({
@@ -222,9 +224,9 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
 
   return {
     onApplied: ({ index, kind, term, timestampMillis }, capture) => {
-      if (timestampMillis < nextMillis && kind !== "Check") return
+      if (timestampMillis < nextMillis && kind !== Kind.Check) return
       nextMillis = nextIntervalAfter(timestampMillis)
-      if (index <= options.replayedIndex || (isComputing && kind !== "Check")) return
+      if (index <= options.replayedIndex || (isComputing && kind !== Kind.Check)) return
       isComputing = true
       Queue.offerUnsafe(captured, { index, term, state: capture() })
     },

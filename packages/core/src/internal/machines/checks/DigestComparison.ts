@@ -8,7 +8,7 @@
 import * as Quorum from "../../raft/consensus/Quorum.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
-import type { MachineDigests } from "../../raft/model/StateDigest.ts"
+import type { MachineDigests } from "../model/StateDigest.ts"
 
 /** The digests of a peer. */
 export interface Report {

@@ -5,15 +5,17 @@
  */
 import { InvalidOptions } from "../../../RaftConfig.ts"
 import { IncompatibleSchema } from "../../../RaftError.ts"
-import type { StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
+import type { RecoveredState, StoredIdentity } from "../model/Store.ts"
 import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
-import * as MachineId from "../../raft/model/MachineId.ts"
-import * as Signature from "../../raft/model/Signature.ts"
+import type { MachineId } from "../../raft/model/MachineId.ts"
+import { machineIdOf } from "../model/StateDigest.ts"
+import * as Signature from "../model/Signature.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
-import { findWriter, type RecoveredState } from "../../raft/ports/RaftStorage.ts"
+import { findWriter } from "../../raft/ports/RaftStorage.ts"
 import { toDeletedVersionError } from "../definition/Versions.ts"
 import type { Machine } from "../definition/Machine.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export const hasData = (recovered: RecoveredState): boolean => findWriter(recovered) !== undefined
 
@@ -66,7 +68,7 @@ const findOldestVersion = ({ blocks, snapshot }: RecoveredState, { firstVersion,
   for (const block of blocks)
     for (const { index, kind, machine, payload } of LogEntry.entries(block)) {
       if (machine !== id || index <= (snapshot?.lastIndex ?? 0)) continue
-      const version = kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0
+      const version = kind === Kind.Upgrade ? UpgradeEntry.fromPayload(payload) : 0
       return version === UpgradeEntry.removed ? undefined : version
     }
   return undefined
@@ -75,30 +77,28 @@ const findOldestVersion = ({ blocks, snapshot }: RecoveredState, { firstVersion,
 /** The highest version of each machine that the data has. Entries before the snapshot are not applied again. */
 const storedVersions = (recovered: RecoveredState) => {
   const { blocks, identity, snapshot } = recovered
-  const versions = new Map<MachineId.MachineId, number>()
+  const versions = new Map<MachineId, number>()
   if (!hasData(recovered)) return versions
   for (const name of (identity && !hasJoined(identity) && identity.bootstrapMachines) || [])
-    versions.set(MachineId.fromName(name), 0)
-  for (const { name, version } of snapshot?.machines ?? []) versions.set(MachineId.fromName(name), version)
+    versions.set(machineIdOf(name), 0)
+  for (const { name, version } of snapshot?.machines ?? []) versions.set(machineIdOf(name), version)
   for (const block of blocks)
     for (const { index, kind, machine, payload } of LogEntry.entries(block)) {
       if (machine === 0 || index <= (snapshot?.lastIndex ?? 0)) continue
-      const version = kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0
+      const version = kind === Kind.Upgrade ? UpgradeEntry.fromPayload(payload) : 0
       versions.set(machine, Math.max(version, versions.get(machine) ?? 0))
     }
-  for (const { name } of snapshot?.removed ?? []) versions.delete(MachineId.fromName(name))
+  for (const { name } of snapshot?.removed ?? []) versions.delete(machineIdOf(name))
   return versions
 }
 
 const describeMissing = (
   { identity, snapshot }: RecoveredState,
-  missing: ReadonlyArray<MachineId.MachineId>,
+  missing: ReadonlyArray<MachineId>,
   machines: ReadonlyArray<Machine>
 ): string => {
   const known = [...(identity?.machines ?? []), ...(snapshot?.machines ?? [])].map(({ name }) => name)
-  const names = missing.map(
-    (id) => known.find((name) => MachineId.fromName(name) === id) ?? `with the id ${id}`
-  )
+  const names = missing.map((id) => known.find((name) => machineIdOf(name) === id) ?? `with the id ${id}`)
   return (
     `it has data of the state machine ${names.join(", ")}, but this node runs ${machines.map(({ name }) => name).join(", ")}. ` +
     "The data is intact. Use a different directory, or add the machine to the node's list. To delete a machine for good, start " +

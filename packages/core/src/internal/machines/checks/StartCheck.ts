@@ -27,13 +27,14 @@ import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
-import type { Captured, RecordedDigests } from "../../raft/model/StateDigest.ts"
+import type { Captured, RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
+import type { WithHealth } from "../model/Health.ts"
 
 export interface StartCheck {
   /** Call it for every entry that is applied or replayed. */
@@ -55,7 +56,8 @@ export interface Peers
 }
 
 /** What the check and the recording of digests need of their node. */
-export interface CheckedNode extends Omit<RaftHandle<unknown>, "recovered"> {
+export interface CheckedNode
+  extends Omit<RaftHandle<unknown>, "health" | "recovered">, Pick<WithHealth, "health"> {
   /** What the node found in its store when it started. */
   readonly recovered: {
     readonly snapshotIndex: LogIndex.LogIndex
@@ -230,7 +232,7 @@ export const startRecording = Effect.fnUntraced(function* (
       index <= node.state().durability.durableIndex &&
       replicas.all.every(({ openedIndex }) => openedIndex <= index)
     // The record of a state that no majority shares would make the next start refuse the correct binary.
-    if (node.checked.isOpen() && !node.health.isDiverged && isReplayable) {
+    if (node.checked.isOpen() && !node.health.isDiverged() && isReplayable) {
       yield* Effect.catch(commit, warn)
       if (index > Math.max(recordedIndex, node.state().snapshot?.lastIndex ?? 0)) {
         const state = yield* Effect.try(() => replicas.digest())

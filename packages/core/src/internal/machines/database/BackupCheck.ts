@@ -12,14 +12,14 @@ import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
 import type { Copy } from "../model/OnDisk.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "../model/MachineMetrics.ts"
 
 type Check = NonNullable<Copy["checkIntegrity"]>
 
 const report = Effect.fnUntraced(
   function* (machine: string, check: Check) {
     const finding = yield* check
-    yield* Metric.update(RaftMetrics.backupDamaged, finding === undefined ? 0 : 1)
+    yield* Metric.update(MachineMetrics.backupDamaged, finding === undefined ? 0 : 1)
     if (finding === undefined) return
     yield* Effect.logWarning(
       ErrorText.withSteps(

@@ -17,8 +17,8 @@ import { warningShare } from "../model/Monitor.ts"
 import * as Sender from "../model/Sender.ts"
 import type { SessionCommand } from "../model/SessionHeader.ts"
 import { readCpuMillis } from "../model/Starvation.ts"
-import type { StateName } from "../../raft/model/Snapshot.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import type { StateName } from "../model/SnapshotMeta.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import { Planner } from "../schedule/Planner.ts"
 import { type Candidate, decideWhetherToRun, type Tables } from "../sessions/Verdict.ts"
@@ -28,6 +28,7 @@ import { PlannedSchedule } from "./PlannedSchedule.ts"
 import type { Host } from "../host/Host.ts"
 import { parseEntry } from "../replica/Commands.ts"
 import type { DatabaseReplica } from "./DatabaseReplica.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** A batch ends at this size of its entries, or when its time slice is over. */
 const maxBatchBytes = 1024 * 1024
@@ -97,7 +98,7 @@ export const make = (node: Host, replica: DatabaseReplica) => {
   /** No caller gets the reply of a scheduled command, so the nodes log its error. */
   const toEffects = ({ kind }: CheckedEntry, result: CommandResult, steps: Effects["steps"]): Effects => {
     const { isError, tag, value } = result
-    const reply = kind === "Schedule" ? noBytes : encodeReply(machine, result)
+    const reply = kind === Kind.Schedule ? noBytes : encodeReply(machine, result)
     const bytes = steps.reduce((sum, step) => sum + stepBytes(step), reply.byteLength)
     checkUsage(tag, "replySize", bytes / maxBytes)
     if (bytes > maxBytes)
@@ -105,13 +106,13 @@ export const make = (node: Host, replica: DatabaseReplica) => {
         `the reply of ${tag} and what it schedules take ${bytes} bytes; at most ${maxBytes} are allowed. Read large results with a query`
       )
     if (!isError) return { ...noEffects, _tag: tag, reply, steps }
-    const detail = kind === "Schedule" ? Formatter.format(value).slice(0, maxDetailLength) : ""
+    const detail = kind === Kind.Schedule ? Formatter.format(value).slice(0, maxDetailLength) : ""
     return { ...noEffects, _tag: tag, outcome: "Error", errorTag: nameError(value), detail, reply }
   }
 
   /** A scheduled command gets a second attempt: a garbage collection may have taken its time, and no caller would repeat it. */
   const mayTryAgain = (proposal: CheckedEntry): boolean =>
-    overruns.count(identify(proposal)) < (proposal.kind === "Schedule" ? 2 : 1)
+    overruns.count(identify(proposal)) < (proposal.kind === Kind.Schedule ? 2 : 1)
 
   const runHandler = (
     proposal: CheckedEntry,
@@ -272,11 +273,11 @@ const toMeta = ({ kind }: CheckedEntry, { clock, planner }: Batch, isFull: boole
     timestampMillis,
     termStartMillis,
     uptimeMillis,
-    caller: kind === "Schedule" ? Sender.timer : Sender.anonymousOperator,
+    caller: kind === Kind.Schedule ? Sender.timer : Sender.anonymousOperator,
     schedule: planner.schedule,
     cancel: planner.cancel
   }
-  return isFull ? { ...meta, overQuota: kind === "Schedule" ? "Allow" : "Refuse" } : meta
+  return isFull ? { ...meta, overQuota: kind === Kind.Schedule ? "Allow" : "Refuse" } : meta
 }
 
 /** A handler may modify its payload, so a second evaluation decodes it again. */

@@ -7,7 +7,7 @@ import * as LogEntry from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import { maxBatchEntries } from "../../raft/node/Applier.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "../model/MachineMetrics.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { Host } from "../host/Host.ts"
 import type { Machines } from "../host/Machines.ts"
@@ -18,6 +18,7 @@ import type { DiskSnapshots } from "./DiskSnapshots.ts"
 import * as MigrationPlan from "./MigrationPlan.ts"
 import * as MigrationReads from "./MigrationReads.ts"
 import * as MigrationReport from "./MigrationReport.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export const wrap = (
   node: Host,
@@ -99,7 +100,7 @@ export const wrap = (
 
   return {
     apply: (entry, decoded) =>
-      (entry.kind === "Migration" && entry.index > preparedIndex ? prepareFiles(entry) : undefined) ??
+      (entry.kind === Kind.Migration && entry.index > preparedIndex ? prepareFiles(entry) : undefined) ??
       inner.apply(entry, decoded),
     withBatch,
     restore: (meta) => {
@@ -115,6 +116,6 @@ export const wrap = (
 
 const logDifferences = (findings: ReadonlyArray<string>) =>
   Effect.andThen(
-    Metric.update(RaftMetrics.replayDifferences, findings.length),
+    Metric.update(MachineMetrics.replayDifferences, findings.length),
     Effect.forEach(findings, (finding) => Effect.logError(finding), { discard: true })
   )

@@ -9,7 +9,6 @@ import { constVoid } from "effect/Function"
 import * as Queue from "effect/Queue"
 import * as PendingCalls from "../../raft/calls/PendingCalls.ts"
 import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
-import * as MessageCheck from "../../raft/consensus/MessageCheck.ts"
 import type { Host } from "../host/Host.ts"
 import * as MachineCalls from "../host/MachineCalls.ts"
 import * as Machines from "../host/Machines.ts"
@@ -27,6 +26,8 @@ import * as MigrationGate from "./MigrationGate.ts"
 import * as Migrator from "./Migrator.ts"
 import * as SlowQueries from "./SlowQueries.ts"
 import { withMigration } from "../errors/Migrations.ts"
+import { Kind } from "../model/EntryKinds.ts"
+import * as PeerMessage from "../model/PeerMessage.ts"
 
 export const make = Effect.fnUntraced(function* (node: Host, disk: DiskState | undefined) {
   if (disk !== undefined) disk.storeId = node.state().storeId
@@ -122,7 +123,7 @@ const startEvaluation = Effect.fnUntraced(function* (
   yield* supervisor.fork("evaluatorTimeouts", PendingCalls.runTimeouts(timeouts))
 
   const needsHandlers = ({ kind, machine }: CheckedEntry): boolean =>
-    machine === replica.machine.id && (kind === "Command" || kind === "Session" || kind === "Schedule")
+    machine === replica.machine.id && (kind === "Command" || kind === Kind.Session || kind === Kind.Schedule)
   const steps: MachineCalls.Steps = {
     ...inner,
     check: handover.check,
@@ -167,9 +168,10 @@ const withEvaluation = Effect.fnUntraced(function* (
       },
       onMessage: (from, message) => {
         if (message._tag === "ForwardProposal") return handover.answerProbe(from, message)
-        if (message._tag === "RequestMigration" && MessageCheck.isMember(node.state(), from))
-          Queue.offerUnsafe(requests, message)
-        return application.onMessage!(from, message)
+        const decoded = PeerMessage.ofMember(node.state(), from, message)
+        return decoded?._tag === "RequestMigration"
+          ? Queue.offerUnsafe(requests, decoded)
+          : application.onMessage!(from, message)
       },
       onStop: () => {
         const reason = node.supervisor.stopped()!

@@ -8,7 +8,7 @@ import type { StateBackend } from "../definition/StateBackend.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
-import { type MigrationHistory as History, nameStateAt, type StateName } from "../../raft/model/Snapshot.ts"
+import { type MigrationHistory as History, nameStateAt, type StateName } from "../model/SnapshotMeta.ts"
 import * as Replica from "../replica/Replica.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
@@ -18,6 +18,7 @@ import * as MigrationHistory from "./MigrationHistory.ts"
 import type { Position } from "./Position.ts"
 import { ReplayCheck } from "./ReplayCheck.ts"
 import { RowStore } from "./RowStore.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export interface DatabaseReplica extends Replica.Replica {
   /** Changes with all that a handler can see. */
@@ -103,12 +104,12 @@ const makeEvaluated = (machine: Machine, options: Replica.Options, complete: Com
       })
     }),
     applyEntry: (entry, clock, decoded) => {
-      if (entry.kind !== "Migration" && entry.kind !== "Alarm") return applyEntry(entry, clock, decoded)
+      if (entry.kind !== Kind.Migration && entry.kind !== Kind.Alarm) return applyEntry(entry, clock, decoded)
       // To the inner replica, a migration is an entry that only creates the machine.
-      const result = applyEntry(entry.kind === "Migration" ? { ...entry, kind: "NoOp" } : entry, clock)
+      const result = applyEntry(entry.kind === Kind.Migration ? { ...entry, kind: "NoOp" } : entry, clock)
       if (replica.lifecycle() === "Removed") return result
       MutableRef.set(stateName, nameStateAt(entry.index))
-      if (entry.kind === "Migration") applyMigration(entry, clock)
+      if (entry.kind === Kind.Migration) applyMigration(entry, clock)
       return result
     },
     readCommand: (envelope) => {

@@ -6,7 +6,7 @@ import * as Bytes from "effect/Bytes"
 import type * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
-import { type SnapshotMeta, withoutTables } from "../../raft/model/Snapshot.ts"
+import { readMeta, type SnapshotMeta, withoutTables } from "../model/SnapshotMeta.ts"
 import type { SnapshotStore } from "../../raft/ports/RaftStorage.ts"
 import type { DiskState } from "./DiskState.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
@@ -14,6 +14,7 @@ import { Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
 import type { Position } from "./Position.ts"
+import type * as Snapshot from "../../raft/model/Snapshot.ts"
 
 /** The machine that has `onDisk` continues with the `open` files, if there are any. */
 export const make = (
@@ -42,7 +43,8 @@ export const snapshotWithoutFiles = (replicas: Replicas): ReplicasSnapshot =>
     return replica.isInFiles ? { section: withoutTables(part.section), chunks: [] } : part
   })
 
-export const restore = (replicas: Replicas, disk: DiskState | undefined, meta: SnapshotMeta) => {
+export const restore = (replicas: Replicas, disk: DiskState | undefined, ofRaft: Snapshot.SnapshotMeta) => {
+  const meta = readMeta(ofRaft)
   const restoration = replicas.restore(meta)
   const last = meta.machines?.at(-1)
   const hasFiles = disk !== undefined && last?.name === disk.machine

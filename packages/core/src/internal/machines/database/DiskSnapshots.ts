@@ -163,7 +163,7 @@ export const make = (node: Host, disk: DiskState): DiskSnapshots => {
       yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
     const { files, snapshot } = yield* captureAll
     // The peer will side with this node, because it gets its state. Two copies of a damaged one would outvote the healthy node.
-    const finding = node.health.isDiverged && files.checkIntegrity ? yield* files.checkIntegrity : undefined
+    const finding = node.health.isDiverged() && files.checkIntegrity ? yield* files.checkIntegrity : undefined
     if (finding !== undefined)
       return yield* disk.reportDamage(
         `the database differs from that of another node, and its check reports "${finding}"`

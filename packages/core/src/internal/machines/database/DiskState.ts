@@ -17,11 +17,10 @@ import type { Copy, Files } from "../model/OnDisk.ts"
 import { InvalidOptions } from "../../../RaftConfig.ts"
 import { messageOf } from "../../../RaftError.ts"
 import type { StoreId } from "../../raft/model/NodeId.ts"
-import { type SnapshotMeta, withoutTables } from "../../raft/model/Snapshot.ts"
+import { readMeta, type SnapshotMeta, withoutTables } from "../model/SnapshotMeta.ts"
 import {
   DamagedStore,
   IoFailed,
-  type LogStore,
   type SnapshotReader,
   type SnapshotStore,
   type SnapshotWriter,
@@ -31,6 +30,7 @@ import type { LogClock } from "../model/ApplyMeta.ts"
 import { explainFault } from "./MigrationHistory.ts"
 import * as Position from "./Position.ts"
 import type { Machine } from "../definition/Machine.ts"
+import type { Store } from "../model/Store.ts"
 
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024
@@ -170,7 +170,8 @@ export class DiskState {
     offset: number,
     replace: (switchState: () => void) => Effect.Effect<void, E>
   ): Effect.Effect<void, E | StorageError> {
-    const { meta, sizeBytes } = reader
+    const { sizeBytes } = reader
+    const meta = readMeta(reader.meta)
     const { machines = [], removed: _, ...rest } = meta
     const section = machines.at(-1)!
     const stateOffset = offset + section.sessionBytes + section.scheduleBytes
@@ -250,7 +251,7 @@ const isIn = ({ machines = [] }: SnapshotMeta, name: string): boolean =>
 
 /** Opens the files until the Scope closes. Returns `undefined` if all states are in memory. */
 export const open = Effect.fnUntraced(function* (
-  { directory, recovered: { identity, snapshot }, snapshots }: LogStore,
+  { directory, recovered: { identity, snapshot }, snapshots }: Store,
   machines: ReadonlyArray<Pick<Machine, "name" | "onDisk">>
 ) {
   const machine = machines.find(({ onDisk }) => onDisk !== undefined)

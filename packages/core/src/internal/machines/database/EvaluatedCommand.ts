@@ -15,7 +15,7 @@ import type { LogClock } from "../model/ApplyMeta.ts"
 import { ByteSlab } from "../../util/ByteSlab.ts"
 import type * as Envelope from "../model/Envelope.ts"
 import { evaluatedMarker, type Tagged } from "../model/Handler.ts"
-import type { StateName } from "../../raft/model/Snapshot.ts"
+import type { StateName } from "../model/SnapshotMeta.ts"
 import { decodeItem, encodeItem, type Item, sizeOf } from "../schedule/Item.ts"
 import { Reader, Writer } from "../../raft/wire/MessageBytes.ts"
 

@@ -1,24 +1,19 @@
 /** Checks at startup that a stored database fits the migrations of this binary, and the node's log. */
 import * as Effect from "effect/Effect"
 import { IncompatibleSchema } from "../../../RaftError.ts"
-import type { Section, SnapshotMeta } from "../../raft/model/Snapshot.ts"
-import {
-  DamagedStore,
-  type LogStore,
-  type RecoveredState,
-  type SnapshotStore,
-  StorageError
-} from "../../raft/ports/RaftStorage.ts"
+import type { Section, SnapshotMeta } from "../model/SnapshotMeta.ts"
+import { DamagedStore, type SnapshotStore, StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import { hasEntry } from "../checks/SchemaCheck.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 import type { DiskState } from "./DiskState.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
+import type { Store } from "../model/Store.ts"
 
 /** Migrations that are only in the log are compared when they are applied (see Migrator). */
 export const checkMigrations = (
-  { snapshot }: RecoveredState,
+  { snapshot }: Store["recovered"],
   machines: ReadonlyArray<Machine>,
   disk: DiskState | undefined
 ) => {
@@ -73,7 +68,7 @@ export const checkImported = Effect.fnUntraced(function* (
 })
 
 /** The machines in memory reach the position of the files through the log, so it must have that very entry. */
-export const checkPosition = (store: LogStore, { lastIndex, lastTerm }: SnapshotMeta, snapshotIndex = 0) => {
+export const checkPosition = (store: Store, { lastIndex, lastTerm }: SnapshotMeta, snapshotIndex = 0) => {
   if (lastIndex <= snapshotIndex || hasEntry(store.recovered, { index: lastIndex, term: lastTerm }))
     return Effect.void
   const detail = `the files of the state end with the entry at index ${lastIndex} of term ${lastTerm}, which the log lacks`

@@ -74,7 +74,7 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
     const checked = checkExact({ kind, machine: id, payload }, from)
     const isHealthy = node.health.current().state === "Healthy"
     const reason = "_tag" in checked ? checked : new NotLeader({ leader: isHealthy ? from : null })
-    node.peers.send(from, {
+    node.peers.reply(from, {
       _tag: "ForwardReply",
       term,
       requestId,

@@ -1,5 +1,5 @@
 /** The limits of an evaluated command. Only the leader checks them, so they need not be deterministic. */
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 
 const mebibyte = 1024 * 1024
 
@@ -7,11 +7,11 @@ const mebibyte = 1024 * 1024
  * The limit on a command's writes, and also on its reply together with what it schedules. A handler can store the largest
  * payload, and the entry stays below the 64 MiB that every transport can send.
  */
-export const maxPartBytes = ({ maxCommandBytes }: ResolvedConfig): number =>
+export const maxPartBytes = ({ maxCommandBytes }: MachineConfig): number =>
   Math.min(31 * mebibyte, Math.max(4 * mebibyte, 2 * maxCommandBytes))
 
 /** The leader sends no heartbeat while a handler runs. Nobody can depose the only voter, so there only the callers' patience counts. */
-export const maxMillis = (config: ResolvedConfig, isOnlyVoter: boolean): number =>
+export const maxMillis = (config: MachineConfig, isOnlyVoter: boolean): number =>
   isOnlyVoter ? config.requestTimeoutMillis : config.electionTimeoutMillis / 2
 
 /** A command fails only if it has computed for this share of its time limit. Otherwise its process was paused or starved. */

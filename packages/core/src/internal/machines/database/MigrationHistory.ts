@@ -15,11 +15,12 @@ import { MigrationChanged } from "../../../RaftError.ts"
 import type { Machine } from "../definition/Machine.ts"
 import { describeMigration, maxBatchBytes, measureBytes } from "../definition/MigrationList.ts"
 import type { NewEntry } from "../../raft/model/LogEntry.ts"
-import { MigrationBatch } from "../../raft/model/RaftMessage.ts"
+import { MigrationBatch } from "../model/PeerMessage.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
-import { Engine, type MigrationHistory } from "../../raft/model/Snapshot.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import { Engine, type MigrationHistory } from "../model/SnapshotMeta.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import { IoFailed, StorageError } from "../../raft/ports/RaftStorage.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** Every commit of the state stores the history, so it must stay small. The oldest failure is dropped first. */
 const maxFailures = 8
@@ -38,7 +39,7 @@ export const toEntry = (
   machine: Pick<Machine, "evaluation" | "id">,
   change: typeof Change.Type
 ): NewEntry => ({
-  kind: "Migration",
+  kind: Kind.Migration,
   machine: machine.id,
   payload: new TextEncoder().encode(JSON.stringify({ engine: machine.evaluation!.engine(), change }))
 })

@@ -4,18 +4,19 @@
  */
 import * as Bytes from "effect/Bytes"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
-import type { MigrationBatch } from "../../raft/model/RaftMessage.ts"
-import { nameStateAt } from "../../raft/model/Snapshot.ts"
 import type { PlannedMigration } from "./DiskState.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
+import type { MigrationBatch } from "../model/PeerMessage.ts"
+import { nameStateAt } from "../model/SnapshotMeta.ts"
 import { describeBatch } from "../definition/MigrationList.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** The replica of a `Migration` entry that its files have not had. */
 const findMigrated = (replicas: Replicas, { index, kind, machine }: LogEntry) => {
-  const replica = kind === "Migration" ? DatabaseReplica.find(replicas) : undefined
+  const replica = kind === Kind.Migration ? DatabaseReplica.find(replicas) : undefined
   return replica?.machine.id === machine && replica.isInFiles && index > replica.openedIndex
     ? replica
     : undefined

@@ -11,9 +11,10 @@ import * as RaftLog from "../../raft/consensus/RaftLog.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { MachineId } from "../../raft/model/MachineId.ts"
-import { nameStateAt } from "../../raft/model/Snapshot.ts"
 import { parseEntry } from "../replica/Commands.ts"
+import { nameStateAt } from "../model/SnapshotMeta.ts"
 import * as EvaluatedCommand from "./EvaluatedCommand.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export const make = (
   migration: LogEntry,
@@ -26,9 +27,9 @@ export const make = (
 
   /** Queries see neither sessions nor the schedule, so keep-alives and the attempts of jobs change nothing. */
   const changesMachine = (entry: LogEntry): boolean => {
-    if (entry.kind === "Upgrade") return true
+    if (entry.kind === Kind.Upgrade) return true
     // The leader proposes a migration again if it takes longer than the request timeout.
-    if (entry.kind === "Migration") return !hasSamePayload(entry, migration)
+    if (entry.kind === Kind.Migration) return !hasSamePayload(entry, migration)
     const command = parseEntry(entry)
     if (command === undefined) return false
     // Commands that the leader has evaluated just before the migration follow it in the log, where they have no effect.
@@ -52,7 +53,7 @@ export const make = (
   }
 }
 
-const renamesState = ({ kind }: LogEntry): boolean => kind === "Migration" || kind === "Alarm"
+const renamesState = ({ kind }: LogEntry): boolean => kind === Kind.Migration || kind === Kind.Alarm
 
 const hasSamePayload = ({ payload }: LogEntry, other: LogEntry): boolean =>
   payload.byteLength === other.payload.byteLength && payload.every((byte, at) => byte === other.payload[at])

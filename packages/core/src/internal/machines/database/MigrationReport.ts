@@ -4,7 +4,7 @@
  */
 import * as Effect from "effect/Effect"
 import type { NotYet } from "../../raft/Application.ts"
-import { formatRunningTime } from "../../raft/model/RunningMigration.ts"
+import { formatRunningTime } from "../../raft/model/Maintenance.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { PlannedMigration } from "./DiskState.ts"
 import { hashList } from "./MigrationHistory.ts"

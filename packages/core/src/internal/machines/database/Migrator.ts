@@ -9,12 +9,12 @@ import * as Queue from "effect/Queue"
 import { MigrationFailed } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import { describeBatch, describeMigration, maxBatchBytes } from "../definition/MigrationList.ts"
-import type { MigrationBatch, RequestMigration } from "../../raft/model/RaftMessage.ts"
 import * as EngineCheck from "./EngineCheck.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
 import type { DatabaseReplica } from "./DatabaseReplica.ts"
 import type { MigrationGate } from "./MigrationGate.ts"
 import type { Host } from "../host/Host.ts"
+import { encode, type MigrationBatch, type RequestMigration } from "../model/PeerMessage.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
 
 /** The requests that this node has got as the leader. One that is dropped is sent again. */
@@ -101,14 +101,9 @@ export const run = Effect.fnUntraced(function* (
     // Those voters would stop at the entry, and might take the quorum with them.
     const mismatch = EngineCheck.checkVoters(machine, state, peers.attributesOf, describeBatch(batch))
     if (mismatch !== undefined && !isNew(replica)) return yield* mismatch
-    const message = {
-      _tag: "RequestMigration",
-      term: state.currentTerm,
-      machine: machine.id,
-      batch
-    } as const
+    const message = { _tag: "RequestMigration", machine: machine.id, batch } as const
     if (leader === state.self) yield* Queue.offer(requests, message)
-    else peers.send(leader, message)
+    else peers.send(leader, encode(message))
   })
 
   const requestOrFail = Effect.fnUntraced(function* (batch: MigrationBatch) {

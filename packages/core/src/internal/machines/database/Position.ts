@@ -5,7 +5,7 @@
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import { StoreId } from "../../raft/model/NodeId.ts"
-import { SnapshotMeta } from "../../raft/model/Snapshot.ts"
+import { SnapshotMeta } from "../model/SnapshotMeta.ts"
 
 export interface Position {
   /** It has one section. */

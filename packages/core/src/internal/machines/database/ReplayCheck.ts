@@ -13,8 +13,8 @@ import type { Difference, Engine } from "../model/OnDisk.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
-import type { Section } from "../../raft/model/Snapshot.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import type { Section } from "../model/SnapshotMeta.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 
 type Saved = Pick<Section, "differences" | "engine" | "engineChangeIndex">
 

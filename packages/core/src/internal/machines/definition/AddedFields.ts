@@ -6,7 +6,7 @@
  * new field, and one that leaves out an optional field still removes it.
  */
 import * as Record from "effect/Record"
-import * as Signature from "../../raft/model/Signature.ts"
+import * as Signature from "../model/Signature.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Classes from "./Classes.ts"
 import type { AnyStruct } from "./Definition.ts"

@@ -1,7 +1,7 @@
 /** A machine on disk has no versions. Its API is the set of methods and jobs that this binary has, with their Schemas. */
 import * as Record from "effect/Record"
 import { messageOf } from "../../../RaftError.ts"
-import * as Signature from "../../raft/model/Signature.ts"
+import * as Signature from "../model/Signature.ts"
 import * as Codecs from "./Codecs.ts"
 import * as JsonFormat from "./JsonFormat.ts"
 import type { Machine, MethodKind, Api } from "./Machine.ts"

@@ -28,7 +28,7 @@ import {
 import { ByteSlab } from "../../util/ByteSlab.ts"
 import * as Envelope from "../model/Envelope.ts"
 import { evaluatedMarker, type Exit, type Tagged } from "../model/Handler.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import * as Classes from "./Classes.ts"
 import type { PlainSchema } from "./Definition.ts"
 import * as JsonFormat from "./JsonFormat.ts"

@@ -9,11 +9,11 @@ import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import { fromReason, QuotaExceeded, VersionNotActive } from "../../../RaftError.ts"
 import type { HandlerMeta } from "../model/ApplyMeta.ts"
-import * as MachineId from "../../raft/model/MachineId.ts"
+import { machineIdOf } from "../model/StateDigest.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
 import { lastHandler } from "../model/Handler.ts"
-import type * as Signature from "../../raft/model/Signature.ts"
+import type * as Signature from "../model/Signature.ts"
 import * as Authorization from "./Authorization.ts"
 import { checkEncodable } from "./CodecCheck.ts"
 import * as Codecs from "./Codecs.ts"
@@ -190,7 +190,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   let signatures: ReadonlyArray<Signature.Signature | null> | undefined
   const machine: Machine = {
     name,
-    id: MachineId.fromName(name),
+    id: machineIdOf(name),
     definition,
     hasGuard: needsCaller || hasRoles || previous?.hasGuard === true,
     restrictsOperators,

@@ -20,7 +20,7 @@ import type { BinaryCodec } from "../../../BinaryCodec.ts"
 import type { Envelope } from "../model/Envelope.ts"
 import type { Migrations, OnDisk } from "../model/OnDisk.ts"
 import type { MachineId } from "../../raft/model/MachineId.ts"
-import type { Signature } from "../../raft/model/Signature.ts"
+import type { Signature } from "../model/Signature.ts"
 import type { StateBackend } from "./StateBackend.ts"
 import type { JobOptions } from "./JobPolicy.ts"
 

@@ -1,6 +1,6 @@
 /** The list of migrations in the definition of a state on disk. */
 import type { Migration } from "../model/OnDisk.ts"
-import type { MigrationBatch } from "../../raft/model/RaftMessage.ts"
+import type { MigrationBatch } from "../model/PeerMessage.ts"
 
 /** The metadata of every snapshot has a hash for each migration. */
 const maxMigrations = 2_000

@@ -7,9 +7,9 @@ import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
 import type { CommandResult, SnapshotOrigin, Tagged } from "../model/Handler.ts"
-import type { MigrationBatch } from "../../raft/model/RaftMessage.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
-import type * as StateDigest from "../../raft/model/StateDigest.ts"
+import type { MigrationBatch } from "../model/PeerMessage.ts"
+import type * as StateDigest from "../model/StateDigest.ts"
 
 /** All functions are synchronous. A `CommandDefect` fails one command, and any other exception stops the node. */
 export interface StateBackend {

@@ -7,7 +7,7 @@
  */
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
-import * as Signature from "../../raft/model/Signature.ts"
+import * as Signature from "../model/Signature.ts"
 import { isBareAnswer, payloadOf } from "./Codecs.ts"
 import * as ErrorOverlap from "./ErrorOverlap.ts"
 import type { AnySchemas, MethodKind, Variant, Variants } from "./Machine.ts"

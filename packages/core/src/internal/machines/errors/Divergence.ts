@@ -4,10 +4,7 @@ import { Stop } from "../../raft/errors/Reason.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
 import { replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
-
-/** The version of V8 on this node, and the one that has computed the other state. */
-export const V8Difference = Schema.Struct({ own: Schema.String, other: Schema.String })
-export type V8Difference = typeof V8Difference.Type
+import { V8Difference } from "../model/V8Version.ts"
 
 /** Why two databases differ. No handler runs when their entries are applied, so neither a handler nor V8 can be the cause. */
 export const databaseCause = "one of them is damaged, or the nodes have different versions of SQLite"

@@ -1,8 +1,8 @@
 /** The reasons for which a session, an idempotency key or a fencing token keeps a command from running. */
 import * as Schema from "effect/Schema"
 import { Invalid, type Outcome, Permanent, Temporary } from "../../raft/errors/Reason.ts"
-import { SessionId, show } from "../../raft/model/SessionId.ts"
 import { Term } from "../../raft/model/Term.ts"
+import { SessionId, show } from "../model/SessionId.ts"
 
 /**
  * The session was closed, has expired, or never existed. This call had no effect, but an earlier attempt with the

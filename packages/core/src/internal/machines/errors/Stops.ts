@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import { Stop } from "../../raft/errors/Reason.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
-import { Engine } from "../../raft/model/Snapshot.ts"
+import { Engine } from "../model/SnapshotMeta.ts"
 import { withSteps } from "../../util/ErrorText.ts"
 
 /**

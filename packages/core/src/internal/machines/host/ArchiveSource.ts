@@ -9,7 +9,7 @@ import type * as Scope from "effect/Scope"
 import type { RaftLog } from "../../raft/consensus/RaftLog.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import type { SnapshotMeta } from "../../raft/model/Snapshot.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "../model/MachineMetrics.ts"
 import type { ArchiveObserver, Host } from "./Host.ts"
 
 export interface ArchiveSource {
@@ -39,8 +39,8 @@ export const make = (node: Host, context: Context.Context<never>): ArchiveSource
         modify: constVoid
       })
     const gauges = [
-      register(RaftMetrics.archiveLagSeconds, () => (observer.status().lagMillis ?? 0) / 1000),
-      register(RaftMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1))
+      register(MachineMetrics.archiveLagSeconds, () => (observer.status().lagMillis ?? 0) / 1000),
+      register(MachineMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1))
     ]
     node.archive.current = observer
     observer.onApplied(node.state().log, node.applier.appliedIndex())

@@ -3,8 +3,11 @@ import type * as MutableRef from "effect/MutableRef"
 import type * as Scope from "effect/Scope"
 import type { RaftLog } from "../../raft/consensus/RaftLog.ts"
 import type * as LogIndex from "../../raft/model/LogIndex.ts"
+import type * as Health from "../model/Health.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 import type { ArchiveStatus } from "../model/RaftStatus.ts"
-import type { RecordedDigests } from "../../raft/model/StateDigest.ts"
+import type { RecordedDigests } from "../model/StateDigest.ts"
+import type { StoredIdentity } from "../model/Store.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import type { CheckedNode } from "../checks/StartCheck.ts"
 import type { Admission } from "../replica/Admission.ts"
@@ -24,7 +27,13 @@ export interface ArchiveObserver {
   readonly status: () => ArchiveStatus
 }
 
-export interface Host extends RaftHandle<Reply, SpecificReason>, Pick<CheckedNode, "v8"> {
+export interface Host
+  extends
+    Omit<RaftHandle<Reply, SpecificReason>, "identity" | keyof Health.WithHealth>,
+    Health.WithHealth,
+    Pick<CheckedNode, "v8"> {
+  readonly config: MachineConfig
+  readonly identity: () => StoredIdentity
   readonly replicas: Replicas
   /** What the node found in its store when it started. */
   readonly recovered: RaftHandle<Reply, SpecificReason>["recovered"] & CheckedNode["recovered"]

@@ -13,7 +13,7 @@ import type { StateChecks } from "./StateChecks.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import * as EntryResult from "../sessions/EntryResult.ts"
 import { attempt, type SnapshotRestoration } from "../../raft/snapshots/SnapshotRestorer.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "../model/MachineMetrics.ts"
 import type { Host } from "./Host.ts"
 import type { SnapshotMeta } from "../../raft/model/Snapshot.ts"
 
@@ -127,6 +127,6 @@ const describeMachines = (replicas: Replicas) =>
 /** Every node logs failed commands, not only the leader, because their callers may have disconnected. */
 const logFailedCommands = (failures: ReadonlyArray<CommandFailed>, logError: BoundedLog.BoundedLog) =>
   Effect.andThen(
-    Metric.update(RaftMetrics.commandFailures, failures.length),
+    Metric.update(MachineMetrics.commandFailures, failures.length),
     Effect.forEach(failures, ({ cause, message }) => logError("command", message, cause), { discard: true })
   )

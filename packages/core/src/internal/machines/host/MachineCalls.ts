@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import { CommandFailed, MachineNotActive, NotLeader, type SpecificReason } from "../../../RaftError.ts"
 import type { ForwardingApplication } from "../../raft/calls/Forwarding.ts"
 import type { CheckedEntry, ForwardingNode, Outcome, Proposal } from "../../raft/calls/Proposals.ts"
+import { CommandCost } from "../../raft/calls/CommandCost.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import { hasCommand } from "../replica/Commands.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
@@ -14,6 +15,7 @@ import { encodeApplied } from "../replica/Replies.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { Host } from "./Host.ts"
 import { decodeReason, encodeReason } from "../errors/Forwarded.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export interface MachineCalls
   extends
@@ -62,15 +64,17 @@ export const makeSteps = (node: Host): Steps => {
     const lacking = admission.lacking(machine)
     if (lacking.length > 0) return new MachineNotActive({ machine: machine.name, isRemoved: false, lacking })
     // `afterCreation` has failed, and this entry would create the machine at version 0.
-    return machine.firstVersion > 0 && kind !== "Upgrade" ? new NotLeader({ leader: null }) : undefined
+    return machine.firstVersion > 0 && kind !== Kind.Upgrade ? new NotLeader({ leader: null }) : undefined
   }
 
-  /** The schedule's own records, such as the end of a job's attempt, are few and run no handler, so they do not wait. */
+  /** Only calls wait for room. Other entries, such as the end of a job's attempt, are few and keep the system alive. */
   const offer: Offer = (proposal) =>
     checkMachine(proposal) ??
-    (proposal.kind === "Schedule" && !hasCommand(proposal)
-      ? calls.offerAtOnce(proposal)
-      : calls.offerByKind(proposal))
+    (proposal.kind === "Command" ||
+    proposal.kind === Kind.Session ||
+    (proposal.kind === Kind.Schedule && hasCommand(proposal))
+      ? calls.offer(proposal)
+      : calls.offerAtOnce(proposal))
 
   /** If the earlier versions of a machine were deleted, its first calls wait for an `Upgrade`. */
   const afterCreation: Steps["afterCreation"] = (entry, call) =>
@@ -79,11 +83,14 @@ export const makeSteps = (node: Host): Steps => {
       if (
         replica?.lifecycle() !== "Absent" ||
         replica.machine.firstVersion === 0 ||
-        entry!.kind === "Upgrade"
+        entry!.kind === Kind.Upgrade
       )
         return call()
       const { firstVersion, id } = replica.machine
-      const creation = calls.submit({ kind: "Upgrade", machine: id, payload: toPayload(firstVersion) }, offer)
+      const creation = calls.submit(
+        { kind: Kind.Upgrade, machine: id, payload: toPayload(firstVersion) },
+        offer
+      )
       // If the creation fails, the call is refused too.
       return Effect.flatMap(Effect.result(proposals.await(creation)), call)
     })
@@ -94,7 +101,13 @@ export const makeSteps = (node: Host): Steps => {
 
 export const make = Effect.fnUntraced(function* (node: Host, { afterCreation, check, offer, queued }: Steps) {
   const { proposals, replicas } = node
-  const { forward, submit } = node.calls
+  const { forward } = node.calls
+  const crons = new CommandCost("a cron", true)
+  const submit = (entry: CheckedEntry) =>
+    node.calls.submit(
+      entry.kind === Kind.Schedule && entry.cost === undefined ? { ...entry, cost: crons } : entry,
+      offer
+    )
   const replicaOf = ({ machine }: CheckedEntry) => replicas.get(machine!)!
   const withSpan = yield* ProposalSpans.make({
     nameOf: (entry) => replicaOf(entry).machine.name,
@@ -103,18 +116,13 @@ export const make = Effect.fnUntraced(function* (node: Host, { afterCreation, ch
 
   const propose: MachineCalls["propose"] = (entry, caller) =>
     withSpan(
-      afterCreation(entry, () => proposals.await(submit(entry, offer))),
+      afterCreation(entry, () => proposals.await(submit(entry))),
       entry,
       caller
     )
 
   const proposeAll: MachineCalls["proposeAll"] = (entries, report) =>
-    afterCreation(entries[0], () =>
-      proposals.awaitEach(
-        entries.map((entry) => submit(entry, offer)),
-        report
-      )
-    )
+    afterCreation(entries[0], () => proposals.awaitEach(entries.map(submit), report))
 
   const machineCalls: MachineCalls = {
     propose,

@@ -7,9 +7,7 @@ import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import type { SpecificReason } from "../../../RaftError.ts"
 import type { Application } from "../../raft/Application.ts"
-import { isForwardingMessage } from "../../raft/calls/Forwarding.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
-import * as MessageCheck from "../../raft/consensus/MessageCheck.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
@@ -18,6 +16,8 @@ import type { SlowQuery } from "../model/SlowQuery.ts"
 import * as Quotas from "../replica/Quotas.ts"
 import type { Replica } from "../replica/Replica.ts"
 import { completeMeta, type ReplicasSnapshot } from "../replica/Replicas.ts"
+import { describeHealth } from "../model/Health.ts"
+import * as PeerMessage from "../model/PeerMessage.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import * as ArchiveSource from "./ArchiveSource.ts"
 import type { Host } from "./Host.ts"
@@ -91,10 +91,15 @@ export const make = Effect.fnUntraced(function* (
     // A binary without the old code or engine starts only from a later snapshot.
     snapshotHints: () => ({ dueIndex: replicas.lastChangeIndex() }),
     forwarding: calls.forwarding,
+    reportHealth: () => {
+      const health = node.health.current()
+      // A migration has its own log lines.
+      return health.state === "Migrating" ? undefined : { state: health.state, text: describeHealth(health) }
+    },
     onMessage: (from, message) => {
-      if (isForwardingMessage(message) || !MessageCheck.isMember(node.state(), from)) return false
-      checks.onMessage(from, message)
-      return true
+      const decoded = PeerMessage.ofMember(node.state(), from, message)
+      if (decoded !== undefined) checks.onMessage(from, decoded)
+      return decoded !== undefined
     }
   }
   const machines: Machines = {

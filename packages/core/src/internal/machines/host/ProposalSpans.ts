@@ -8,6 +8,7 @@ import type { EntryId, NewEntry } from "../../raft/model/LogEntry.ts"
 import type { GroupId, NodeId } from "../../raft/model/NodeId.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** Uses the tracer with which the node is provided. */
 export const make = (node: {
@@ -35,4 +36,4 @@ export const make = (node: {
 
 /** Whether the proposal has a command for the state machine. The others open, keep or close a session. */
 const isCommand = ({ kind, payload }: NewEntry): boolean =>
-  kind === "Command" || (kind === "Session" && SessionRecord.decode(payload)._tag === "Command")
+  kind === "Command" || (kind === Kind.Session && SessionRecord.decode(payload)._tag === "Command")

@@ -6,19 +6,20 @@ import * as Queue from "effect/Queue"
 import type * as Scope from "effect/Scope"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
-import type { RaftMessage } from "../../raft/model/RaftMessage.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
+import { encode, type PeerMessage } from "../model/PeerMessage.ts"
 import * as V8Version from "../model/V8Version.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import type { Host } from "./Host.ts"
 import * as PeerDirectory from "../../raft/peers/PeerDirectory.ts"
 import * as StartCheck from "../checks/StartCheck.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export interface StateChecks extends Pick<StartCheck.StartCheck, "replayed"> {
   readonly consistencyCheck: ConsistencyCheck.ConsistencyCheck
   readonly startCheck: StartCheck.StartCheck
   /** Handles `RequestCheck` and `StateDigest` from a member. */
-  readonly onMessage: (from: NodeId, message: RaftMessage) => void
+  readonly onMessage: (from: NodeId, message: PeerMessage) => void
   /** Forks the check of the start. */
   readonly start: (catchUp: StartCheck.Peers["catchUp"]) => Effect.Effect<unknown, never, Scope.Scope>
 }
@@ -40,7 +41,7 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
   const requestCheck = (): void => {
     const leader = NodeState.leaderOf(node.state())
     if (leader === self) Queue.offerUnsafe(requests, undefined)
-    else if (leader !== null) peers.send(leader, { _tag: "RequestCheck", term: node.state().currentTerm })
+    else if (leader !== null) peers.send(leader, encode({ _tag: "RequestCheck" }))
   }
   const compareV8 = (others: ReadonlyArray<NodeId>) =>
     V8Version.findDifference(
@@ -57,7 +58,7 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
     membership: () => node.state().membership,
     isChecked: () => node.checked.isOpen(),
     broadcast: (report) => {
-      const message = { _tag: "StateDigest", term: node.state().currentTerm, ...report } as const
+      const message = encode({ _tag: "StateDigest", ...report })
       for (const peer of PeerDirectory.peers(node.state()).keys()) peers.send(peer, message)
     },
     onConfirmed: (digests) => {
@@ -72,7 +73,7 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
   })
   yield* fork("consistencyCheck", consistencyCheck.run)
 
-  const propose = Effect.result(calls.propose({ kind: "Check", payload: new Uint8Array() }))
+  const propose = Effect.result(calls.propose({ kind: Kind.Check, payload: new Uint8Array() }))
   yield* fork("checkEntries", Effect.forever(Effect.andThen(Queue.take(requests), propose)))
 
   const onChecked = Effect.sync(() => {

@@ -9,7 +9,7 @@ import * as Metric from "effect/Metric"
 import type { Caller } from "../../../Caller.ts"
 import { Overloaded } from "../../../RaftError.ts"
 import * as BoundedLog from "../../util/BoundedLog.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "../model/MachineMetrics.ts"
 
 /** Shares of the node's limit. Anonymous callers cannot be told apart, so they have one together. */
 const shares = { caller: 1 / 8, anonymous: 1 / 2 }
@@ -95,7 +95,7 @@ export class KeptAnswers {
 export const make = (maxBytes: number, runFork: (effect: Effect.Effect<void>) => unknown): KeptAnswers => {
   const warn = BoundedLog.make("Warn", 1)
   return new KeptAnswers(maxBytes, ({ bound, limit }) => {
-    runFork(Metric.update(RaftMetrics.liveQueriesRefused, 1))
+    runFork(Metric.update(MachineMetrics.liveQueriesRefused, 1))
     runFork(
       warn(
         "refused",

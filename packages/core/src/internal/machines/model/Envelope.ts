@@ -49,6 +49,7 @@ import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { Sender } from "./Sender.ts"
 import type { SessionCommand, SessionHeader } from "./SessionHeader.ts"
 import type { Term } from "../../raft/model/Term.ts"
+import { Kind } from "./EntryKinds.ts"
 
 export interface Envelope<Session extends SessionHeader = SessionCommand> {
   readonly session?: Session | undefined
@@ -211,7 +212,7 @@ export const findCommand = ({
   payload
 }: Pick<NewEntry, "kind" | "payload">): Uint8Array | undefined => {
   if (kind === "Command") return payload
-  return kind === "Session" && readSessionTag(payload) === "Command"
+  return kind === Kind.Session && readSessionTag(payload) === "Command"
     ? payload.subarray(sessionHeaderBytes.Command)
     : undefined
 }

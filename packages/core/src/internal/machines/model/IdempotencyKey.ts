@@ -2,7 +2,7 @@
 import * as Hex from "effect/encoding/Hex"
 import * as Redacted from "effect/Redacted"
 import type { Caller } from "../../../Caller.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import * as StateDigest from "./StateDigest.ts"
 
 const encoder = new TextEncoder()
 

@@ -9,7 +9,7 @@ import * as Option from "effect/Option"
 import { AccessDenied, Forbidden } from "../../../RaftError.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import { Durations } from "../../raft/trace/Durations.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "./MachineMetrics.ts"
 import * as BoundedLog from "../../util/BoundedLog.ts"
 import type { Observer, OnDisk } from "./OnDisk.ts"
 import { SlowQuery } from "./SlowQuery.ts"
@@ -120,7 +120,7 @@ export const make = (
       const detail = statement === undefined ? "" : `. Plan: ${statement.plan}. Statement: ${statement.text}`
       runFork(
         Effect.andThen(
-          Metric.update(Metric.withAttributes(RaftMetrics.limitWarnings, { machine, method, limit }), 1),
+          Metric.update(Metric.withAttributes(MachineMetrics.limitWarnings, { machine, method, limit }), 1),
           warn(`${method} ${limit} ${isExceeded}`, `${machine}: ${method} ${usage}${detail}`)
         )
       )

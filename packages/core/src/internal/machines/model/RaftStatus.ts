@@ -4,7 +4,8 @@
 import * as Schema from "effect/Schema"
 import { NodeId } from "../../raft/model/NodeId.ts"
 import { NodeStatus } from "../../raft/model/NodeStatus.ts"
-import { Engine, Paused } from "../../raft/model/Snapshot.ts"
+import { Engine, Paused } from "./SnapshotMeta.ts"
+import { Health } from "./Health.ts"
 
 /** A command or job in the schedule of a state machine. */
 export const ScheduledItem = Schema.Struct({
@@ -128,6 +129,7 @@ export type ArchiveStatus = typeof ArchiveStatus.Type
 /** The status of a node, and of its state machines. */
 export const RaftStatus = Schema.Struct({
   ...NodeStatus.fields,
+  health: Health,
   /** The state machines in this node's list, as of the entries that it has applied. */
   machines: Schema.Array(MachineStatus),
   /**

@@ -1,5 +1,5 @@
 /** The session's part of an envelope (thesis, section 6.3). */
-import type { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
+import type { SessionId, SessionLimits } from "./SessionId.ts"
 
 export type SessionHeader = Open | SessionCommand | KeepAlive | Close
 

@@ -3,7 +3,11 @@
  * same handler can make another state after an upgrade of Node.js. A node records the version with its digests and announces
  * it to its peers, only to name it when states differ.
  */
-import type { V8Difference } from "../errors/Divergence.ts"
+import * as Schema from "effect/Schema"
+
+/** The version of V8 on this node, and the one that has computed the other state. */
+export const V8Difference = Schema.Struct({ own: Schema.String, other: Schema.String })
+export type V8Difference = typeof V8Difference.Type
 
 // oxlint-disable-next-line no-restricted-globals -- the version decides nothing, and appears only in messages
 const globals = globalThis as {

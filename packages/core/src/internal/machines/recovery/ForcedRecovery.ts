@@ -12,9 +12,8 @@ import * as Configurations from "../../raft/consensus/Configurations.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
-import type { RecordedDigests } from "../../raft/model/StateDigest.ts"
+import type { RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
-import type { LogStore } from "../../raft/ports/RaftStorage.ts"
 import type { DiskState } from "../database/DiskState.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
@@ -25,6 +24,7 @@ import * as DatabaseReplica from "../database/DatabaseReplica.ts"
 import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { completeMeta, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
+import type { Store } from "../model/Store.ts"
 
 /**
  * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.
@@ -33,7 +33,7 @@ import type { Machine } from "../definition/Machine.ts"
  * The snapshot would hide an edited handler from StartCheck, so this replay must reach the `recorded` digests itself.
  */
 export const complete = Effect.fnUntraced(function* (
-  { recovered, snapshots }: LogStore,
+  { recovered, snapshots }: Store,
   machines: ReadonlyArray<Machine>,
   disk: DiskState | undefined,
   recorded: RecordedDigests | undefined

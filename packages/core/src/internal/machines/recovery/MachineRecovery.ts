@@ -9,11 +9,10 @@ import * as Scope from "effect/Scope"
 import * as Monotonic from "../../../Monotonic.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { Membership } from "../../raft/model/Membership.ts"
-import * as Signature from "../../raft/model/Signature.ts"
-import type { RecordedDigests } from "../../raft/model/StateDigest.ts"
+import * as Signature from "../model/Signature.ts"
+import type { RecordedDigests } from "../model/StateDigest.ts"
 import { openStore, type Prepared } from "../../raft/node/Recovery.ts"
 import type { Supervisor } from "../../raft/node/Supervisor.ts"
-import type { LogStore } from "../../raft/ports/RaftStorage.ts"
 import type * as Raft from "../../raft/Raft.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
@@ -28,6 +27,10 @@ import type { Machine } from "../definition/Machine.ts"
 import type { ArchiveObserver, Host } from "../host/Host.ts"
 import * as Machines from "../host/Machines.ts"
 import * as KeptAnswers from "../live/KeptAnswers.ts"
+import * as Health from "../model/Health.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
+import { isPossible } from "../model/SnapshotMeta.ts"
+import { type Store, validate } from "../model/Store.ts"
 import * as V8Version from "../model/V8Version.ts"
 import * as Admission from "../replica/Admission.ts"
 import * as Releases from "../replica/Releases.ts"
@@ -38,7 +41,11 @@ import * as ForcedRecovery from "./ForcedRecovery.ts"
 import type { SpecificReason } from "../../../RaftError.ts"
 
 /** The options of a node. The caller has checked all ids. */
-export interface Options extends Omit<Raft.Options, "location" | "machines" | "prepared" | "store"> {
+export interface Options extends Omit<
+  Raft.Options,
+  "config" | "location" | "machines" | "prepared" | "store"
+> {
+  readonly config: MachineConfig
   readonly machines: ReadonlyArray<Machine>
   /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
   readonly membership: Membership
@@ -55,7 +62,7 @@ export const recover = Effect.fnUntraced(function* (
   const { address, attributes, clusterName, config, groupId, machines, nodeId } = options
   const clock = yield* Clock.Clock
   const store = yield* openStore({ clusterName, groupId, nodeId })
-  const { digests, disk, history, prepared } = yield* prepare(store, options)
+  const { digests, disk, history, prepared, restoreNote } = yield* prepare(yield* validate(store), options)
   const slowSteps = SlowSteps.make({
     electionTimeoutMillis: config.electionTimeoutMillis,
     nowMillis: () => Monotonic.millisOf(clock),
@@ -90,19 +97,31 @@ export const recover = Effect.fnUntraced(function* (
       ...EngineCheck.attributesOf(engine)
     }
   }
-  const raftOptions: Raft.Options = { ...options, ...introduction, store, prepared }
+  const raftOptions: Raft.Options = {
+    ...options,
+    ...introduction,
+    store,
+    prepared,
+    restoreNote,
+    isPossibleSnapshot: isPossible
+  }
 
   /** Joins the recovered machines to the node that was made from their `raftOptions`. */
   const attach = Effect.fnUntraced(function* (raft: RaftHandle<Reply, SpecificReason>) {
     const { peers, state } = raft
     const { attributesOf } = peers
+    // Raft keeps the machines' fields as they were prepared.
+    const identity = raft.identity as Host["identity"]
     const node: Host = {
       ...raft,
+      ...Health.wrap(raft),
+      config,
+      identity,
       replicas,
       recovered: { ...raft.recovered, digests, history },
       v8,
       slowSteps,
-      admission: Admission.make({ identity: raft.identity, state, attributesOf }),
+      admission: Admission.make({ config, identity, state, attributesOf }),
       releases: Releases.make({ own: release, state, connected: peers.connected, attributesOf }),
       archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
       lastScope
@@ -114,7 +133,7 @@ export const recover = Effect.fnUntraced(function* (
 })
 
 /** The files stay open until the Scope closes. */
-const prepare = Effect.fnUntraced(function* (store: LogStore, options: Options) {
+const prepare = Effect.fnUntraced(function* (store: Store, options: Options) {
   const { machines } = options
   const lacking = SchemaCheck.checkNames(store.recovered, machines)
   if (lacking !== undefined) return yield* lacking
@@ -142,12 +161,14 @@ const prepare = Effect.fnUntraced(function* (store: LogStore, options: Options) 
     identity: describeMachines(store, options),
     needsCheck: true
   }
-  return { prepared, digests, history, disk }
+  // A member that was restored without the pause would run the jobs of a copy as soon as it leads.
+  const isPaused = snapshot?.machines?.every(({ paused }) => paused === "All") === true
+  return { prepared, digests, history, disk, restoreNote: isPaused ? " with a paused schedule" : "" }
 })
 
 /** What the store records about its state machines from now on. */
 const describeMachines = (
-  { recovered }: LogStore,
+  { recovered }: Store,
   { acceptHistory, machines, membership }: Options
 ): Prepared["identity"] => {
   const { digests, hasAcceptedHistory } = recovered.identity ?? {}
@@ -169,7 +190,7 @@ const withoutDatabase = (recorded: RecordedDigests, machines: ReadonlyArray<Mach
 }
 
 /** What the node does about the history in its log (see StartCheck). A bootstrap member without data has none. */
-const decideHistory = Effect.fnUntraced(function* ({ recovered }: LogStore, options: Options) {
+const decideHistory = Effect.fnUntraced(function* ({ recovered }: Store, options: Options) {
   if (!SchemaCheck.hasData(recovered) && options.membership.voters.length > 0) return "None" as const
   if (options.acceptHistory !== true) return "Check" as const
   if (recovered.identity?.hasAcceptedHistory === true) {

@@ -5,12 +5,14 @@
  * machine whose earlier versions were deleted is always created by an entry, so that the log names its version.
  */
 import * as NodeState from "../../raft/consensus/NodeState.ts"
-import { hasJoined, type StoredIdentity } from "../../raft/model/ClusterIdentity.ts"
+import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
 import * as SupportedVersion from "./SupportedVersion.ts"
 import type { Replica } from "./Replica.ts"
 import type { Machine } from "../definition/Machine.ts"
+import type { StoredIdentity } from "../model/Store.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 
 export interface Admission {
   /** Whether the machine still has to be created by the leader. */
@@ -24,11 +26,12 @@ export interface Admission {
 }
 
 export const make = (options: {
+  readonly config: MachineConfig
   readonly identity: () => StoredIdentity
   readonly state: () => NodeState.NodeState
   readonly attributesOf: (peer: NodeId) => Readonly<Record<string, string>>
 }): Admission => {
-  const { attributesOf, identity, state } = options
+  const { attributesOf, config, identity, state } = options
   const isBootstrapped = ({ firstVersion, name }: Machine) =>
     firstVersion === 0 && identity().bootstrapMachines?.includes(name) === true && !hasJoined(identity())
   const versionOf = (peer: NodeId, machine: Machine) =>
@@ -38,14 +41,14 @@ export const make = (options: {
     isWaiting,
     commonVersion: (machine) =>
       Math.min(
-        SupportedVersion.highest(machine, state().config),
+        SupportedVersion.highest(machine, config),
         ...NodeState.peersOf(state()).map((peer) => versionOf(peer, machine))
       ),
     lacking: (machine) =>
       NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < machine.firstVersion),
     pendingUpgrade: (replica) => {
       const { lifecycle, machine } = replica
-      const version = SupportedVersion.highest(machine, state().config)
+      const version = SupportedVersion.highest(machine, config)
       if (lifecycle() === "Removed" || (!isWaiting(replica) && replica.version() >= version)) return undefined
       const waitingFor = NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < version)
       return waitingFor.length === 0 ? undefined : { version, waitingFor }

@@ -18,6 +18,7 @@ import type { KeyTable } from "../sessions/KeyTable.ts"
 import type { SessionTable } from "../sessions/SessionTable.ts"
 import { type Candidate, decideWhetherToRun } from "../sessions/Verdict.ts"
 import { encodeReply } from "./Replies.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** What commands need of their replica. */
 export interface CommandTarget {
@@ -34,17 +35,17 @@ export interface CommandTarget {
 }
 
 export const hasCommand = (entry: NewEntry): boolean =>
-  (entry.kind === "Schedule" ? ScheduleEntry.findCommand(entry.payload) : Envelope.findCommand(entry)) !==
+  (entry.kind === Kind.Schedule ? ScheduleEntry.findCommand(entry.payload) : Envelope.findCommand(entry)) !==
   undefined
 
 /** The command of a valid entry, evaluated or not; `undefined` if it has none. */
 export const parseEntry = ({ kind, payload }: NewEntry): Candidate | undefined => {
   if (kind === "Command") return Envelope.parse(payload)
-  if (kind === "Session") {
+  if (kind === Kind.Session) {
     const { body, caller, key, session } = Envelope.parseRecord(payload)
     return session._tag === "Command" ? { session, caller, key, body } : undefined
   }
-  const body = kind === "Schedule" ? ScheduleEntry.findCommand(payload) : undefined
+  const body = kind === Kind.Schedule ? ScheduleEntry.findCommand(payload) : undefined
   return body && { timerId: ScheduleEntry.readId(payload), body }
 }
 

@@ -19,12 +19,13 @@ import * as Versions from "../definition/Versions.ts"
 import * as Replica from "./Replica.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 import type { Admission } from "./Admission.ts"
 import type { Replicas } from "./Replicas.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 interface UpgradingNode extends ProposingNode, ReadingNode<SpecificReason> {
-  readonly config: ResolvedConfig
+  readonly config: MachineConfig
   readonly admission: Admission
   readonly replicas: Replicas
 }
@@ -68,7 +69,7 @@ export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Re
         continue
       }
       // If the proposal fails, it is tried again, or another node has become the leader.
-      yield* Effect.result(node.propose({ kind: "Upgrade", machine: machine.id, payload }))
+      yield* Effect.result(node.propose({ kind: Kind.Upgrade, machine: machine.id, payload }))
     }
     yield* changed
   }

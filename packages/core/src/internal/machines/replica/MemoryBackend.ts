@@ -11,7 +11,7 @@ import * as Versions from "../definition/Versions.ts"
 import { AppliedState } from "../model/AppliedState.ts"
 import { MissingReply } from "../model/Handler.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import * as StateCodec from "../state/StateCodec.ts"
 
 /** Begins with the initial state of the first version that this binary has. */

@@ -2,7 +2,7 @@
  * Checks every proposal, from this process, from a client or from another node. An entry that cannot be decoded must not
  * get into the log, because every node would stop when it applies the entry.
  */
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 import {
   CommandTooLarge,
   InvalidArgument,
@@ -21,6 +21,7 @@ import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
 import * as Versions from "../definition/Versions.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 type Rejection = CommandTooLarge | InvalidArgument | InvalidCommand | MachineNotActive | VersionNotActive
 
@@ -33,7 +34,7 @@ type Check = (proposal: Proposal) => Proposal | Rejection
  */
 const maxDecodedBytes = 256 * 1024
 
-export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replicas, "get">): Check => {
+export const make = (self: NodeId, config: MachineConfig, replicas: Pick<Replicas, "get">): Check => {
   const maxBytes = config.maxCommandBytes
   const kept: Array<DecodedCommand> = []
   let keptBytes = 0
@@ -58,7 +59,7 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
     if (bytes !== undefined && bytes.byteLength > maxBytes)
       return new CommandTooLarge({ bytes: bytes.byteLength, maxBytes })
     try {
-      const envelope = kind === "Session" ? Envelope.parseRecord(payload) : Envelope.parse(payload)
+      const envelope = kind === Kind.Session ? Envelope.parseRecord(payload) : Envelope.parse(payload)
       // A record without a command opens a session, or else keeps one alive or closes it.
       if (bytes === undefined)
         return envelope.session?._tag === "Open" ? proposal : { ...proposal, cost: keepAlives }
@@ -87,8 +88,8 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
         isRemoved: false,
         lacking: [self]
       })
-    if (kind !== "Schedule") return checkCall(replica, proposal)
-    return ScheduleEntry.isReport(payload)
+    if (kind === "Command" || kind === Kind.Session) return checkCall(replica, proposal)
+    return kind === Kind.Schedule && ScheduleEntry.isReport(payload)
       ? proposal
       : new InvalidCommand({ detail: "expected the end of a scheduled item's attempt" })
   }

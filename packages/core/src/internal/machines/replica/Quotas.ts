@@ -8,9 +8,11 @@
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import type { Heap } from "../model/Heap.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import type { Replica } from "./Replica.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export interface Quota {
   readonly replicas: ReadonlyArray<Replica>
@@ -20,7 +22,7 @@ export interface Quota {
   readonly run: Effect.Effect<never>
 }
 
-type QuotaNode = Pick<RaftHandle<unknown>, "applier" | "config" | "state">
+type QuotaNode = Pick<RaftHandle<unknown>, "applier" | "state"> & { readonly config: MachineConfig }
 type Proposer = Pick<ProposingNode, "propose">
 
 /** What a quota limits. */
@@ -114,7 +116,7 @@ export const make = (resource: Resource, node: QuotaNode, calls: Proposer): Quot
       if (isFull === replica.isFull() || node.state().role._tag !== "Leader") continue
       const payload = Uint8Array.of(Number(isFull))
       // If the proposal fails, the next check makes it again.
-      yield* Effect.result(calls.propose({ kind: "Alarm", machine: replica.machine.id, payload }))
+      yield* Effect.result(calls.propose({ kind: Kind.Alarm, machine: replica.machine.id, payload }))
     }
   })
 

@@ -17,9 +17,10 @@ import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { Subscribe, Tagged } from "../model/Handler.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
 import * as Sender from "../model/Sender.ts"
-import * as Signature from "../../raft/model/Signature.ts"
-import type { Restoration, Section } from "../../raft/model/Snapshot.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import type { Restoration } from "../../raft/model/Snapshot.ts"
+import * as Signature from "../model/Signature.ts"
+import type { Section } from "../model/SnapshotMeta.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { Planner } from "../schedule/Planner.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
@@ -37,6 +38,7 @@ import * as Commands from "./Commands.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
 import { KeyTable } from "../sessions/KeyTable.ts"
 import * as ReplicaTables from "./ReplicaTables.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** The group has not switched to `version`, and the state is unchanged. */
 export interface UpgradeFailure {
@@ -185,40 +187,40 @@ export const make = (machine: Machine, options: Options = {}): Replica => {
     applyEntry: ({ index, kind, payload }, clock, decoded) => {
       // The entry was admitted before the removal was applied.
       if (lifecycle === "Removed")
-        return kind === "Command" || kind === "Session"
+        return kind === "Command" || kind === Kind.Session
           ? new CommandFailed({ index, isApplied: false, detail: removedMessage })
           : EntryResult.ignored
       // Only at version 0 does a machine begin without an upgrade.
       if (lifecycle === "Absent")
-        Versions.checkNotDeleted(machine, kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0)
+        Versions.checkNotDeleted(machine, kind === Kind.Upgrade ? UpgradeEntry.fromPayload(payload) : 0)
       lifecycle = "Present"
       switch (kind) {
         case "Command":
           return applyOnce(Envelope.parse(payload), toMeta(clock), decoded)
-        case "Session": {
+        case Kind.Session: {
           const { body, caller, key, session } = Envelope.parseRecord(payload)
           return session._tag === "Command"
             ? applyOnce({ session, caller, key, body }, toMeta(clock), decoded)
             : { _tag: "SessionAnswer", answer: sessions.applyRecord(session, toMeta(clock)) }
         }
-        case "Schedule": {
+        case Kind.Schedule: {
           const entry = ScheduleEntry.decode(payload)
           const meta = toMeta(clock, Sender.timer)
           if (entry._tag === "Fire")
             return applyOnce({ timerId: entry.id, body: entry.command }, meta, decoded)
           return ScheduleRules.apply(schedule, entry, meta) ? EntryResult.done : EntryResult.ignored
         }
-        case "Upgrade":
+        case Kind.Upgrade:
           upgrade(clock, UpgradeEntry.fromPayload(payload))
           return EntryResult.done
-        case "Migration":
+        case Kind.Migration:
           throw new Error(
             "the entry is of a state machine on disk, but this binary keeps that machine in memory"
           )
-        case "Alarm":
+        case Kind.Alarm:
           setFull(payload[0] === 1)
           return EntryResult.done
-        case "Check":
+        case Kind.Check:
         case "Configuration":
         case "NoOp":
           return EntryResult.done

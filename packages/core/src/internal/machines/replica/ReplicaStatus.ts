@@ -6,6 +6,7 @@ import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import { withoutBuiltIns } from "../definition/Machine.ts"
 import type { Admission } from "./Admission.ts"
 import type { Replica } from "./Replica.ts"
+import { readMeta } from "../model/SnapshotMeta.ts"
 
 interface ReportingNode extends Pick<SchedulingNode, "nowMillis" | "state" | "wallMillis"> {
   readonly admission: Admission
@@ -18,7 +19,8 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
   const hasFailed =
     failure !== undefined && !isRemoved && version < failure.version && failure.version <= machine.version
   const pendingUpgrade = node.admission.pendingUpgrade(replica)
-  const inSnapshot = node.state().snapshot?.machines?.find(({ name }) => name === machine.name)
+  const { snapshot } = node.state()
+  const inSnapshot = snapshot && readMeta(snapshot).machines?.find(({ name }) => name === machine.name)
   const logMillis = Timestamps.current(node.state(), {
     nowMillis: node.nowMillis(),
     wallMillis: node.wallMillis()

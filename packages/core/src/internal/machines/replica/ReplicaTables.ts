@@ -1,6 +1,7 @@
 /** Saves and restores the tables that a replica has beside its state. In a snapshot, sessions, keys and schedule precede the state. */
-import type { Restoration, Section } from "../../raft/model/Snapshot.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import type { Restoration } from "../../raft/model/Snapshot.ts"
+import type { Section } from "../model/SnapshotMeta.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import type { CommandTarget } from "./Commands.ts"
 

@@ -9,15 +9,22 @@ import type { LogClock } from "../model/ApplyMeta.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { Tagged } from "../model/Handler.ts"
-import * as MachineId from "../../raft/model/MachineId.ts"
-import type { RemovedMachine, Restoration, Section, SnapshotMeta } from "../../raft/model/Snapshot.ts"
-import type * as StateDigest from "../../raft/model/StateDigest.ts"
+import type { Restoration } from "../../raft/model/Snapshot.ts"
+import type { MachineId } from "../../raft/model/MachineId.ts"
+import { type Captured, machineIdOf } from "../model/StateDigest.ts"
+import {
+  lastMachineChange,
+  type RemovedMachine,
+  type Section,
+  type SnapshotMeta
+} from "../model/SnapshotMeta.ts"
 import * as Term from "../../raft/model/Term.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as EntryResult from "../sessions/EntryResult.ts"
 import * as Sections from "../model/Sections.ts"
 import * as Replica from "./Replica.ts"
 import type { Machine } from "../definition/Machine.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 /** What the state machines contribute to a snapshot. Later entries do not change it. */
 export interface ReplicasSnapshot {
@@ -36,6 +43,7 @@ export const completeMeta = (
   ...meta,
   termStartMillis: clock.termStartMillis,
   ...(clock.uptimeMillis === 0 ? undefined : { uptimeMillis: clock.uptimeMillis }),
+  obsoleteIndex: lastMachineChange({ machines, removed }),
   machines,
   ...(removed.length === 0 ? undefined : { removed })
 })
@@ -50,7 +58,7 @@ export class Replicas {
   readonly listed: ReadonlyArray<Replica.Replica>
   /** The replicas in the order of their sections in a snapshot. */
   readonly all: ReadonlyArray<Replica.Replica>
-  private readonly byId: ReadonlyMap<MachineId.MachineId, Replica.Replica>
+  private readonly byId: ReadonlyMap<MachineId, Replica.Replica>
   /** The machines that were removed, in that order. This binary may not have them any more. */
   removed: ReadonlyArray<RemovedMachine> = []
   /** The number of `Upgrade` entries that were applied. */
@@ -75,7 +83,7 @@ export class Replicas {
     this.listed = machines.map(({ id }) => this.byId.get(id)!)
   }
 
-  get(id: MachineId.MachineId): Replica.Replica | undefined {
+  get(id: MachineId): Replica.Replica | undefined {
     return this.byId.get(id)
   }
 
@@ -98,19 +106,18 @@ export class Replicas {
     const before = this.clock
     const clock = (this.clock = this.clockAt(entry))
     // A migration is committed before its entry is applied (see `MigrationPlan`), so nothing may expire or be scrubbed with it.
-    const migrated = entry.kind === "Migration" ? this.byId.get(entry.machine) : undefined
+    const migrated = entry.kind === Kind.Migration ? this.byId.get(entry.machine) : undefined
     for (const replica of this.all)
       if (index > replica.openedIndex && replica !== migrated) replica.advance(before, clock)
     if (entry.machine === 0) return EntryResult.done
 
     const replica = this.byId.get(entry.machine)
     if (replica === undefined) {
-      if (this.removed.some(({ name }) => MachineId.fromName(name) === entry.machine))
-        return EntryResult.ignored
+      if (this.removed.some(({ name }) => machineIdOf(name) === entry.machine)) return EntryResult.ignored
       throw new Error(describeMissing("a state machine"))
     }
-    if (entry.kind === "Upgrade") this.upgrades += 1
-    if (entry.kind === "Upgrade" && UpgradeEntry.fromPayload(entry.payload) === UpgradeEntry.removed) {
+    if (entry.kind === Kind.Upgrade) this.upgrades += 1
+    if (entry.kind === Kind.Upgrade && UpgradeEntry.fromPayload(entry.payload) === UpgradeEntry.removed) {
       const { name } = replica.machine
       if (!this.removed.some((each) => each.name === name)) this.removed = [...this.removed, { name, index }]
       replica.remove()
@@ -128,7 +135,7 @@ export class Replicas {
 
   /** The index of the saved state from which a machine has started, if the others have started from `snapshotIndex`. */
   savedIndex(name: string, snapshotIndex: number): number {
-    return Math.max(snapshotIndex, this.byId.get(MachineId.fromName(name))?.openedIndex ?? 0)
+    return Math.max(snapshotIndex, this.all.find(({ machine }) => machine.name === name)?.openedIndex ?? 0)
   }
 
   private present(): ReadonlyArray<Replica.Replica> {
@@ -147,7 +154,7 @@ export class Replicas {
   }
 
   /** Captures the machines with these names for their digests; by default all. */
-  readonly digest = (names?: ReadonlyArray<string>): StateDigest.Captured =>
+  readonly digest = (names?: ReadonlyArray<string>): Captured =>
     this.present()
       .filter(({ machine }) => names?.includes(machine.name) ?? true)
       .map(({ digest, machine }) => ({ machine: machine.name, steps: digest() }))
@@ -156,7 +163,7 @@ export class Replicas {
   readonly restore = (meta: SnapshotMeta): ReplicasRestoration => {
     const { lastIndex, machines = [], removed = [] } = meta
     const parts = machines.map((section): Restoration => {
-      const replica = this.byId.get(MachineId.fromName(section.name))
+      const replica = this.byId.get(machineIdOf(section.name))
       if (replica === undefined) throw new Error(describeMissing(`the state machine ${section.name}`))
       if (replica.isInFiles && section !== machines.at(-1))
         throw new Error(
@@ -174,7 +181,7 @@ export class Replicas {
       finish: () => {
         splitter.finish()
         for (const part of parts) part.finish()
-        for (const { name } of removed) this.byId.get(MachineId.fromName(name))?.remove()
+        for (const { name } of removed) this.byId.get(machineIdOf(name))?.remove()
         this.removed = removed
         this.clock = {
           index: lastIndex,

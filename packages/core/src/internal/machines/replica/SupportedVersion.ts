@@ -1,13 +1,13 @@
 /** How a node tells its peers which state machines it has, and the highest version of each that it supports. */
 import type { Machine } from "../definition/Machine.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 
 type Versioned = Pick<Machine, "id" | "firstVersion" | "version">
 
 /** The transport attribute. Its value lists `id:version`, separated by commas. */
 const attribute = "machines"
 
-export const highest = ({ firstVersion, version }: Versioned, config: ResolvedConfig): number =>
+export const highest = ({ firstVersion, version }: Versioned, config: MachineConfig): number =>
   Math.max(firstVersion, Math.min(version, config.maxMachineVersion))
 
 const find = (attributes: Readonly<Record<string, string>>, { id }: Versioned) =>
@@ -15,7 +15,7 @@ const find = (attributes: Readonly<Record<string, string>>, { id }: Versioned) =
 
 export const toAttributes = (
   machines: ReadonlyArray<Versioned>,
-  config: ResolvedConfig
+  config: MachineConfig
 ): Record<string, string> => ({
   [attribute]: machines.map((machine) => `${machine.id}:${highest(machine, config)}`).join()
 })

@@ -2,7 +2,7 @@
  * What operators have paused in the schedule of a machine. It is replicated, but only the leader acts on it, by not starting
  * those items: no rule of an entry depends on it.
  */
-import type { Paused } from "../../raft/model/Snapshot.ts"
+import type { Paused } from "../model/SnapshotMeta.ts"
 
 export class Pauses {
   private readonly listeners = new Set<() => void>()

@@ -9,6 +9,7 @@ import * as Bytes from "effect/Bytes"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { MachineId } from "../../raft/model/MachineId.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export const maxErrorLength = 500
 
@@ -85,7 +86,7 @@ export const decode = (payload: Uint8Array): ScheduleEntry => {
 }
 
 export const toProposal = (machine: { readonly id: MachineId }, entry: ScheduleEntry) => ({
-  kind: "Schedule" as const,
+  kind: Kind.Schedule,
   machine: machine.id,
   payload: encode(entry)
 })

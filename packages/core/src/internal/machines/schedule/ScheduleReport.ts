@@ -2,7 +2,7 @@
 import * as Result from "effect/Result"
 import type * as Schema from "effect/Schema"
 import type { ScheduledItem, ScheduledItemDetails, ScheduleStatus } from "../model/RaftStatus.ts"
-import type { Section } from "../../raft/model/Snapshot.ts"
+import type { Section } from "../model/SnapshotMeta.ts"
 import type { Item } from "./Item.ts"
 import { compare } from "./ItemStore.ts"
 import { matches, type ScheduleTable } from "./ScheduleTable.ts"

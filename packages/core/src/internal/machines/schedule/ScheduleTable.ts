@@ -2,7 +2,8 @@
  * The commands and jobs that a state machine has scheduled. Like the sessions, the table depends only on the log, is the same
  * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
  */
-import type { Restoration, Section } from "../../raft/model/Snapshot.ts"
+import type { Restoration } from "../../raft/model/Snapshot.ts"
+import type { Section } from "../model/SnapshotMeta.ts"
 import { type Group, type Item, makeReader, sizeOf } from "./Item.ts"
 import { beforeAll, compare, type Cursor, type ItemStore, type StoredItem, toGroupKey } from "./ItemStore.ts"
 import { Pauses } from "./Pauses.ts"

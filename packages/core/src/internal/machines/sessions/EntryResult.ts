@@ -4,6 +4,7 @@ import { CommandFailed } from "../../../RaftError.ts"
 import type { CommandResult } from "../model/Handler.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import type { SessionAnswer } from "./SessionRecord.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export type EntryResult =
   /** A command without a session has run, and has returned a success or an error. */
@@ -41,7 +42,7 @@ export const findFailure = ({ index, kind }: LogEntry, applied: EntryResult): Co
     return answer._tag === "Failed" && !answer.isRepeated ? answer.reason : undefined
   }
   // No caller gets the error of a scheduled command.
-  if (kind !== "Schedule" || applied._tag !== "Executed" || !applied.result.isError) return undefined
+  if (kind !== Kind.Schedule || applied._tag !== "Executed" || !applied.result.isError) return undefined
   const { tag, value } = applied.result
   const detail = `the scheduled ${tag} returned the error ${Formatter.format(value).slice(0, 500)}`
   return new CommandFailed({ index, isApplied: false, detail })

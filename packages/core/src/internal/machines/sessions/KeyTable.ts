@@ -11,7 +11,7 @@ import { CommandFailed, IdempotencyKeyReused, Overloaded } from "../../../RaftEr
 import { encodeKeyError, isRefusal, isSuccess } from "../definition/Codecs.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { type IdempotencyKey, type KeyedCall, toCall, toId } from "../model/IdempotencyKey.ts"
-import type { Section } from "../../raft/model/Snapshot.ts"
+import type { Section } from "../model/SnapshotMeta.ts"
 import { MemoryKeys } from "./MemoryKeys.ts"
 
 /** In `uptimeMillis`, so the time in which no retry could succeed does not count. */

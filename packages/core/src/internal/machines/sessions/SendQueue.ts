@@ -16,7 +16,7 @@ import { rememberLast } from "../../util/RememberLast.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { CountRefusals } from "../../raft/trace/Refusals.ts"
 import { withMigration } from "../errors/Migrations.ts"
-import type { RunningMigration } from "../../raft/model/RunningMigration.ts"
+import type { Maintenance } from "../../raft/model/Maintenance.ts"
 import type { Deadline } from "./Deadline.ts"
 
 /** Bounds the memory of the waiting commands. */
@@ -39,7 +39,7 @@ export class SendQueue {
   /** Why the latest attempt has failed, if nothing was answered since. If there is no leader, the waiting commands fail with that. */
   obstacle: RaftError | undefined
   /** The migration for which an attempt has failed, if nothing was answered since. The commands here wait for it too. */
-  migration: RunningMigration | undefined
+  migration: Maintenance | undefined
   private readonly host: Host
   private readonly waiting: AdmissionQueue<Turn["call"]>
   private readonly limit: ConcurrencyLimit

@@ -34,8 +34,8 @@ import {
   StaleToken
 } from "../../../RaftError.ts"
 import type { Channel, ProposeOptions } from "./Channel.ts"
-import type { RunningMigration } from "../../raft/model/RunningMigration.ts"
-import type { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
+import type { Maintenance } from "../../raft/model/Maintenance.ts"
+import type { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Deadline } from "./Deadline.ts"
 import * as Monotonic from "../../../Monotonic.ts"
 import * as Refusals from "../../raft/trace/Refusals.ts"
@@ -421,7 +421,7 @@ const retry = <A>(
   })
 
 /** An attempt that ends without an answer, as a remote client's last one does at its deadline, says nothing new about the cause. */
-const latestMigration = ({ reason }: RaftError, earlier: RunningMigration | undefined) =>
+const latestMigration = ({ reason }: RaftError, earlier: Maintenance | undefined) =>
   migrationOf(reason) ?? (reason._tag === "OutcomeUnknown" ? earlier : undefined)
 
 /** The first attempt has failed with `error`. */

@@ -9,10 +9,11 @@ import * as Envelope from "../model/Envelope.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { CommandFailed } from "../../../RaftError.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import type { MachineConfig } from "../model/MachineConfig.ts"
 import type { Close, KeepAlive, Open, SessionCommand } from "../model/SessionHeader.ts"
-import { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
+import { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Term } from "../../raft/model/Term.ts"
+import { Kind } from "../model/EntryKinds.ts"
 
 export interface Command extends SessionCommand {
   /** The encoded command, with its caller and its key. */
@@ -25,7 +26,7 @@ export type SessionRecord = Open | Command | KeepAlive | Close
 export type Request = Pick<Open, "_tag"> | Command | KeepAlive | Close
 
 /** The record that opens a session with the limits of this node. They are part of the log from then on. */
-export const makeOpen = (config: ResolvedConfig): Open => ({
+export const makeOpen = (config: MachineConfig): Open => ({
   _tag: "Open",
   limits: {
     timeoutMillis: config.sessionTimeoutMillis,
@@ -43,7 +44,7 @@ export const encode = (record: SessionRecord): Uint8Array =>
 export const decode = (payload: Uint8Array): SessionRecord => {
   const { session } = Envelope.parseRecord(payload)
   return session._tag === "Command"
-    ? { ...session, command: Envelope.findCommand({ kind: "Session", payload })! }
+    ? { ...session, command: Envelope.findCommand({ kind: Kind.Session, payload })! }
     : session
 }
 

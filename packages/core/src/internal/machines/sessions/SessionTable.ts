@@ -17,7 +17,7 @@ import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { CommandFailed } from "../../../RaftError.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import type { Close, KeepAlive, Open, SessionCommand } from "../model/SessionHeader.ts"
-import { SessionId, SessionLimits } from "../../raft/model/SessionId.ts"
+import { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Term } from "../../raft/model/Term.ts"
 import type { SessionAnswer } from "./SessionRecord.ts"
 

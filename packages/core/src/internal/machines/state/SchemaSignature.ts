@@ -4,7 +4,7 @@
  */
 import * as Predicate from "effect/Predicate"
 import type * as SchemaAST from "effect/SchemaAST"
-import type { Signature } from "../../raft/model/Signature.ts"
+import type { Signature } from "../model/Signature.ts"
 import { fieldIdOf } from "./StateShape.ts"
 
 /** The signature of the Schemas that are given by their paths. All classes are alike in it, unless `nameClass` tells them apart. */

@@ -7,7 +7,7 @@
 import { memoize } from "effect/Function"
 import type * as AST from "effect/SchemaAST"
 import { isShortage } from "../model/Handler.ts"
-import * as StateDigest from "../../raft/model/StateDigest.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as Shape from "./StateShape.ts"
 

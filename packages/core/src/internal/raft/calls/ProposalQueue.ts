@@ -1,9 +1,9 @@
 /**
- * The commands that wait at a leader: for room in its log (see `node/LogAdmission`), or for the evaluator of a SQL machine.
+ * The commands that wait at a leader: for room in its log (see `node/LogAdmission`), or in a queue of the application.
  * They have had no effect, so a command whose caller has left is dropped, and one that has waited for too long is refused.
  *
  * Ordinary commands share one *lane*. Each kind of timer and of renewal has its own, because a rush must not cost the
- * sessions and leases of those who are already there. The lanes in which commands wait get equal shares of the leader's time
+ * leases of those who are already there. The lanes in which commands wait get equal shares of the leader's time
  * (fair queuing), so a lane that needs less than its share never grows, and none can starve another.
  */
 import type { Reason } from "../errors/Reason.ts"

@@ -22,7 +22,7 @@ import { PendingCalls, type TimedCalls } from "./PendingCalls.ts"
 /** A new entry, with what the node has learned when it checked the entry. */
 export interface CheckedEntry extends NewEntry {
   readonly decoded?: DecodedCommand | undefined
-  /** Shared by the commands of one kind. Without it, those of one kind of entry share one. */
+  /** Shared by the commands of one kind. All entries without it share one. */
   readonly cost?: CommandCost | undefined
   /**
    * For a caller in another process, who cannot interrupt a fiber here. Called if the entry has to wait, with a function to
@@ -37,7 +37,7 @@ export interface DecodedCommand {
   command: unknown
 }
 
-/** An entry that a client can propose: a command, or a record of its session. */
+/** An entry that a follower can forward to the leader. */
 export interface Proposal extends CheckedEntry {
   readonly kind: ProposalKind
   readonly machine: MachineId

@@ -13,6 +13,7 @@ import { clusterIdOf, hasJoined, short } from "../model/ClusterIdentity.ts"
 import type { Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import type { HandshakeRefusal } from "../ports/RaftTransport.ts"
 import * as Configurations from "./Configurations.ts"
 import type { NodeState } from "./NodeState.ts"
 
@@ -22,19 +23,11 @@ export interface PeerIdentity {
   readonly introduction: Introduction
 }
 
-/** Why two nodes must not connect. */
-export interface Refusal {
-  /** Logged by both nodes. */
-  readonly detail: string
-  /** Not an error: the connection will succeed when one of the nodes has learned more. */
-  readonly isTemporary: boolean
-}
-
-const refuse = (detail: string): Refusal => ({ detail, isTemporary: false })
-const refuseForNow = (detail: string): Refusal => ({ detail, isTemporary: true })
+const refuse = (detail: string): HandshakeRefusal => ({ detail, isTemporary: false })
+const refuseForNow = (detail: string): HandshakeRefusal => ({ detail, isTemporary: true })
 
 /** Why two nodes must not connect, or `undefined` if they may. Both nodes get the same result. */
-export const checkPeer = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+export const checkPeer = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
   const mismatch = checkMachines(one, other)
   if (mismatch !== undefined) return mismatch
   if (one.introduction.cluster === null && other.introduction.cluster === null)
@@ -54,7 +47,7 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): Refusal | und
 }
 
 /** A node of the `Raft` service has no state machines. Its entries and snapshots mean nothing to a node that has some. */
-const checkKinds = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+const checkKinds = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
   const [bare, typed] = one.introduction.machines.length === 0 ? [one, other] : [other, one]
   const names = typed.introduction.machines.map(({ name }) => name)
   return names.length === 0
@@ -65,7 +58,7 @@ const checkKinds = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined
 }
 
 /** The lists may differ while a machine is added or removed, but not when the cluster is created. */
-const checkMachines = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+const checkMachines = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
   const [ours, theirs] = [one.introduction.machines, other.introduction.machines]
   if (ours.length === 0 || theirs.length === 0) return checkKinds(one, other)
   const common = ours.flatMap((machine) =>
@@ -93,27 +86,20 @@ const checkMachines = (one: PeerIdentity, other: PeerIdentity): Refusal | undefi
 
 /**
  * Why a process is refused whose node id a connected process has too. Both would acknowledge entries and vote as one
- * node, but have different logs and votes. The text names the run id early, because a transport may shorten it and
- * {@link isSecondProcess} looks for the id.
+ * node, but have different logs and votes.
  */
-export const secondProcess = (connected: PeerIdentity, second: PeerIdentity): Refusal => {
+export const secondProcess = (connected: PeerIdentity, second: PeerIdentity): HandshakeRefusal => {
   const isCopy = connected.introduction.storeId === second.introduction.storeId
-  return refuse(
-    `two processes run as node ${second.nodeId}, and the second (${runOf(second.introduction)}) is refused. ` +
-      `The first is at ${connected.introduction.location}, the second at ${second.introduction.location}. ` +
-      (isCopy
-        ? "The directory of one is a copy of the other's. Run only one of them, and delete the other directory: it lacks entries and votes of the node"
-        : "Run only one of them")
-  )
+  const detail =
+    `two processes run as node ${second.nodeId}, and the second is refused. ` +
+    `The first is at ${connected.introduction.location}, the second at ${second.introduction.location}. ` +
+    (isCopy
+      ? "The directory of one is a copy of the other's. Run only one of them, and delete the other directory: it lacks entries and votes of the node"
+      : "Run only one of them")
+  return { detail, isTemporary: false, isSecondProcess: true }
 }
 
-/** Whether the refusal by a peer says that another process runs with this node's id. */
-export const isSecondProcess = (run: Pick<Introduction, "runId">, detail: string): boolean =>
-  detail.includes(`(${runOf(run)})`)
-
-const runOf = ({ runId }: Pick<Introduction, "runId">): string => `run ${runId}`
-
-const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
   const bootstrapMembers = [one.introduction.bootstrapMembers, other.introduction.bootstrapMembers] as const
   if (bootstrapMembers.some((names) => names.length === 0))
     return refuseForNow(`neither node ${one.nodeId} nor node ${other.nodeId} belongs to a cluster yet`)
@@ -127,12 +113,12 @@ const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): Refusal | undef
       ? `node ${nodeId} is empty`
       : `node ${nodeId} was restored from backup ${introduction.restoredFrom}`
   return refuse(
-    `${origin(one)}, but ${origin(other)}. Restore the same backup with the same continueAfter (--continue-after) on all members, or restore one member alone and add the others to it`
+    `${origin(one)}, but ${origin(other)}. Restore the same backup with the same continueAfter on all members, or restore one member alone and add the others to it (docs/guides/operate/restore.md)`
   )
 }
 
 /** Why a node without a cluster must not connect to a member of a cluster, or `undefined` if it may. */
-const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undefined => {
+const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusal | undefined => {
   const { cluster, isLeader, isPeerMember, peerAddress } = member.introduction
   if (cluster?.isCreated === false) return checkBootstrap(newcomer, member)
   const id = cluster === null ? "" : short(cluster.id)
@@ -158,7 +144,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
       ? undefined
       : refuseForNow(
           `node ${nodeId} can only join through the leader of cluster ${id}. ` +
-            "If a majority of the members has lost its data, there will be none: recover a member that has it (effect-raft recover). If all have lost it since, restart this node"
+            "If a majority of the members has lost its data, there will be none: recover a member that has it (docs/guides/operate/repair.md). If all have lost it since, restart this node"
         )
   return introduction.bootstrapMembers.length === 0
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)

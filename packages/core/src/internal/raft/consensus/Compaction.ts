@@ -30,20 +30,9 @@ export interface Snapshots {
 /** The last index that can be removed from the log. */
 export const lastToDrop = (state: NodeState, snapshots: Snapshots, context: Readings): LogIndex.LogIndex =>
   LogIndex.max(
-    LogIndex.max(state.log.base.index, lastMachineChange(snapshots.snapshot)),
+    LogIndex.max(state.log.base.index, snapshots.snapshot.obsoleteIndex ?? LogIndex.zero),
     LogIndex.min(lastToCover(state, snapshots.snapshot, context), lastHeldByPeers(state, snapshots, context))
   )
-
-/**
- * The index of the last removal or upgrade of a state machine, or change of its engine. A peer may lack the removed machine, the
- * earlier version or the earlier engine, so it must get the snapshot instead of their entries.
- */
-export const lastMachineChange = ({ machines = [], removed }: SnapshotMeta): LogIndex.LogIndex =>
-  machines
-    .map(({ engineChangeIndex = LogIndex.zero, upgradeIndex = LogIndex.zero }) =>
-      LogIndex.max(engineChangeIndex, upgradeIndex)
-    )
-    .reduce(LogIndex.max, removed?.at(-1)?.index ?? LogIndex.zero)
 
 /** The last index that can be removed, considering only the snapshot. */
 const lastToCover = (

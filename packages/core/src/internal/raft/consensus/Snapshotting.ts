@@ -25,11 +25,11 @@ import * as StableStorage from "./StableStorage.ts"
 /**
  * Makes the log consistent with the snapshot when a node starts. After a crash between writing a snapshot and
  * compacting the log, the log may end before the snapshot, may contain an entry that conflicts with it, or may still have
- * the entries of a state machine that was removed, or of an earlier version.
+ * entries that the snapshot calls obsolete.
  */
 export const reconcile = (recovered: NodeState, emit: Emit): NodeState => {
   const state = emptyIfReplaced(recovered, emit)
-  const index = state.snapshot === undefined ? LogIndex.zero : Compaction.lastMachineChange(state.snapshot)
+  const index = state.snapshot?.obsoleteIndex ?? LogIndex.zero
   return index <= state.log.base.index ? state : compact(state, index, emit)
 }
 
@@ -71,11 +71,7 @@ const compact = (state: NodeState, index: LogIndex.LogIndex, emit: Emit): NodeSt
 /** Whether a correct leader can have sent this chunk. */
 export const isPossible = ({ data, offset, sizeBytes, snapshot, term }: InstallSnapshot): boolean =>
   offset + data.byteLength <= sizeBytes &&
-  (snapshot.machines ?? []).every(
-    ({ scheduleBytes, sessionBytes }) => sessionBytes + scheduleBytes <= sizeBytes
-  ) &&
-  (snapshot.removed ?? []).every(({ index }) => index <= snapshot.lastIndex) &&
-  Compaction.lastMachineChange(snapshot) <= snapshot.lastIndex &&
+  (snapshot.obsoleteIndex ?? 0) <= snapshot.lastIndex &&
   snapshot.lastTerm <= term &&
   snapshot.membership.voters.length > 0
 

@@ -1,9 +1,9 @@
 /**
- * Timestamps of entries (the log's time), by which sessions expire (thesis, section 6.3) and which state machines see as the time.
+ * Timestamps of entries (the log's time), which state machines see as the time, the same on every node (thesis, section 6.3).
  *
  * They follow the leader's wall clock but never decrease, even when successive leaders' clocks differ. While a leader
  * is in office, the timestamps advance at least half as fast and at most a tenth faster than its monotonic clock. So no
- * lease or session expires early because a wall clock jumps ahead, and time does not stand still after a clock jumps back.
+ * lease or timer expires early because a wall clock jumps ahead, and time does not stand still after a clock jumps back.
  *
  * Monotonic clocks are assumed to run at most 1 % fast, so the log's time runs at most 10/9 as fast as true time. Real
  * clocks keep to 0.1 %, also while a time service corrects them. `maxClockDriftPercent` does not matter here: it is

@@ -212,9 +212,7 @@ const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context
     case "ForwardQueued":
     case "ForwardReply":
     case "Note":
-    case "RequestCheck":
-    case "RequestMigration":
-    case "StateDigest":
+    case "ApplicationMessage":
       // The term check has handled StaleTerm. The others never get here (see `readInbox` in Raft.ts).
       return state
   }

@@ -41,6 +41,9 @@ export class ReasonGroup<Cause extends Reason<string>> extends Data.Error<{
  * @since 0.1.0
  */
 export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{ readonly reason: R }> {
+  /** What has happened. Tell the reasons apart by `_tag`. */
+  declare readonly reason: R
+
   override get message(): string {
     return this.reason.message
   }

@@ -4,6 +4,7 @@
  * Inside a node and on the wire, a failure is one specific reason, such as `StorageFailure`. Raft defines only those that it
  * creates itself, and carries those of its application without looking at them. `RaftError.ts` sorts them into groups for a caller.
  */
+import type { YieldableError } from "effect/Cause"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 
@@ -31,6 +32,12 @@ export interface Reason<Group = string | undefined> extends Traits<Group> {
   readonly cause?: unknown
 }
 
+type Class<Self, Tag extends string, Fields extends Schema.Struct.Fields, Group> = Schema.Class<
+  Self,
+  Schema.TaggedStruct<Tag, Fields>,
+  YieldableError & Traits<Group>
+>
+
 /**
  * Creates a base class that is used like `Schema.TaggedError`. Its reasons say that the call had no effect, so one for which that
  * is not certain must override `outcome`.
@@ -41,9 +48,12 @@ export const makeBase =
     { isRetryable }: { readonly isRetryable: boolean }
   ) =>
   <Self>() =>
-  <Tag extends string, const Fields extends Schema.Struct.Fields>(tag: Tag, fields: Fields) => {
-    const Base = Schema.TaggedError<Self, Traits<Group>>()(tag, fields)
-    Object.defineProperties((Base as { readonly prototype: object }).prototype, {
+  <Tag extends string, const Fields extends Schema.Struct.Fields>(
+    tag: Tag,
+    fields: Fields
+  ): Class<Self, Tag, Fields, Group> => {
+    const Base = Schema.TaggedError<Self, Traits<Group>>()(tag, fields) as Class<Self, Tag, Fields, Group>
+    Object.defineProperties(Base.prototype, {
       outcome: { value: "none", writable: true },
       isRetryable: { value: isRetryable },
       group: { value: group }

@@ -73,8 +73,8 @@ export class DuplicateNode extends Stop<DuplicateNode>()("DuplicateNode", {
     return withSteps(
       `The node stopped because another process runs with its id: ${this.detail}`,
       "Leave the first process running, and keep this one from being restarted",
-      'If this process should be a member too, start it with a new id, an empty directory and the option "join", and add it ("effect-raft member add")',
-      'If it should replace the first one, do the same, and then remove the first one ("effect-raft member remove")'
+      'If this process should be a member too, start it with a new id, an empty directory and the option "join", and add it to the members (docs/guides/operate/members.md)',
+      "If it should replace the first one, do the same, and then remove the first one from the members"
     )
   }
 }

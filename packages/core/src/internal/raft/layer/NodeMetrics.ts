@@ -10,7 +10,7 @@ import * as NodeState from "../consensus/NodeState.ts"
 import * as Unapplied from "../consensus/Unapplied.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import type { GroupId, NodeId } from "../model/NodeId.ts"
-import { type AnnouncedStatus, isServing, Role } from "../model/NodeStatus.ts"
+import { type AnnouncedStatus, Role } from "../model/NodeStatus.ts"
 import type { Node } from "../node/Node.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
 import type { Raft } from "../Raft.ts"
@@ -90,15 +90,20 @@ export interface Sources {
   readonly snapshotBytes: () => number
   /** The number of commands that wait in front of the log. */
   readonly queued: () => number
+  /** Default: whether Raft finds the node healthy. */
+  readonly isServing?: () => boolean
 }
 
 /** Registers the metrics of Raft. Run it in a Scope that outlives the node, so that they also show a node that has failed. */
-export const register = Effect.fnUntraced(function* (
-  raft: Raft,
-  { appliedIndex, queued, snapshotBytes }: Sources
-) {
+export const register = Effect.fnUntraced(function* (raft: Raft, sources: Sources) {
   const { node, peers } = raft
   const { health, nowMillis, proposals, state, supervisor } = node
+  const {
+    appliedIndex,
+    isServing = () => health.current().state === "Healthy",
+    queued,
+    snapshotBytes
+  } = sources
   const elections = yield* countElections(node)
   const { counter, gauge, histogram } = yield* makeRegistry
   const isRunning = () => supervisor.stopped() === undefined
@@ -117,9 +122,7 @@ export const register = Effect.fnUntraced(function* (
   gauge(RaftMetrics.commitIndex, () => state().commitIndex)
   gauge(RaftMetrics.appliedIndex, appliedIndex)
   gauge(RaftMetrics.unappliedBytes, () => Unapplied.bytes(state(), appliedIndex()))
-  gauge(RaftMetrics.healthy, () => (isRunning() && isServing(health.current()) ? 1 : 0))
-  gauge(RaftMetrics.runningMigration, () => health.runningMigration()?.position ?? 0)
-  gauge(RaftMetrics.migrationSeconds, () => (health.runningMigration()?.runningMillis ?? 0) / 1000)
+  gauge(RaftMetrics.healthy, () => (isRunning() && isServing() ? 1 : 0))
   gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000)
   gauge(RaftMetrics.oldestUnflushedSeconds, () => health.current().unflushedMillis / 1000)
   counter(RaftMetrics.pausedSeconds, () => health.pausedMillis() / 1000)

@@ -3,11 +3,12 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import type * as SchemaIssue from "effect/SchemaIssue"
 import { InvalidOptions, type RaftConfig } from "../../../RaftConfig.ts"
 import { decodeOption, toNumbers } from "../../util/Options.ts"
 import { type Membership, none, ofVoters } from "../model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
-import { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 
 /**
  * The place of a node in its cluster.
@@ -64,7 +65,6 @@ export type Config = Pick<
 >
 
 export type NumericConfig = (typeof ResolvedConfig)["~type.make.in"]
-export type ConfigNames = ReadonlyArray<keyof typeof ResolvedConfig.fields>
 
 /** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
 export interface NumericOptions extends Omit<Options, "config"> {
@@ -85,30 +85,30 @@ export const schemas = {
 } satisfies Record<keyof Options, Schema.Top>
 
 /** The settings that are options in {@link Config}. */
-export const configNames: ConfigNames = [
+export const configNames = [
   "electionTimeoutMillis",
   "heartbeatIntervalMillis",
   "maxUncommittedBytes",
   "maxCommandBytes",
   "snapshotTrailingEntries",
   "requestTimeoutMillis"
-]
+] as const
 
 /** Converts the `config` of a node to numbers. Fails for a setting that is not one of `names`. */
-export const toConfig = (config: object | undefined, names: ConfigNames) =>
+export const toConfig = (config: object | undefined, names: ReadonlyArray<string>) =>
   Effect.andThen(decodeOption("config", schemas.config, config), toNumbers(config ?? {}, names))
 
 /** Validates the options that have a Schema in `known`, and fills in the defaults. */
-export const check = Effect.fnUntraced(function* (
+export const check = Effect.fnUntraced(function* <Resolved>(
   options: NumericOptions,
-  known: Record<string, Schema.ConstraintDecoder<unknown>> = schemas,
-  defaults: NumericConfig = {}
+  known: Record<string, Schema.ConstraintDecoder<unknown>>,
+  resolve: (config: NumericConfig) => Effect.Effect<Resolved, SchemaIssue.Issue>
 ) {
   for (const [option, schema] of Object.entries(known))
     yield* decodeOption(option, schema, options[option as keyof Options])
   const { nodeId } = options
   const config = yield* Effect.mapError(
-    ResolvedConfig.makeEffect({ ...defaults, ...options.config }),
+    resolve({ ...options.config }),
     (issue) =>
       new InvalidOptions({ option: "config", detail: publicNames(new Schema.SchemaError(issue).message) })
   )

@@ -15,6 +15,7 @@ import type { NodeStopped } from "../errors/Stops.ts"
 import type { NoLeader, NotLeader, Overloaded } from "../errors/Unavailable.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
+import { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as Recovery from "../node/Recovery.ts"
 import * as Supervisor from "../node/Supervisor.ts"
 import { findWriter, type StoreOwner } from "../ports/RaftStorage.ts"
@@ -37,7 +38,9 @@ export type ReadIndexReason = NoLeader | Overloaded | NodeStopped
 
 /** Starts a node, which runs until the Scope closes or the node fails. */
 export const make = Effect.fnUntraced(function* (given: NodeOptions.NumericOptions) {
-  const options = yield* NodeOptions.check(given)
+  const options = yield* NodeOptions.check(given, NodeOptions.schemas, (config) =>
+    ResolvedConfig.makeEffect(config)
+  )
   const run = Effect.gen(function* () {
     const supervisor = yield* Supervisor.make(options.nodeId)
     const stored = yield* Scope.provide(openStore(options), supervisor.scope)
@@ -71,9 +74,9 @@ const openStore = Effect.fnUntraced(function* ({ clusterName, groupId, nodeId }:
   const store = yield* Recovery.openStore({ clusterName, groupId, nodeId })
   const { identity, snapshot } = store.recovered
   if (findWriter(store.recovered) === "Machines") {
-    const names = (identity?.machines ?? snapshot?.machines ?? []).map(({ name }) => name)
+    const names = identity?.machines?.map(({ name }) => name).join(", ") ?? "from a backup"
     const detail =
-      `it has data of state machines (${names.join(", ")}), which a service on Raft.layer cannot read. ` +
+      `it has data of state machines (${names}), which a service on Raft.layer cannot read. ` +
       "The data is intact. Use a different directory, or start a node with those machines on it"
     return yield* new InvalidOptions({ option: "directory", detail })
   }

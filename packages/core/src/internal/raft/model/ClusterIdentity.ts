@@ -8,10 +8,9 @@
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
+import { withApplicationFields } from "./ApplicationFields.ts"
 import { Membership, PeerAddress } from "./Membership.ts"
 import { isId, NodeId, StoreId } from "./NodeId.ts"
-import { Signature } from "./Signature.ts"
-import { RecordedDigests } from "./StateDigest.ts"
 
 /**
  * Identifies one cluster. Nodes of different clusters refuse each other.
@@ -33,25 +32,17 @@ export const StoredCluster = Schema.Struct({
 export type StoredCluster = typeof StoredCluster.Type
 
 /**
- * What a store contains besides the log and snapshots.
+ * What a store contains besides the log and snapshots. The application may add fields.
  *
  * @category models
  * @since 0.1.0
  */
-export const StoredIdentity = Schema.Struct({
+export const StoredIdentity = withApplicationFields({
   storeId: StoreId,
   /** `null` while the node belongs to no cluster. */
   cluster: Schema.NullOr(StoredCluster),
-  /** Each state machine with which the node has run, and the Schemas of its versions. Empty for a node of the `Raft` service. */
-  machines: Schema.optionalKey(
-    Schema.Array(Schema.Struct({ name: Schema.String, signatures: Schema.Array(Schema.NullOr(Signature)) }))
-  ),
-  /** The state machines with which a bootstrap member has created its cluster. They mean nothing if it {@link hasJoined}. */
-  bootstrapMachines: Schema.optionalKey(Schema.Array(Schema.String)),
-  /** The last known digests of the state, against which the node checks its replay of the log. */
-  digests: Schema.optionalKey(RecordedDigests),
-  /** `acceptHistory` was used, and has no effect until the node has started without it. */
-  hasAcceptedHistory: Schema.optionalKey(Schema.Boolean)
+  /** Each state machine with which the node has run. Empty for a node of the `Raft` service. */
+  machines: Schema.optionalKey(Schema.Array(withApplicationFields({ name: Schema.String })))
 })
 export type StoredIdentity = typeof StoredIdentity.Type
 

@@ -10,8 +10,8 @@
  * | offset | bytes | what |
  * | --- | --- | --- |
  * | 0 | 4 | length of the payload in bytes |
- * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 session, 4 upgrade, 5 schedule, 6 check, 7 alarm, 8 migration |
- * | 5 | 3 | the id of its state machine; 0 for a no-op, a configuration or a check |
+ * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 to 8 the application's |
+ * | 5 | 3 | the id of its state machine; 0 for none |
  * | 8 | 8 | term (float64) |
  * | 16 | 8 | timestamp by the leader, in milliseconds since the epoch (float64) |
  * | 24 | … | payload |
@@ -22,28 +22,15 @@ import * as LogIndex from "./LogIndex.ts"
 import type { MachineId } from "./MachineId.ts"
 import type { Term } from "./Term.ts"
 
-/**
- * The purpose of an entry: nothing (the first entry of a term), a command of the state machine, a membership, a
- * client's session (see `machines/sessions/SessionRecord`), another version of the state machine (see
- * `machines/replica/MachineUpgrade`), an item of its schedule that ends (see `machines/schedule/ScheduleEntry`), the place at which the
- * members compare their states (see `machines/checks/StartCheck`), the alarm of a quota (see `machines/replica/Quotas`), or a migration of a
- * state on disk (see `machines/database/MigrationHistory`).
- */
-export const EntryKind = Schema.Literals([
-  "NoOp",
-  "Command",
-  "Configuration",
-  "Session",
-  "Upgrade",
-  "Schedule",
-  "Check",
-  "Alarm",
-  "Migration"
-])
+/** The codes that an application may give to kinds of entries of its own. Raft treats those entries like commands. */
+const applicationKinds = [3, 4, 5, 6, 7, 8] as const
+
+/** The purpose of an entry. A no-op is the first entry of a term. The position of a kind in this list is its code. */
+export const EntryKind = Schema.Literals(["NoOp", "Command", "Configuration", ...applicationKinds])
 export type EntryKind = typeof EntryKind.Type
 
-/** The kinds of entries that can be forwarded: those of clients, and the end of a job's attempt. */
-export const ProposalKind = Schema.Literals(["Command", "Session", "Schedule"])
+/** The kinds of entries that can be forwarded. */
+export const ProposalKind = Schema.Literals(["Command", ...applicationKinds])
 export type ProposalKind = typeof ProposalKind.Type
 
 /**
@@ -100,18 +87,8 @@ export interface EntryBlock {
 /** The length of an entry without its payload. */
 export const entryHeaderBytes = 24
 
-const kindCodes = {
-  NoOp: 0,
-  Command: 1,
-  Configuration: 2,
-  Session: 3,
-  Upgrade: 4,
-  Schedule: 5,
-  Check: 6,
-  Alarm: 7,
-  Migration: 8
-} as const
 const kindsByCode: ReadonlyArray<EntryKind> = EntryKind.literals
+const configurationCode = kindsByCode.indexOf("Configuration")
 
 /** The length of an encoded entry with this payload. */
 export const encodedBytes = (payloadBytes: number): number => entryHeaderBytes + payloadBytes
@@ -141,7 +118,7 @@ export const encodeBlock = (
     const start = bytes.byteOffset + at
     offsets[position] = at
     view.setUint32(start, payload.byteLength, true)
-    view.setUint32(start + 4, kindCodes[kind] + 256 * machine, true)
+    view.setUint32(start + 4, kindsByCode.indexOf(kind) + 256 * machine, true)
     view.setFloat64(start + 8, options.term, true)
     view.setFloat64(start + 16, options.timestampMillis, true)
     bytes.set(payload, at + entryHeaderBytes)
@@ -303,9 +280,8 @@ export const slice = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.L
  * of an iterator.
  */
 export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
-  const wanted = kindCodes.Configuration
   for (let position = 0; position < offsets.length; position++)
-    if (bytes[offsets[position]! + 4] === wanted) return true
+    if (bytes[offsets[position]! + 4] === configurationCode) return true
   return false
 }
 
@@ -318,7 +294,7 @@ export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
 export const configurationsIn = (block: EntryBlock): ReadonlyArray<LogEntry> => {
   const found: Array<LogEntry> = []
   block.offsets.forEach((offset, position) => {
-    if (block.bytes[offset + 4] === kindCodes.Configuration)
+    if (block.bytes[offset + 4] === configurationCode)
       found.push(entryAt(block, LogIndex.plus(block.firstIndex, position)))
   })
   return found

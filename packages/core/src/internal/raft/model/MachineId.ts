@@ -1,10 +1,6 @@
 /** How a log entry names its state machine. */
 import * as Schema from "effect/Schema"
-import * as StateDigest from "./StateDigest.ts"
 
 /** A hash of the machine's name in 24 bits, which fit into the header of an entry. 0 stands for no machine. */
 export const MachineId = Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 2 ** 24 - 1 }))
 export type MachineId = typeof MachineId.Type
-
-export const fromName = (name: string): MachineId =>
-  1 + (StateDigest.ofBytes(new TextEncoder().encode(name)) % (2 ** 24 - 1))

@@ -302,7 +302,7 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
   NamedTwice: ({ nodeId }) => `${nodeId} is listed twice`,
   RemovalNotNamed: ({ nodeIds }) =>
     `it would also remove ${nodeIds.join(", ")}; the status shows the current members. ` +
-    "List each voter that should stay, and name each that should leave with --remove, or in mayRemove",
+    "List each voter that should stay, and name each that should leave in mayRemove (docs/guides/operate/members.md)",
   NoVoterLeft: () => "there would be no voter left",
   NothingToChange: () => "the membership would not change",
   LearnerLags: ({ nodeId, matchIndex, commitIndex }) => {

@@ -5,7 +5,6 @@ import { ClusterId } from "./ClusterIdentity.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
 import { ClusterName, GroupId, NodeId, StoreId } from "./NodeId.ts"
-import { formatRunningTime, RunningMigration } from "./RunningMigration.ts"
 import { Term } from "./Term.ts"
 
 /**
@@ -24,8 +23,7 @@ export const Health = Schema.Struct({
    * `NoLeader`: the lag is above the limit, because there is no contact with a leader. `Lagging`: it is above the limit
    * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit. `Checking`: the node has
    * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
-   * voter, and no majority has confirmed it. `MigrationPending`: it answers no call, because the migrations of its release
-   * are not applied yet. `Migrating`: it is up to date and answers reads, but runs a migration. Writes wait for the leader's.
+   * voter, and no majority has confirmed it.
    * `WrongStore`: it is up to date, but the membership names a different store for its id, so it counts for no majority.
    */
   state: Schema.Literals([
@@ -35,14 +33,8 @@ export const Health = Schema.Struct({
     "DiskStalled",
     "Checking",
     "Diverged",
-    "MigrationPending",
-    "Migrating",
     "WrongStore"
   ]),
-  /** The migration that this node is running, whichever release has asked for it. It can accompany any state but `Healthy`. */
-  migration: Schema.optionalKey(RunningMigration),
-  /** Present beside `migration` if the node has not compared its state since it started. That has to wait for the migration. */
-  isUnchecked: Schema.optionalKey(Schema.Literal(true)),
   /**
    * The age of the applied state: this node has applied everything that a leader had reported as committed so long ago.
    * `null` if it has not been up to date since it started.
@@ -62,27 +54,8 @@ export const Health = Schema.Struct({
 })
 export type Health = typeof Health.Type
 
-/** Whether a node is up to date and answers reads. All nodes run a migration at once, so that must not take them out of service. */
-export const isServing = ({ state }: Health): boolean => state === "Healthy" || state === "Migrating"
-
-/** All states that apply, of which `state` is only the most urgent: a node may run a migration while it lags, or is unchecked. */
-export const statesOf = ({ isUnchecked, migration, state }: Health): ReadonlyArray<Health["state"]> => {
-  const states = new Set([state])
-  if (migration !== undefined) states.add("Migrating")
-  if (isUnchecked === true) states.add("Checking")
-  return Array.from(states)
-}
-
 /** The health of a node as a phrase for operators, such as "a write has waited for fsync for 5000 ms". */
-export const describeHealth = (health: Health): string => {
-  if (health.migration === undefined) return describeState(health)
-  const { machine, name, runningMillis } = health.migration
-  const running = `it has been running ${name} of ${machine} for ${formatRunningTime(runningMillis)}`
-  const others = statesOf(health).filter((state) => state !== "Migrating")
-  return [running, ...others.map((state) => describeState({ ...health, state }))].join(", and ")
-}
-
-const describeState = ({ lagMillis, state, unflushedMillis }: Health): string => {
+export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): string => {
   switch (state) {
     case "Healthy":
       return "it is up to date"
@@ -99,14 +72,10 @@ const describeState = ({ lagMillis, state, unflushedMillis }: Health): string =>
         "no majority shares its state. Stop no node, and start those that are down. " +
         "If all are running, restore a backup of the node with the right state as a new cluster"
       )
-    case "MigrationPending":
-      return "it answers no call until the migrations of its release are applied"
-    case "Migrating":
-      return "it runs a migration"
     case "WrongStore":
       return (
         "its directory is not the one with which it became a voter, so it does not count for a majority. Unless the autopilot " +
-        'makes it a voter again, start it on the right directory, or run "effect-raft member add" for it'
+        "makes it a voter again, start it on the right directory, or add it again"
       )
     case "Checking":
       return "it has not yet compared its state with that of its peers"
@@ -121,7 +90,8 @@ export const formatSkew = (seconds: number): string =>
   Duration.format(Duration.seconds(Math.round(Math.abs(seconds))))
 
 /** What is wrong with a node's clock or else with the log's time, as a phrase for operators; `undefined` if nothing is. */
-export const describeClock = ({ clockSkewSeconds, logAheadSeconds }: Health): string | undefined => {
+export const describeClock = (health: Omit<Health, "state">): string | undefined => {
+  const { clockSkewSeconds, logAheadSeconds } = health
   if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds)
     return `its clock is ${formatSkew(clockSkewSeconds)} ${clockSkewSeconds > 0 ? "ahead of" : "behind"} its peers' clocks. Check the time service of the machines`
   if (logAheadSeconds > toleratedSkewSeconds)

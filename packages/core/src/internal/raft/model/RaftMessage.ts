@@ -25,7 +25,6 @@ import { Configuration } from "./Membership.ts"
 import { StoreId } from "./NodeId.ts"
 import { SnapshotId, SnapshotMeta } from "./Snapshot.ts"
 import { TraceParent } from "./Spans.ts"
-import { MachineDigests } from "./StateDigest.ts"
 import { Term } from "./Term.ts"
 import { MachineId } from "./MachineId.ts"
 
@@ -220,7 +219,7 @@ export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
   requestId: Schema.Natural,
   kind: LogEntry.ProposalKind,
   machine: MachineId,
-  /** The encoded command or session record. */
+  /** The payload of the entry. */
   payload: Schema.Uint8Array,
   /** The caller's span as a W3C `traceparent`, if there is one. */
   traceParent: Schema.optionalKey(TraceParent)
@@ -240,7 +239,7 @@ export type ForwardQueued = typeof ForwardQueued.Type
 
 /** The outcome of a forwarded command. */
 export const ForwardOutcome = Schema.TaggedUnion({
-  /** Applied at `index`. `reply` is the state machine's encoded reply, or a `SessionAnswer`. */
+  /** Applied at `index`. `reply` is the application's encoded reply. */
   Applied: { reply: Schema.Uint8Array, index: LogIndex, term: Term },
   /** The application has encoded the reason. */
   Failed: { reason: Schema.String }
@@ -254,42 +253,11 @@ export const ForwardReply = Schema.TaggedStruct("ForwardReply", {
 })
 export type ForwardReply = typeof ForwardReply.Type
 
-/** A node that has started asks the leader for a `Check` entry (see `StartCheck`). */
-export const RequestCheck = Schema.TaggedStruct("RequestCheck", { term: Term })
-export type RequestCheck = typeof RequestCheck.Type
-
-/** Consecutive migrations of a list, which are one entry and one transaction (see `MigrationHistory`). */
-export const MigrationBatch = Schema.Struct({
-  /** The position of the first one in the list, counted from 1. */
-  position: Schema.Natural,
-  /** The hash of their predecessors. */
-  previousHash: Schema.Natural,
-  migrations: Schema.Array(Schema.Struct({ name: Schema.optionalKey(Schema.String), sql: Schema.String })),
-  /** The rest of the list did not fit into this entry. Only a new database gets its list in parts. */
-  isPartial: Schema.Boolean
-})
-export type MigrationBatch = typeof MigrationBatch.Type
-
-/** A node asks the leader to propose the migrations that the cluster lacks (see `Migrator`). */
-export const RequestMigration = Schema.TaggedStruct("RequestMigration", {
+/** What the applications of two members tell each other. Raft does not read it. */
+export const ApplicationMessage = Schema.TaggedStruct("ApplicationMessage", {
   term: Term,
-  machine: MachineId,
-  batch: MigrationBatch
+  payload: Schema.Uint8Array
 })
-export type RequestMigration = typeof RequestMigration.Type
-
-/**
- * The digests of the sender's state after the entry at `index`. Members compare their digests (see
- * `ConsistencyCheck`); the consensus rules ignore it.
- */
-export const StateDigest = Schema.TaggedStruct("StateDigest", {
-  term: Term,
-  index: LogIndex,
-  digests: MachineDigests,
-  /** Whether the sender has passed the check of its state since it started. */
-  isChecked: Schema.Boolean
-})
-export type StateDigest = typeof StateDigest.Type
 
 /** What the autopilots of two members tell each other. The core does not read it. */
 export const Note = Schema.TaggedStruct("Note", { term: Term, text: Schema.String })
@@ -319,9 +287,7 @@ export const RaftMessage = Schema.Union([
   ForwardAbandoned,
   ForwardQueued,
   ForwardReply,
-  RequestCheck,
-  RequestMigration,
-  StateDigest,
+  ApplicationMessage,
   Note
 ])
 export type RaftMessage = typeof RaftMessage.Type
@@ -335,8 +301,4 @@ export const isReply = (tag: RaftMessage["_tag"]): boolean =>
 
 /** Whether a message is for the rules. The others forward commands, or belong to the application. */
 export const concernsRules = ({ _tag }: RaftMessage): boolean =>
-  !_tag.startsWith("Forward") &&
-  _tag !== "StateDigest" &&
-  _tag !== "Note" &&
-  _tag !== "RequestCheck" &&
-  _tag !== "RequestMigration"
+  !_tag.startsWith("Forward") && _tag !== "Note" && _tag !== "ApplicationMessage"

@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 
-const positive = (byDefault: number) =>
+export const positive = (byDefault: number) =>
   Schema.Int.check(Schema.isGreaterThan(0)).pipe(Schema.withConstructorDefault(Effect.succeed(byDefault)))
 
 /** A size in bytes, at most 64 MiB, so that every transport can send it. */
@@ -14,7 +14,7 @@ const sentBytes = (byDefault: number) =>
     Schema.withConstructorDefault(Effect.succeed(byDefault))
   )
 
-const natural = (byDefault: number) =>
+export const natural = (byDefault: number) =>
   Schema.Natural.pipe(Schema.withConstructorDefault(Effect.succeed(byDefault)))
 
 const enabled = Schema.Boolean.pipe(Schema.withConstructorDefault(Effect.succeed(true)))
@@ -49,10 +49,6 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     maxUncommittedBytes: positive(64 * 1024 * 1024),
     /** Proposals and reads that wait in the mailbox. Further ones fail with `Overloaded`. */
     maxQueuedRequests: positive(16_384),
-    /** Pending requests of one remote client's connection. Further ones fail with `Overloaded`. */
-    maxClientRequests: positive(8192),
-    /** Streams of one remote client's connection, and the live queries of its pages. Further ones fail with `Overloaded`. All users of a web process share them. */
-    maxClientStreams: positive(65_536),
     /** Messages from peers that wait in the mailbox. Further ones are dropped, as a network might do. */
     maxQueuedMessages: positive(16_384),
     maxCommandBytes: sentBytes(1024 * 1024),
@@ -75,22 +71,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     snapshotTrailingBytes: natural(16 * 1024 * 1024),
     /** The size of one chunk of a snapshot that is sent to a follower. */
     snapshotChunkBytes: sentBytes(256 * 1024),
-    requestTimeoutMillis: positive(3000),
-    sessionTimeoutMillis: positive(60_000),
-    consistencyCheckIntervalMillis: positive(600_000),
-    maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
-    diskQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
-    memoryQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
-    maxLiveQueryBytes: positive(128 * 1024 * 1024),
-    /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. */
-    maxSessions: positive(4096),
-    /** Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first. */
-    maxSessionReplies: positive(4096),
-    /**
-     * Bytes of replies that are kept for a session until its client acknowledges them. At the limit, only the lowest
-     * pending command is applied, and others fail with `Overloaded`. A client sends them again later.
-     */
-    maxSessionReplyBytes: positive(64 * 1024)
+    requestTimeoutMillis: positive(3000)
   }).check(
     Schema.makeFilter((config) =>
       config.heartbeatIntervalMillis * 2 <= config.electionTimeoutMillis

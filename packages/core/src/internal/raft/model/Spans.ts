@@ -28,7 +28,7 @@ export const current = (): Tracer.AnySpan | undefined => {
   const cache = Fiber.getCurrent()?.cache
   if (cache?.tracer === undefined) return undefined
   const { span } = cache
-  // A fiber can outlive a span that it has inherited, such as the one that keeps a session alive.
+  // A fiber can outlive a span that it has inherited, such as one that a call has forked to run in the background.
   if (span === undefined || (span._tag === "Span" && span.status._tag === "Ended")) return undefined
   return Context.get(span.annotations, Tracer.DisablePropagation) ? undefined : span
 }

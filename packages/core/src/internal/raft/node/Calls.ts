@@ -33,13 +33,11 @@ import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
 export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead">, Pick<QueueingNode, "refuse"> {
-  /** Begins a proposal without waiting for it. If the node takes proposals, it goes to `offer`, by default `offerByKind`. */
-  readonly submit: (entry: CheckedEntry, offer?: Offer) => PendingProposal
+  /** Begins a proposal without waiting for it. If the node takes proposals, it goes to `offer`. */
+  readonly submit: (entry: CheckedEntry, offer: Offer) => PendingProposal
   /** Appends an entry without a wait in front of the log, and ends as soon as it has its position (`Start` in the labs). */
   readonly start: (entry: CheckedEntry) => Effect.Effect<EntryId, Reason>
-  /** Lets a command wait for room in the log. The kinds of entries that keep the system alive never wait. */
-  readonly offerByKind: Offer
-  readonly admission: Pick<Admission, "describeBlockedLog" | "offerAtOnce" | "queue">
+  readonly admission: Pick<Admission, "describeBlockedLog" | "offer" | "offerAtOnce" | "queue">
   readonly countRefusals: Refusals.CountRefusals
   /** Whether this node's leadership in that term has ended with a transfer. */
   readonly hasHandedOver: (term: number) => boolean
@@ -79,24 +77,17 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     enqueue({ _tag: "Propose", proposal })
   )
   yield* supervisor.fork("admission", admission.run)
-  const offerByKind: Offer = (proposal) =>
-    proposal.kind === "Command" || proposal.kind === "Session" || proposal.kind === "Schedule"
-      ? admission.offer(proposal)
-      : admission.offerAtOnce(proposal)
-  const costs = {
-    crons: new CommandCost("a cron", true),
-    others: new CommandCost("an entry of Raft", false)
-  }
+  const defaultCost = new CommandCost("an entry of Raft", false)
   let isStopping = false
 
-  const submit = (entry: CheckedEntry, offer = offerByKind, until: PendingProposal["until"] = "Applied") => {
+  const submit = (entry: CheckedEntry, offer: Offer, until: PendingProposal["until"] = "Applied") => {
     const { cost, decoded, kind, machine = 0, onWait, payload } = entry
     const proposal: PendingProposal = {
       kind,
       machine,
       payload,
       decoded,
-      cost: cost ?? (kind === "Schedule" ? costs.crons : costs.others),
+      cost: cost ?? defaultCost,
       onWait,
       until,
       outcome: Deferred.makeUnsafe(),
@@ -147,11 +138,13 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const calls: Calls = {
     hasHandedOver: (term) => term === handedOverTerm,
     submit,
-    offerByKind,
     admission,
     refuse,
     countRefusals,
-    propose: (entry) => Effect.suspend(() => proposals.await(submit(entry))),
+    propose: (entry) =>
+      Effect.suspend(() =>
+        proposals.await(submit(entry, entry.kind === "Command" ? admission.offer : admission.offerAtOnce))
+      ),
     start: (entry) => Effect.suspend(() => proposals.await(submit(entry, admission.offerAtOnce, "Appended"))),
     confirmRead: ({ machine, mayUseLease }) =>
       Effect.suspend(() =>

@@ -8,7 +8,7 @@ import type { PeerLost, Received } from "../consensus/Event.ts"
 import { until } from "../../util/Condition.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import { concernsRules, type RaftMessage } from "../model/RaftMessage.ts"
+import { concernsRules, type InstallSnapshot, type RaftMessage } from "../model/RaftMessage.ts"
 import {
   type Endpoint,
   InvalidAddress,
@@ -25,13 +25,15 @@ import * as Reachability from "../peers/Reachability.ts"
 import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
-export interface Options extends Pick<Handshakes.Options, "address" | "machines"> {
+export interface Options extends Pick<Handshakes.Options, "address" | "machines" | "restoreNote"> {
   /** The current addresses of members, by node id, where they differ from those in the log. */
   readonly addresses?: ReadonlyMap<string, PeerAddress>
   /** What the node tells its peers when they connect. Raft does not read it. */
   readonly attributes?: Readonly<Record<string, string>>
   /** Where this process is reached, for messages. Default: its address. */
   readonly location?: string
+  /** Validates the application's fields in the metadata of a leader's snapshot. If they are invalid, the chunk is dropped. */
+  readonly isPossibleSnapshot?: (chunk: InstallSnapshot) => boolean
 }
 
 export interface Peers {
@@ -77,6 +79,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     runId: node.runId,
     location: (options.location ?? address ?? nodeId).slice(0, 100),
     machines,
+    restoreNote: options.restoreNote,
     membership: node.recovered.bootstrapMembers,
     address,
     state: node.state,
@@ -106,6 +109,16 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     onRefused: handshakes.onRefused,
     onMessage: (from, message) => {
       if (supervisor.stopped() !== undefined || !handshakes.acceptsMessagesFrom(from)) return
+      if (message._tag === "InstallSnapshot" && options.isPossibleSnapshot?.(message) === false) {
+        const log = dropped.onFailedCheck({
+          _tag: "MessageDropped",
+          reason: "Impossible",
+          from,
+          message: message._tag
+        })
+        if (log !== undefined) supervisor.runFork(log)
+        return
+      }
       const event: Received = { _tag: "Received", from, message }
       const isQueued = concernsRules(message) ? mailbox.offerMessage(event) : Queue.offerUnsafe(inbox, event)
       if (!isQueued) dropped.onQueueFull()

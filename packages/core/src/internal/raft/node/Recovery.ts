@@ -31,7 +31,7 @@ export interface Prepared {
   /** An index that the application knows to be committed, which the log may not have recorded yet. */
   readonly committed: number
   /** What the application stores beside the node's ids. */
-  readonly identity: Omit<ClusterIdentity.StoredIdentity, "cluster" | "storeId">
+  readonly identity: Partial<ClusterIdentity.StoredIdentity>
   /** The application will call `RaftHandle.markChecked` when it has checked its state. */
   readonly needsCheck: boolean
 }
@@ -81,7 +81,7 @@ const warnIfMembersDiffer = (
     ? Effect.void
     : Effect.logWarning(
         `This node was started with the members ${named.join(", ")}, but its cluster has the members ${current.join(", ") || "(unknown)"}. ` +
-          "The list is ignored. To change the cluster, add or remove members (effect-raft member add and member remove, or changeMembership)"
+          "The list is ignored. To change the cluster, add or remove members (changeMembership; docs/guides/operate/members.md)"
       )
 }
 

@@ -48,7 +48,7 @@ export const make = (nowMillis: () => number): CatchUpLog => {
 
 const describeFull = (leader: NodeId, limitBytes: number): string =>
   `This node has asked ${leader} to send no more entries for now, because the committed entries that it has not applied have ` +
-  `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with a migration ` +
+  `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with one long entry ` +
   "or a snapshot, or its service does not read applyCh. If a majority needs this node, commands wait for it. If this lasts, check its CPU and its disk"
 
 /** To Raft this is a rejected append, but that word would make an operator look for a fault. */

@@ -32,7 +32,7 @@ export interface Handshakes {
   ) => HandshakeRefusal | undefined
   readonly onPeerLost: (peer: NodeId) => void
   readonly onPeerFound: (peer: NodeId) => void
-  readonly onRefused: (peer: NodeId, detail: string) => void
+  readonly onRefused: (peer: NodeId, detail: string, isSecondProcess?: boolean) => void
   /**
    * Whether messages of a peer are accepted: both nodes must belong to the same created cluster. A dropped message can
    * show that the cluster was created; this node then stores that.
@@ -66,6 +66,8 @@ export interface Options {
   readonly location: string
   /** What the node replicates. It refuses a peer that replicates something else. */
   readonly machines: Introduction["machines"]
+  /** What else restored nodes must have in common to create a cluster, besides the backup and its index. It follows those in messages. */
+  readonly restoreNote?: string | undefined
   /** The initial membership of a new cluster. */
   readonly membership: Membership.Membership
   /** The address of this node, if it was configured. */
@@ -135,7 +137,7 @@ interface HandshakeState {
 }
 
 export const make = (options: Options): Handshakes => {
-  const { runId, state } = options
+  const { state } = options
   const known: HandshakeState = {
     identity: options.identity,
     introductions: new Map(),
@@ -154,11 +156,11 @@ export const make = (options: Options): Handshakes => {
     onPeerFound: (peer) => {
       if (known.disconnected.delete(peer)) known.changed.openUnsafe()
     },
-    onRefused: (peer, detail) => {
+    onRefused: (peer, detail, isSecondProcess = false) => {
       known.refusals.add(peer, detail)
       // A node that joins knows no members yet.
       const isJoining = state().membership.voters.length === 0
-      if ((isJoining || isMember(state(), peer)) && ClusterCreation.isSecondProcess({ runId }, detail))
+      if (isSecondProcess && (isJoining || isMember(state(), peer)))
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
     acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
@@ -188,7 +190,8 @@ const introductionTo = (options: Options, { identity }: HandshakeState, peer: No
     machines: options.machines,
     cluster: identity.cluster,
     bootstrapMembers: ClusterCreation.bootstrapIds(options.membership),
-    restoredFrom: identity.cluster?.isCreated === true ? null : describeOrigin(state.snapshot),
+    restoredFrom:
+      identity.cluster?.isCreated === true ? null : describeOrigin(state.snapshot, options.restoreNote),
     isPeerMember: isMember(state, peer),
     ...(peerAddress !== undefined && { peerAddress }),
     isLeader: state.role._tag === "Leader",
@@ -346,9 +349,5 @@ const isConnected = ({ disconnected, introductions }: HandshakeState, peer: Node
   introductions.has(peer) && !disconnected.has(peer)
 
 /** Names the backup that a node was restored from, with the index: one backup can be restored to different indexes. */
-const describeOrigin = (snapshot: SnapshotMeta | undefined): string | null => {
-  if (snapshot === undefined) return null
-  // A member that was restored without the pause would run the jobs of a copy as soon as it leads.
-  const isPaused = snapshot.machines?.every(({ paused }) => paused === "All") === true
-  return `${snapshot.id} at index ${snapshot.lastIndex}${isPaused ? " with a paused schedule" : ""}`
-}
+const describeOrigin = (snapshot: SnapshotMeta | undefined, note = ""): string | null =>
+  snapshot === undefined ? null : `${snapshot.id} at index ${snapshot.lastIndex}${note}`

@@ -102,7 +102,7 @@ export interface RecoveredState {
  */
 export interface LogStore {
   readonly recovered: RecoveredState
-  /** Where a SQL machine has its files. Without it, its database is kept in memory. */
+  /** Where the application may keep files of its own, such as a state on disk. Without it, such a state is kept in memory. */
   readonly directory?: string | undefined
   /**
    * Whether the store ends with its process, as in tests. Its node then avoids two waits that would never end under `TestClock`: a sole

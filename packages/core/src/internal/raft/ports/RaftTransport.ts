@@ -92,8 +92,8 @@ export interface TransportHandler {
     introduction: string,
     isAlsoConnected?: boolean
   ) => HandshakeRefusal | undefined
-  /** A peer, or this node after the peer's answer, has refused the connection for this reason. */
-  readonly onRefused?: (peer: NodeId, detail: string) => void
+  /** A peer, or this node after the peer's answer, has refused the connection for this reason. `isSecondProcess` is that of the peer's refusal. */
+  readonly onRefused?: (peer: NodeId, detail: string, isSecondProcess?: boolean) => void
 }
 
 /**
@@ -106,6 +106,8 @@ export interface HandshakeRefusal {
   readonly detail: string
   /** Not an error: a later attempt may succeed. */
   readonly isTemporary: boolean
+  /** Another process with the id of the refused node is connected. If the transport tells that node, it stops. */
+  readonly isSecondProcess?: boolean
 }
 
 /**

@@ -8,7 +8,7 @@ interface Files {
 /**
  * Makes the names in a directory durable, after a file was created, renamed or removed. `platform` is `process.platform`.
  *
- * On Windows this fsync fails with EPERM, so the names are left to the journal of NTFS, as SQLite and PostgreSQL do.
+ * On Windows this fsync fails with EPERM, so the names are left to the journal of NTFS, as PostgreSQL does.
  * Elsewhere every error is reported.
  */
 export const syncDirectory = async (files: Files, platform: string, path: string): Promise<void> => {

@@ -15,7 +15,6 @@ import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import { isVoter } from "../model/Membership.ts"
 import { describeClock, describeHealth, type Health } from "../model/NodeStatus.ts"
-import type { RunningMigration } from "../model/RunningMigration.ts"
 import type { PauseDetector } from "../model/PauseDetector.ts"
 import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
@@ -38,8 +37,10 @@ export interface Sources {
   readonly pauses: PauseDetector
 }
 
-/** A migration that this node began at `sinceMillis` of the monotonic clock. */
-export type BegunMigration = Omit<RunningMigration, "runningMillis"> & { readonly sinceMillis: number }
+/** The node's state and its description for the log, which shows each change of the state. `undefined` logs nothing. */
+export type Report = (health: Health) => { readonly state: string; readonly text: string } | undefined
+
+const reportOfRaft: Report = (health) => ({ state: health.state, text: describeHealth(health) })
 
 export class HealthMonitor {
   private readonly node: Sources
@@ -57,11 +58,8 @@ export class HealthMonitor {
   /** The duration of the slowest write since the last check. */
   private slowestWriteMillis = 0
   /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
-  isDiverged = false
-  /** The state lacks migrations of this binary. The application sets it. */
-  isMigrationPending = false
-  /** The migration that this node runs. The application sets it. */
-  migration: BegunMigration | undefined
+  hasDiverged = false
+  readonly isDiverged = (): boolean => this.hasDiverged
   /** Whether the node may be ready although it is not checked yet. The start check sets it. */
   isCheckHeldUp = (): boolean => false
 
@@ -125,24 +123,15 @@ export class HealthMonitor {
     return reason === undefined ? Deferred.await(this.outdated) : Effect.fail(reason)
   })
 
-  readonly runningMigration = (): RunningMigration | undefined => {
-    if (this.migration === undefined) return undefined
-    const { sinceMillis, ...migration } = this.migration
-    return { ...migration, runningMillis: Math.round(this.node.nowMillis() - sinceMillis) }
-  }
-
   readonly current = (): Health => {
     const nowMillis = this.node.nowMillis()
     const lagMillis = this.lagMillis()
     const unflushedMillis = this.ranSince(this.unflushed.sinceMillis() ?? nowMillis, nowMillis)
-    const migration = this.migration && this.runningMigration()
-    const serving = migration === undefined ? "Healthy" : "Migrating"
-    const checked = this.isMigrationPending ? "MigrationPending" : serving
     const isChecking = !this.node.isChecked() && !this.isCheckHeldUp()
     const state = this.node.state()
     const hasWrongStore = isVoter(state.membership, state.self) && !countsAsVoter(state, state.self)
-    const ready = hasWrongStore ? "WrongStore" : checked
-    const upToDate = this.isDiverged ? "Diverged" : isChecking ? "Checking" : ready
+    const ready = hasWrongStore ? "WrongStore" : "Healthy"
+    const upToDate = this.hasDiverged ? "Diverged" : isChecking ? "Checking" : ready
     const wallMillis = this.node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
     const isStalled =
@@ -150,7 +139,6 @@ export class HealthMonitor {
     return {
       // A stalled disk is reported first, because it causes the other problems.
       state: isStalled ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
-      ...(migration && { migration, ...(!this.node.isChecked() && { isUnchecked: true }) }),
       lagMillis: Number.isFinite(lagMillis) ? Math.round(lagMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
       fsyncMillis: Math.round(this.fsyncMillis * 1000) / 1000,
@@ -160,10 +148,10 @@ export class HealthMonitor {
   }
 
   /** Ends the waits of {@link untilOutdated}, and logs when the node falls behind or its disk stalls, and when that ends. */
-  readonly run: Effect.Effect<never> = Effect.gen({ self: this }, function* () {
+  readonly run = Effect.fnUntraced({ self: this }, function* (report: Report = reportOfRaft) {
     const { electionTimeoutMillis } = this.node.state().config
     const warnOfClock = makeClockWarning(this.node.nowMillis)
-    let logged: Health["state"] = "Healthy"
+    let logged = "Healthy"
     yield* Effect.sleep(this.limitMillis)
     const warnOfSlowness = Slowness.makeWarnings(
       electionTimeoutMillis,
@@ -183,13 +171,14 @@ export class HealthMonitor {
       const { slowestWriteMillis } = this
       this.slowestWriteMillis = 0
       yield* warnOfSlowness(slowestWriteMillis)
-      // Lost connections, elections and migrations have their own log lines.
-      if (health.state === logged || health.state === "NoLeader" || health.state === "Migrating") continue
-      logged = health.state
+      const reported = report(health)
+      // Lost connections and elections have their own log lines.
+      if (reported === undefined || reported.state === logged || health.state === "NoLeader") continue
+      logged = reported.state
       const indexes = `applied index ${this.node.appliedIndex()}, the leader's commit index ${this.unapplied.end}`
-      yield* health.state === "Healthy"
+      yield* reported.state === "Healthy"
         ? Effect.logInfo(`This node is healthy again (${indexes})`)
-        : logProblem(health, indexes)
+        : logProblem(health, `${reported.text} (${indexes})`)
     }
   })
 
@@ -224,10 +213,10 @@ export class HealthMonitor {
 }
 
 /** After a join or a restart, it is normal that catching up and checking a large state take a while. */
-const logProblem = (health: Health, indexes: string): Effect.Effect<void> =>
+const logProblem = (health: Health, text: string): Effect.Effect<void> =>
   health.state === "Checking" || (health.state === "Lagging" && health.lagMillis === null)
-    ? Effect.logInfo(`This node is not ready yet: ${describeHealth(health)} (${indexes})`)
-    : Effect.logWarning(`This node is unhealthy: ${describeHealth(health)} (${indexes})`)
+    ? Effect.logInfo(`This node is not ready yet: ${text}`)
+    : Effect.logWarning(`This node is unhealthy: ${text}`)
 
 /** Warns only at the second check in a row: after a pause, a leader reads old clocks from the messages that have waited. */
 const makeClockWarning = (nowMillis: () => number) => {

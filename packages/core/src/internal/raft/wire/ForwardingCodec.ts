@@ -2,14 +2,14 @@
  * Encodes the messages with which followers forward commands to the leader, and the replies. `MessageCodec` adds the
  * term.
  */
-import type { ProposalKind } from "../model/LogEntry.ts"
+import { ProposalKind } from "../model/LogEntry.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply } from "../model/RaftMessage.ts"
 import { MalformedMessage, type Reader, textBytes, type Writer } from "./MessageBytes.ts"
 
-const proposalCodes = { Command: 0, Session: 1, Schedule: 4 } as const
-const proposalKinds: Readonly<Record<number, ProposalKind>> = { 0: "Command", 1: "Session", 4: "Schedule" }
+/** The code of a kind is its position. */
+const proposalKinds = ProposalKind.literals
 /** Added to the code if the caller's span follows. */
-const withTraceParent = 2
+const withTraceParent = 128
 const outcomeCodes = { Applied: 0, Failed: 1 } as const
 
 // --- proposal -----------------------------------------------------------------------------------------
@@ -22,7 +22,7 @@ export const encodeProposal = (
   { kind, machine, payload, requestId, traceParent }: ForwardProposal
 ): void => {
   writer.natural(requestId)
-  writer.byte(proposalCodes[kind] + (traceParent === undefined ? 0 : withTraceParent))
+  writer.byte(proposalKinds.indexOf(kind) + (traceParent === undefined ? 0 : withTraceParent))
   for (const shift of [0, 8, 16]) writer.byte((machine >> shift) & 0xff)
   if (traceParent !== undefined) writer.text(traceParent)
   writer.bytestring(payload)

@@ -67,9 +67,7 @@ const rare = schemaCodec(
     Message.StaleTerm,
     Message.TimeoutNow,
     Message.InstallSnapshotReply,
-    Message.RequestCheck,
-    Message.StateDigest,
-    Message.RequestMigration,
+    Message.ApplicationMessage,
     Message.ForwardAbandoned,
     Message.ForwardQueued,
     Message.Note
@@ -255,7 +253,8 @@ export const holdsViews = (message: RaftMessage): boolean =>
     ? message.blocks.length > 0
     : message._tag === "ForwardProposal" ||
       message._tag === "ForwardReply" ||
-      message._tag === "InstallSnapshot"
+      message._tag === "InstallSnapshot" ||
+      message._tag === "ApplicationMessage"
 
 const decodeBody = (reader: Reader): RaftMessage => {
   const type = reader.byte()

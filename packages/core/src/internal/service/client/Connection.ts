@@ -27,6 +27,7 @@ import { PendingCalls } from "../../raft/calls/PendingCalls.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import type { Dialer } from "./Dialer.ts"
 import type { Departure } from "./Endpoints.ts"
+import { Kind } from "../../machines/model/EntryKinds.ts"
 
 export interface Call {
   /** Creates the request with its id on the connection. */
@@ -67,7 +68,7 @@ const sizeOf = (request: ClientRequest): number => {
     case "Propose":
       return request.command.byteLength
     case "Session":
-      return Envelope.findCommand({ kind: "Session", payload: request.record })?.byteLength ?? 0
+      return Envelope.findCommand({ kind: Kind.Session, payload: request.record })?.byteLength ?? 0
     case "Query":
       return request.query.byteLength
     case "Subscribe":

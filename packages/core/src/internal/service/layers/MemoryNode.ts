@@ -16,6 +16,7 @@ import * as HandlerChecks from "../../machines/definition/HandlerChecks.ts"
 import * as LocalNode from "./LocalNode.ts"
 import { type Machine, intercept } from "../../machines/definition/Machine.ts"
 import * as Versions from "../../machines/definition/Versions.ts"
+import { Kind } from "../../machines/model/EntryKinds.ts"
 
 const dayMillis = 86_400_000
 
@@ -100,7 +101,7 @@ export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machin
     if (version > 0) {
       const replica = running.replicas.get(id)!
       const upgrade = running.propose({
-        kind: "Upgrade",
+        kind: Kind.Upgrade,
         machine: id,
         payload: UpgradeEntry.toPayload(version)
       })

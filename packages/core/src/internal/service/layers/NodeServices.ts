@@ -34,6 +34,7 @@ import * as Versions from "../../machines/definition/Versions.ts"
 import * as MigrationHistory from "../../machines/database/MigrationHistory.ts"
 import * as ReplicaStatus from "../../machines/replica/ReplicaStatus.ts"
 import { readAs } from "./AuthorizedChannel.ts"
+import { Kind } from "../../machines/model/EntryKinds.ts"
 
 const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
 
@@ -57,6 +58,7 @@ export const toRaftNode = (
   }
   const withMachines = (status: NodeStatus): RaftStatus => ({
     ...status,
+    health: node.health.current(),
     ...node.releases.status(),
     ...archiveStatus(),
     machines: all.map((replica) => ReplicaStatus.describe(node, replica))
@@ -94,7 +96,7 @@ export const toRaftNode = (
       () => {
         if (administration["~autopilot"].isLeaving()) return new ShuttingDown()
         // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
-        return node.health.isMigrationPending ? node.migrationGate.refusal() : undefined
+        return node.health.isMigrationPending() ? node.migrationGate.refusal() : undefined
       }
     ).pipe(Effect.mapError(fromReason)),
     drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
@@ -130,7 +132,7 @@ export const toRaftNode = (
       if (present().filter((replica) => !node.admission.isWaiting(replica)).length === 1)
         return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
       const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
-      yield* Effect.mapError(node.propose({ kind: "Upgrade", machine: id, payload }), fromReason)
+      yield* Effect.mapError(node.propose({ kind: Kind.Upgrade, machine: id, payload }), fromReason)
     }, Semaphore.withPermit(removals)),
     retryMigration: Effect.fnUntraced(function* (given) {
       const valid = yield* validate("retryMigration", { machine: given })

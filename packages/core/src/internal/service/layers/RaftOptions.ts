@@ -9,13 +9,14 @@ import type * as RaftNode from "../../../RaftNode.ts"
 import * as NodeOptions from "../../raft/layer/NodeOptions.ts"
 import type * as MachineRecovery from "../../machines/recovery/MachineRecovery.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
+import { MachineConfig } from "../../machines/model/MachineConfig.ts"
 
 /** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
 export interface Options extends Omit<RaftNode.Options, "config"> {
-  readonly config?: NodeOptions.NumericConfig
+  readonly config?: (typeof MachineConfig)["~type.make.in"]
 }
 
-/** The Schema of each option. `config` has its own, `ResolvedConfig`. */
+/** The Schema of each option. `config` has its own, `MachineConfig`. */
 export const schemas = {
   ...NodeOptions.schemas,
   release: Schema.optional(
@@ -63,7 +64,7 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
 const maxMachines = 32
 
 /** The settings that are options in `RaftConfig`. */
-export const configNames: NodeOptions.ConfigNames = [
+export const configNames: ReadonlyArray<keyof typeof MachineConfig.fields> = [
   ...NodeOptions.configNames,
   "leaseReads",
   "maxClockDriftPercent",
@@ -86,6 +87,8 @@ export const check = Effect.fnUntraced(function* (
   isOnDisk: boolean = false
 ): Effect.fn.Return<Checked, InvalidOptions> {
   const { acceptHistory, release } = options
-  const checked = yield* NodeOptions.check(options, schemas, isOnDisk ? defaultsOnDisk : {})
+  const checked = yield* NodeOptions.check(options, schemas, (config) =>
+    MachineConfig.makeEffect({ ...(isOnDisk && defaultsOnDisk), ...config })
+  )
   return { ...checked, acceptHistory, release }
 })

@@ -4,12 +4,14 @@ import * as Metric from "effect/Metric"
 import { queryOutcomes } from "../../machines/model/Monitor.ts"
 import * as ReplicaStatus from "../../machines/replica/ReplicaStatus.ts"
 import { makeRegistry } from "../../raft/layer/NodeMetrics.ts"
-import * as RaftMetrics from "../../raft/trace/RaftMetrics.ts"
+import * as MachineMetrics from "../../machines/model/MachineMetrics.ts"
 import type { RunningNode } from "./RunningNode.ts"
 
 /** Registers the metrics until the Scope closes. */
 export const register = Effect.fnUntraced(function* (node: RunningNode) {
   const { counter, gauge, histogram } = yield* makeRegistry
+  gauge(MachineMetrics.runningMigration, () => node.health.runningMigration()?.position ?? 0)
+  gauge(MachineMetrics.migrationSeconds, () => (node.health.runningMigration()?.runningMillis ?? 0) / 1000)
   for (const replica of node.replicas.listed) {
     const { machine } = replica
     const status = () => ReplicaStatus.describe(node, replica)
@@ -17,24 +19,27 @@ export const register = Effect.fnUntraced(function* (node: RunningNode) {
     const machineGauge = (metric: Metric.Gauge<number>, read: () => number) =>
       gauge(Metric.withAttributes(metric, { machine: machine.name }), read)
 
-    machineGauge(RaftMetrics.machineVersion, replica.version)
+    machineGauge(MachineMetrics.machineVersion, replica.version)
     if (quota !== undefined && Number.isFinite(quota.quotaBytes)) {
-      machineGauge(RaftMetrics.quotaUsedBytes, quota.usedBytes)
-      machineGauge(RaftMetrics.quotaBytes, () => quota.quotaBytes)
+      machineGauge(MachineMetrics.quotaUsedBytes, quota.usedBytes)
+      machineGauge(MachineMetrics.quotaBytes, () => quota.quotaBytes)
     }
     for (const [query, { durations, outcomes }] of replica.view().monitor?.queries ?? []) {
       const labels = { machine: machine.name, query }
       counter(
-        Metric.withAttributes(RaftMetrics.liveQueryRuns, labels),
+        Metric.withAttributes(MachineMetrics.liveQueryRuns, labels),
         () => replica.liveQueries().runs.get(query) ?? 0
       )
-      histogram(Metric.withAttributes(RaftMetrics.querySeconds, labels), durations)
+      histogram(Metric.withAttributes(MachineMetrics.querySeconds, labels), durations)
       for (const outcome of queryOutcomes)
-        counter(Metric.withAttributes(RaftMetrics.queries, { ...labels, outcome }), () => outcomes[outcome])
+        counter(
+          Metric.withAttributes(MachineMetrics.queries, { ...labels, outcome }),
+          () => outcomes[outcome]
+        )
     }
-    machineGauge(RaftMetrics.scheduledItems, () => replica.schedule.size)
-    machineGauge(RaftMetrics.scheduleBytes, () => replica.schedule.bytes)
-    machineGauge(RaftMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000)
-    machineGauge(RaftMetrics.failedItems, () => replica.schedule.totals({ state: "Failed" }).count)
+    machineGauge(MachineMetrics.scheduledItems, () => replica.schedule.size)
+    machineGauge(MachineMetrics.scheduleBytes, () => replica.schedule.bytes)
+    machineGauge(MachineMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000)
+    machineGauge(MachineMetrics.failedItems, () => replica.schedule.totals({ state: "Failed" }).count)
   }
 })

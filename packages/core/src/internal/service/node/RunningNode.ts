@@ -20,7 +20,6 @@ import type { ArchiveSource } from "../../machines/host/ArchiveSource.ts"
 import type { Calls } from "../../raft/node/Calls.ts"
 import type { Handshakes } from "../../raft/peers/Handshakes.ts"
 import type { Reachability } from "../../raft/peers/Reachability.ts"
-import type { HealthMonitor } from "../../raft/trace/Health.ts"
 import type { Host } from "../../machines/host/Host.ts"
 import type { MachineApplier } from "../../machines/host/MachineApplier.ts"
 import type { MachineCalls } from "../../machines/host/MachineCalls.ts"
@@ -45,7 +44,7 @@ export interface RunningNode
     Pick<MachineApplier, "tookEffect">,
     Pick<Calls, "countRefusals" | "hasHandedOver">,
     Pick<MachineCalls, "check" | "proposeAll">,
-    Pick<Host, "admission" | "config" | "owner" | "releases" | "replicas" | "wallMillis">,
+    Pick<Host, "admission" | "config" | "health" | "owner" | "releases" | "replicas" | "wallMillis">,
     Pick<Handshakes, "clusterId">,
     Pick<Endpoint, "attributesOf">,
     Pick<Supervisor<SpecificReason>, "ended" | "failure" | "fork" | "runFork"> {
@@ -84,10 +83,6 @@ export interface RunningNode
   /** The applied state, or a later one, when it has passed its check. */
   readonly backup: Effect.Effect<SnapshotStream, RaftError | StorageError, Scope.Scope>
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
-  readonly health: Pick<
-    HealthMonitor,
-    "current" | "isMigrationPending" | "lagMillis" | "pausedMillis" | "whyOutdated"
-  >
   /** Fails when the node stops or is not up to date. */
   readonly untilOutdated: Effect.Effect<never, RaftError>
   readonly waiting: () => Waiting

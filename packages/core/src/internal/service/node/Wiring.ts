@@ -33,6 +33,7 @@ import * as FirstAnswers from "../../machines/live/FirstAnswers.ts"
 import * as QuerySets from "../../machines/live/QuerySets.ts"
 import * as Requests from "../../machines/live/Requests.ts"
 import { withoutBuiltIns } from "../../machines/definition/Machine.ts"
+import { isServing } from "../../machines/model/Health.ts"
 import * as Monitor from "../../machines/model/Monitor.ts"
 import * as Starvation from "../../machines/model/Starvation.ts"
 import * as Versions from "../../machines/definition/Versions.ts"
@@ -94,7 +95,8 @@ const start = Effect.fnUntraced(function* (
   const metrics = {
     appliedIndex: applier.appliedIndex,
     snapshotBytes: machines.sizeBytes,
-    queued: calls.queued
+    queued: calls.queued,
+    isServing: () => isServing(node.health.current())
   }
   const running: RunningNode = {
     ...node,
@@ -111,7 +113,6 @@ const start = Effect.fnUntraced(function* (
     countRefusals: raft.calls.countRefusals,
     appendedMillis: (index) => raft.node.proposals.appendedMillis(index),
     status: raft.node.status,
-    health: raft.node.health,
     untilOutdated,
     clusterId: peers.handshakes.clusterId,
     attributesOf: peers.endpoint.attributesOf,

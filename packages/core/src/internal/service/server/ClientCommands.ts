@@ -23,6 +23,7 @@ import type * as AwaitLeader from "./AwaitLeader.ts"
 import { awaitVersion } from "./AwaitVersion.ts"
 import * as ClientGuard from "./ClientGuard.ts"
 import type { PendingRequests, ServedClient } from "./PendingRequests.ts"
+import { Kind } from "../../machines/model/EntryKinds.ts"
 
 /** What the commands of all connections of a node share. */
 export interface SharedByCommands {
@@ -213,7 +214,7 @@ const toProposal = (
     case "OpenSession": {
       const open = SessionRecord.encode(SessionRecord.makeOpen(config))
       return {
-        kind: "Session",
+        kind: Kind.Session,
         machine,
         payload: sender === undefined ? open : Envelope.addOwner(open, sender),
         onWait
@@ -227,6 +228,6 @@ const toProposal = (
         return new InvalidCommand({ detail: "a client cannot name the owner of a session" })
       return Envelope.readSessionTag(request.record) === "Open"
         ? new InvalidCommand({ detail: "a client cannot open a session with its own limits" })
-        : check({ kind: "Session", machine, payload: request.record, onWait })
+        : check({ kind: Kind.Session, machine, payload: request.record, onWait })
   }
 }

@@ -10,6 +10,7 @@ import type { ClientRequest, ProposalRequest } from "../ports/RaftClientTranspor
 import type { Replica } from "../../machines/replica/Replica.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as Authorization from "../../machines/definition/Authorization.ts"
+import { Kind } from "../../machines/model/EntryKinds.ts"
 
 /** Adds the caller to a command, a session's record, or a request for a stream. */
 export const withCaller = <Request extends ClientRequest>(request: Request, caller: Caller): Request => {
@@ -62,6 +63,6 @@ export const parseCommand = (request: ProposalRequest): Envelope.Envelope | unde
   const bytes =
     request._tag === "Propose"
       ? request.command
-      : Envelope.findCommand({ kind: "Session", payload: request.record })
+      : Envelope.findCommand({ kind: Kind.Session, payload: request.record })
   return bytes && Envelope.parse(bytes)
 }

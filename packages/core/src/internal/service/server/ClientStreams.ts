@@ -19,8 +19,8 @@ import {
   type SubscribeRequest
 } from "../ports/RaftClientTransport.ts"
 import { toQueryFailure } from "../../machines/sessions/Channel.ts"
-import type { ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
 import { InvalidQuery, Overloaded, type SpecificReason, ShuttingDown } from "../../../RaftError.ts"
+import type { MachineConfig } from "../../machines/model/MachineConfig.ts"
 import type { Subscribe, Subscription } from "../../machines/model/Handler.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
@@ -47,7 +47,7 @@ export interface ClientStreams {
 }
 
 /** Serves streams until the Scope closes or the node stops. Then all streams end with the reason. */
-export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientStreams, never, Scope.Scope> =>
+export const make = (node: Node, config: MachineConfig): Effect.Effect<ClientStreams, never, Scope.Scope> =>
   Effect.gen(function* () {
     const { electionTimeoutMillis, maxClientStreams } = config
     const connections = new Set<ConnectionStreams>()

@@ -34,6 +34,7 @@ import type { Machine } from "../../machines/definition/Machine.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as Requests from "../../machines/live/Requests.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
+import { Kind } from "../../machines/model/EntryKinds.ts"
 
 export interface LocalChannel extends NodeChannel {
   /** With a `caller`, the state machine's rules decide whether it may ask. */
@@ -60,7 +61,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
       Effect.map(proposeCommand(node, machine, command, options?.failFast), ({ reply }) => reply),
     proposeRecord: (record) => {
       const payload = SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
-      return Effect.mapBoth(propose(node, machine, "Session", payload, record._tag === "Close"), {
+      return Effect.mapBoth(propose(node, machine, Kind.Session, payload, record._tag === "Close"), {
         onFailure: fromReason,
         onSuccess: toSessionAnswer
       })

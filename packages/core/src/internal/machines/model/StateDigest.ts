@@ -3,8 +3,9 @@
  * detect errors, but are not cryptographically secure.
  */
 import * as Schema from "effect/Schema"
-import { LogIndex } from "./LogIndex.ts"
-import { Term } from "./Term.ts"
+import { LogIndex } from "../../raft/model/LogIndex.ts"
+import type { MachineId } from "../../raft/model/MachineId.ts"
+import { Term } from "../../raft/model/Term.ts"
 
 /** The digest of each state machine, with its sessions and its schedule. */
 export const MachineDigests = Schema.Array(Schema.Struct({ machine: Schema.String, digest: Schema.Natural }))
@@ -43,6 +44,10 @@ export const ofBytes = (bytes: Uint8Array, begun = 0): number => {
   }
   return ((high >>> 0) % highBits) * 2 ** 32 + (low >>> 0)
 }
+
+/** The id with which entries name this machine. */
+export const machineIdOf = (name: string): MachineId =>
+  1 + (ofBytes(new TextEncoder().encode(name)) % (2 ** 24 - 1))
 
 /** The digest of a snapshot, one chunk per step. */
 export const ofChunks = (chunks: Iterable<Uint8Array>): Steps => {

@@ -3,8 +3,8 @@
  * an operator has forced a new log, because that begins a new term.
  */
 import * as Schema from "effect/Schema"
-import { LogIndex } from "./LogIndex.ts"
-import { Term } from "./Term.ts"
+import { LogIndex } from "../../raft/model/LogIndex.ts"
+import { Term } from "../../raft/model/Term.ts"
 
 export const SessionId = Schema.Struct({
   /** Index of the entry that opened it. */

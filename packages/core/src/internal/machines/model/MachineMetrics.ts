@@ -1,0 +1,99 @@
+/** The metrics of a node's state machines. Like those in `raft/trace/RaftMetrics.ts`, each has the attributes `node` and `group`. */
+import * as Metric from "effect/Metric"
+import { boundsSeconds } from "../../raft/trace/Durations.ts"
+
+export const runningMigration = Metric.gauge("raft_running_migration", {
+  description:
+    "Position in its list of the SQL migration that the node is running, or 0. Writes wait for the leader's"
+})
+
+export const migrationSeconds = Metric.gauge("raft_running_migration_seconds", {
+  description: "How long the node has been running that migration, or 0"
+})
+
+export const backupDamaged = Metric.gauge("raft_backup_damaged", {
+  description:
+    "After a backup of a database: 1 if the last integrity check has found damage, such as a wrong index"
+})
+
+export const commandFailures = Metric.counter("raft_command_failures_total", {
+  description: "Committed commands on which the state machine threw",
+  incremental: true
+})
+
+export const liveQueriesRefused = Metric.counter("raft_live_queries_refused_total", {
+  description:
+    "Live queries that were ended because their answers exceeded maxLiveQueryBytes, or a caller's share of it",
+  incremental: true
+})
+
+export const replayDifferences = Metric.counter("raft_replay_differences_total", {
+  description: "SQL commands that wrote different rows on this node than on the leader, with the same SQLite",
+  incremental: true
+})
+
+export const stateDifferences = Metric.counter("raft_state_differences_total", {
+  description: "Members with a different state than this node at the same index",
+  incremental: true
+})
+
+export const archiveLagSeconds = Metric.gauge("raft_archive_lag_seconds", {
+  description:
+    "With an archive: age of the oldest write that is not archived, or of an upgrade that waits for its backup; 0 on followers"
+})
+
+export const archiveFailing = Metric.gauge("raft_archive_failing", {
+  description:
+    "With an archive: 1 while the node cannot use it, does not share it with the leader, or sees a fork"
+})
+
+// The following have the attribute `machine`.
+
+export const machineVersion = Metric.gauge("raft_machine_version", {
+  description: "Version of the state machine that the group runs"
+})
+
+export const quotaUsedBytes = Metric.gauge("raft_quota_used_bytes", {
+  description: "Size that counts toward a machine's quota: its data on disk, or the heap"
+})
+
+export const quotaBytes = Metric.gauge("raft_quota_bytes", {
+  description: "Size beyond which commands that need space fail"
+})
+
+export const liveQueryRuns = Metric.counter("raft_live_query_runs_total", {
+  description: "Runs of live queries, by query",
+  incremental: true
+})
+
+export const queries = Metric.counter("raft_queries_total", {
+  description: "Queries and runs of live queries, by query and outcome: answered, denied or failed",
+  incremental: true
+})
+
+export const querySeconds = Metric.histogram("raft_query_duration_seconds", {
+  description: "Time to run a query once its read is confirmed, by query; sampled for a machine in memory",
+  boundaries: boundsSeconds
+})
+
+export const limitWarnings = Metric.counter("raft_limit_warnings_total", {
+  description:
+    "Times that a call of a SQL machine has reached 80 % of a limit or exceeded it, by method and limit",
+  incremental: true
+})
+
+export const scheduledItems = Metric.gauge("raft_scheduled_items", {
+  description: "Commands and jobs in the schedule of the state machine"
+})
+
+export const scheduleBytes = Metric.gauge("raft_schedule_bytes", {
+  description: "Size of the schedule, which counts against the disk or memory quota"
+})
+
+export const scheduleOverdueSeconds = Metric.gauge("raft_schedule_overdue_seconds", {
+  description: "Time since the oldest item of the schedule became due; 0 if none is due"
+})
+
+export const failedItems = Metric.gauge("raft_failed_items", {
+  description: "Jobs and timers that get no more attempts, until they are retried, cancelled or 14 days old"
+})
