@@ -18,8 +18,8 @@ export const jobBugs: ReadonlyArray<Bug> = [
     name: "a failed job does not run its onFailure",
     claim,
     file: "machines/schedule/ScheduleRules.ts",
-    find: "if (entry.onFailure !== undefined) table.put(makeTimer(entry.onFailure, meta))",
-    replace: "",
+    find: "if (entry.onFailure !== undefined)",
+    replace: "if (entry.onFailure === null)",
     machine: "Agenda"
   },
   {

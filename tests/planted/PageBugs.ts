@@ -23,7 +23,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
     ...oneState,
     name: "pages: a set sends its results when a time slice ends, before all are up to date",
     file: "machines/live/QuerySets.ts",
-    find: "if (!bringUpToDate()) {\n        onReady()\n        return undefined\n      }",
+    find: "if (!bringUpToDate()) {\n      onReady()\n      return undefined\n    }",
     replace: "if (!bringUpToDate()) onReady()"
   },
   {
@@ -36,7 +36,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
   {
     ...oneState,
     name: "pages: a web process does not say that it has opened its set at another node",
-    file: "machines/live/SharedQuerySets.ts",
+    package: "web",
+    file: "SharedQuerySets.ts",
     find: "isFirst = true\n        change = changeOpened",
     replace: "change = changeOpened"
   },

@@ -173,7 +173,7 @@ describe("a client", () => {
       for (const client of clients) {
         const setQuota = KvMachine.use(({ SetQuota }) => Effect.flip(SetQuota({ bytes: 1 })))
         const { reason } = yield* Effect.provide(setQuota, client)
-        expect(reason).toMatchObject({ _tag: "Forbidden", needed: "operator" })
+        expect(reason.cause).toMatchObject({ _tag: "Forbidden", needed: "operator" })
       }
       expect(yield* at("writer", ["call", "Revision"])).toEqual(refused("writer", "operator"))
       expect(yield* at("writer", ["sql", "SELECT 1"])).toEqual(refused("writer", "operator"))

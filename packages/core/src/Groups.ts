@@ -9,18 +9,13 @@
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Crc32 from "effect/encoding/Crc32"
 import * as Layer from "effect/Layer"
 import * as GroupCountCheck from "./internal/service/client/GroupCountCheck.ts"
 import { GroupId } from "./internal/raft/model/NodeId.ts"
 import { RaftClientTransport } from "./RaftClientTransport.ts"
 import type * as RaftConfig from "./RaftConfig.ts"
 import type * as StateMachine from "./StateMachine.ts"
-
-const crcTable = Uint32Array.from({ length: 256 }, (_, byte) => {
-  let crc = byte
-  for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? 0xed_b8_83_20 ^ (crc >>> 1) : crc >>> 1
-  return crc
-})
 
 const utf8 = new TextEncoder()
 
@@ -39,12 +34,8 @@ const utf8 = new TextEncoder()
  * @category functions
  * @since 0.1.0
  */
-export const indexOf = (key: string | Uint8Array, count: number): number => {
-  let crc = -1
-  for (const byte of typeof key === "string" ? utf8.encode(key) : key)
-    crc = crcTable[(crc ^ byte) & 0xff]! ^ (crc >>> 8)
-  return (~crc >>> 0) % count
-}
+export const indexOf = (key: string | Uint8Array, count: number): number =>
+  Crc32.compute(typeof key === "string" ? utf8.encode(key) : key) % count
 
 /**
  * The `groupId` of the group with this index, from "0-of-8" to "7-of-8".

@@ -9,8 +9,9 @@
  */
 export { describeMigration } from "./internal/machines/definition/MigrationList.ts"
 export { type Channel, invalidCommand, apisDifferKey } from "./internal/machines/sessions/Channel.ts"
-export { shareChanges } from "./internal/machines/live/Answers.ts"
-export * as SharedQuerySets from "./internal/machines/live/SharedQuerySets.ts"
+export * as Answers from "./internal/machines/live/Answers.ts"
+export type * as QuerySet from "./internal/machines/model/QuerySet.ts"
+export { keyPattern } from "./internal/machines/model/IdempotencyKey.ts"
 export * as Starvation from "./internal/machines/model/Starvation.ts"
 export type { Action } from "./internal/raft/consensus/Action.ts"
 export * as Configurations from "./internal/raft/consensus/Configurations.ts"
@@ -87,7 +88,6 @@ export {
   type CommandResult,
   LimitExceeded,
   MissingReply,
-  restoreFrom,
   type Tagged
 } from "./internal/machines/model/Handler.ts"
 export * as Membership from "./internal/raft/model/Membership.ts"
@@ -138,5 +138,5 @@ export * as MachineMetrics from "./internal/machines/model/MachineMetrics.ts"
 export * as RaftMetrics from "./internal/raft/trace/RaftMetrics.ts"
 export * as RaftTrace from "./internal/raft/trace/RaftTrace.ts"
 export { holdsViews } from "./internal/raft/wire/MessageCodec.ts"
-export { toReadableJson } from "./internal/machines/schedule/ScheduleReport.ts"
+export { list as listScheduled, toReadableJson } from "./internal/machines/schedule/ScheduleReport.ts"
 export { type FinishQuery, type QueryHost, SlowQuery } from "./internal/machines/model/SlowQuery.ts"

@@ -25,14 +25,15 @@ const upward = {
   "RaftNode.ts": "./internal/machines/database/DiskState.ts",
   // A file that may import the database still obeys its floor.
   "internal/machines/backup/EntrySummary.ts": "../../service/node/Wiring.ts",
-  "RaftError.ts": "./internal/machines/model/Handler.ts",
+  "internal/raft/node/E.ts": "../../../RaftError.ts",
+  "RaftError.ts": "./internal/service/node/Wiring.ts",
   "Monotonic.ts": "./StateMachine.ts",
   "Raft.ts": "./RaftNode.ts"
 }
 
 const downward = {
   "internal/raft/model/Z.ts": "../../util/TimeSlice.ts",
-  "internal/raft/node/Z.ts": "../../../RaftError.ts",
+  "internal/raft/node/Z.ts": "../../../RaftConfig.ts",
   "internal/machines/model/Z.ts": "../../raft/node/Node.ts",
   "internal/service/ports/Z.ts": "../../raft/node/Node.ts",
   "internal/service/node/Z.ts": "../../../RaftNode.ts",

@@ -1,9 +1,10 @@
 /** What a node tells a page about its state machines: `Activity` in the contract. */
 import {
   CommittedCommands,
+  listScheduled,
+  type MachineService,
   ReplicaStatus,
-  toReadableJson,
-  type MachineService
+  toReadableJson
 } from "@effect-raft/core/unstable"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Clock from "effect/Clock"
@@ -49,7 +50,7 @@ const measure = Effect.fnUntraced(function* ({ machine, node, replica }: Machine
   return {
     size,
     tables: Array.from(tables.values()),
-    scheduled: ReplicaStatus.listScheduled(replica, shownItems)
+    scheduled: listScheduled(replica, shownItems)
   } satisfies Measured
 })
 

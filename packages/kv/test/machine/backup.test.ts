@@ -1,7 +1,7 @@
 /** The contents of the store's backups. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Backup from "@effect-raft/core/Backup"
-import { restoreFrom } from "@effect-raft/core/internal/machines/model/Handler"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -5,7 +5,8 @@ import * as MigrationHistory from "@effect-raft/core/internal/machines/database/
 import * as MigrationReads from "@effect-raft/core/internal/machines/database/MigrationReads"
 import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
-import { Kind, SessionRecord, SharedQuerySets } from "@effect-raft/core/unstable"
+import { Kind, SessionRecord } from "@effect-raft/core/unstable"
+import * as SharedQuerySets from "@effect-raft/web/internal/SharedQuerySets"
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -17,6 +18,7 @@ import type { Database } from "../../src/internal/sql/Database.ts"
 import * as Notes from "../support/EvaluatedNotes.ts"
 import * as FileCluster from "../support/FileCluster.ts"
 import { dropPages, makeClub, newBook, oldBook } from "../support/Club.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
@@ -71,7 +73,7 @@ it.live("a slow follower answers from the old schema, but admits no user whom th
     const outcomes = asAnn(
       Effect.forEach(
         reads,
-        Effect.catch(({ reason }) => Effect.succeed(reason._tag)),
+        Effect.catch(({ reason }) => Effect.succeed(specificOf(reason)._tag)),
         { concurrency: 2 }
       )
     )

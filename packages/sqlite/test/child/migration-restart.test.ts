@@ -253,7 +253,7 @@ it.effect(
       yield* finish
       const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n2).failure))
       expect(cluster.state(n2).snapshot).toBeUndefined()
-      expect(reason).toMatchObject({ _tag: "HistoryChanged", isOutvoted: true })
+      expect(reason.cause).toMatchObject({ _tag: "HistoryChanged", isOutvoted: true })
     })
 )
 

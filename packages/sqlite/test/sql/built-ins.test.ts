@@ -74,7 +74,7 @@ it.effect("who may call every method, but is no operator when the statement runs
     const node = yield* RaftNode
     const call = ({ _tag: name, ...payload }: typeof read | typeof write) =>
       JsonCall.call(node["~machines"], { name, payload }).pipe(
-        Effect.match({ onSuccess: () => "Done", onFailure: ({ reason }) => reason._tag }),
+        Effect.match({ onSuccess: () => "Done", onFailure: ({ reason }) => specificOf(reason)._tag }),
         Effect.provideService(Caller.Current, { kind: "client", id: "ann", role: "operator" })
       )
     assert.strictEqual(yield* call(read), "Done")

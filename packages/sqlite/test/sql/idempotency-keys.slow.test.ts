@@ -12,6 +12,7 @@ import * as Stream from "effect/Stream"
 import { toStorageError } from "../../src/internal/files/FileErrors.ts"
 import type { Database } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
 
 class TooLow extends Schema.TaggedError<TooLow>()("TooLow", {}) {}
 
@@ -87,7 +88,7 @@ describe.each([
         Effect.provideService(Caller.Current, caller),
         Effect.match({
           onSuccess: Number,
-          onFailure: (error) => (error._tag === "RaftError" ? error.reason._tag : error._tag)
+          onFailure: (error) => (error._tag === "RaftError" ? specificOf(error.reason)._tag : error._tag)
         })
       )
     const add: typeof call = (...given) => Effect.orDie(cluster.drive(call(...given)))

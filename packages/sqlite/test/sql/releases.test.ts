@@ -1,7 +1,7 @@
 /** Two releases of a SQL machine in one cluster, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
-import * as SharedQuerySets from "@effect-raft/core/internal/machines/live/SharedQuerySets"
+import * as SharedQuerySets from "@effect-raft/web/internal/SharedQuerySets"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as JsonCall from "@effect-raft/core/internal/service/http/JsonCall"
 import * as Calls from "@effect-raft/web/internal/Calls"

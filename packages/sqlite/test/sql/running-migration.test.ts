@@ -16,6 +16,8 @@ import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
 import { First, Indexed, Unique } from "../support/Notes.ts"
 import { withLog } from "../support/Scripts.ts"
+import { specificOf } from "@effect-raft/core/RaftError"
+import { migrationOf } from "@effect-raft/core/unstable"
 
 const ids = ["n1", "n2", "n3"]
 const running = { machine: "test/Notes", name: "migration 2 (by_text)", position: 2 }
@@ -92,7 +94,8 @@ const readGauges = (node: string) =>
   )
 
 const expectCause = (error: Error, outcome: RaftError.Outcome) => {
-  expect(error).toMatchObject({ outcome, reason: { migration: running } })
+  expect(error.outcome).toBe(outcome)
+  expect(migrationOf(specificOf(error.reason))).toMatchObject(running)
   expect(error.message).toMatch(
     /Writes wait for migration 2 \(by_text\) of test\/Notes, which has been running for \d/
   )

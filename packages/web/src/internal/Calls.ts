@@ -8,7 +8,6 @@ import {
   type Machine,
   Payloads,
   apisDifferKey,
-  shareChanges,
   withoutBuiltIns
 } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
@@ -21,6 +20,7 @@ import type { ApiError } from "../ApiError.ts"
 import { payloadOf } from "./Endpoints.ts"
 import * as Errors from "./Errors.ts"
 import type { Failures } from "./Failures.ts"
+import { shareChanges } from "./SharedAnswers.ts"
 
 /** How long an event stream waits for its node to be up to date again. Then the caller is better served by another one. */
 const resubscribe = { interval: "250 millis", times: 40 } as const

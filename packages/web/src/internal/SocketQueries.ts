@@ -2,7 +2,6 @@
 import * as Caller from "@effect-raft/core/Caller"
 import type { Contract } from "@effect-raft/core/Contract"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import { SharedQuerySets } from "@effect-raft/core/unstable"
 import type * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -14,6 +13,7 @@ import type { Admission } from "./Admission.ts"
 import * as Calls from "./Calls.ts"
 import * as Errors from "./Errors.ts"
 import * as Rpcs from "./Rpcs.ts"
+import * as SharedQuerySets from "./SharedQuerySets.ts"
 
 interface Label {
   readonly name: string

@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
-import * as CronRules from "../../../src/internal/machines/schedule/CronRules.ts"
+import * as ScheduleRules from "../../../src/internal/machines/schedule/ScheduleRules.ts"
 import { ScheduleTable } from "../../../src/internal/machines/schedule/ScheduleTable.ts"
 import { LogIndex } from "../../../src/LogEntry.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
@@ -160,14 +160,14 @@ it("entries that are early, repeated or late fire no time twice, and a change ke
     nextMillis: 10
   } as const
   const recorded = () => table.scan({ state: "Cron" }, 1)[0]!
-  CronRules.set(table, set, at(0))
+  ScheduleRules.setCron(table, set, at(0))
   const fire = { _tag: "FireCron", id: recorded().id, dueMillis: 10, nextMillis: 20 } as const
   assert.deepEqual(
-    [9, 10, 25].map((millis) => CronRules.fire(table, fire, at(millis))),
+    [9, 10, 25].map((millis) => ScheduleRules.fireCron(table, fire, at(millis))),
     [false, true, false]
   )
-  assert.isFalse(CronRules.set(table, set, at(26)))
-  assert.isTrue(CronRules.set(table, { ...set, nextMillis: 50 }, at(27)))
+  assert.isFalse(ScheduleRules.setCron(table, set, at(26)))
+  assert.isTrue(ScheduleRules.setCron(table, { ...set, nextMillis: 50 }, at(27)))
   assert.strictEqual(recorded().dueMillis, 20)
 })
 

@@ -3,7 +3,7 @@
  * machine's snapshots are the contents of the files.
  */
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
-import { type Machine, restoreFrom, intercept, type StateBackend } from "@effect-raft/core/unstable"
+import { type Machine, intercept, type StateBackend } from "@effect-raft/core/unstable"
 import * as Bytes from "effect/Bytes"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -109,4 +109,15 @@ const linkToFiles = (backend: StateBackend): Pick<StateBackend, "adopt" | "befor
       backend.beforeEntry?.(from, to, isPresent)
     }
   }
+}
+
+/** Restores a state from a complete snapshot. */
+export const restoreFrom = (
+  target: Pick<StateBackend, "restore">,
+  chunks: Iterable<Uint8Array>,
+  origin = { index: 0, version: 0 }
+): void => {
+  const restoring = target.restore(origin)
+  for (const chunk of chunks) restoring.add(chunk)
+  restoring.finish()
 }

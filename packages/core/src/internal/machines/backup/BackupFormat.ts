@@ -33,6 +33,7 @@ import * as Digest from "effect/crypto/Digest"
 import { ClusterName, GroupId, NodeId } from "../../raft/model/NodeId.ts"
 import { SnapshotMeta } from "../model/SnapshotMeta.ts"
 import * as Sections from "../model/Sections.ts"
+import { viewOf } from "../model/Envelope.ts"
 
 /** The next digest of the chain. */
 const chain = (before: Uint8Array, ...parts: ReadonlyArray<Uint8Array>) =>
@@ -60,9 +61,9 @@ export const encode = <E, R>(
       })
     const encodeChunk = (chunk: Uint8Array) => {
       contentsBytes += chunk.byteLength
-      return link([encodeLength(chunk.byteLength), chunk])
+      return link([Sections.encodeLength(chunk.byteLength), chunk])
     }
-    const encodeEnd = () => link([encodeLength(0), encodeTotal(contentsBytes)])
+    const encodeEnd = () => link([Sections.encodeLength(0), encodeTotal(contentsBytes)])
     return Stream.fromEffect(link([encodeHeader(header)])).pipe(
       Stream.concat(Stream.mapEffect(Stream.flatMap(chunks, bounded), encodeChunk)),
       Stream.concat(Stream.fromEffect(Effect.suspend(encodeEnd)))
@@ -122,7 +123,7 @@ export const open = <E, R>(
     const next = Effect.gen(function* () {
       const atByte = source.atByte()
       const length = yield* source.take(lengthBytes)
-      const chunkBytes = readLength(length)
+      const chunkBytes = viewOf(length).getUint32(0, true)
       if (chunkBytes > maxChunkBytes) return yield* damaged(atByte, "its length is invalid")
       const contents = yield* source.take(chunkBytes === 0 ? totalBytes : chunkBytes)
       digest = yield* expectDigest(source, atByte, chain(digest, length, contents))
@@ -130,7 +131,7 @@ export const open = <E, R>(
         contentsBytes += chunkBytes
         return contents
       }
-      if (readTotal(contents) !== contentsBytes)
+      if (viewOf(contents).getFloat64(0, true) !== contentsBytes)
         return yield* damaged(atByte, "the total length recorded at its end does not match its contents")
       if (yield* source.hasMore)
         return yield* damaged(source.atByte(), "there are further bytes after its end")
@@ -154,8 +155,16 @@ export const open = <E, R>(
  * @since 0.1.0
  */
 export const stateBytes = <E>({ contents, header }: Backup<E>, machine: string): Backup<E>["contents"] =>
+  selectState(contents, header.snapshot, machine)
+
+/** {@link stateBytes} for the chunks of any snapshot. */
+export const selectState = <E, R>(
+  contents: Stream.Stream<Uint8Array, E, R>,
+  meta: SnapshotMeta,
+  machine: string
+) =>
   Stream.suspend(() => {
-    const sections = header.snapshot.machines ?? []
+    const sections = meta.machines ?? []
     const wanted = sections.findIndex(({ name }) => name === machine)
     let tableBytes = (sections[wanted]?.sessionBytes ?? 0) + (sections[wanted]?.scheduleBytes ?? 0)
     const found: Array<Uint8Array> = []
@@ -174,18 +183,17 @@ const readHeader = Effect.fnUntraced(function* <E>(source: Source<E>) {
   const prefix = yield* Effect.catchReason(source.take(prefixBytes), "BackupError", "CutOff", () =>
     Effect.succeed(noBytes)
   )
-  const found = readPrefix(prefix)
-  if (found === undefined) return yield* new BackupError({ reason: new NotABackup({}) })
-  if (found.version > formatVersion) {
-    const supported = formatVersion
-    return yield* new BackupError({ reason: new NewerBackup({ found: found.version, supported }) })
-  }
-  if (found.headerBytes > maxHeaderBytes) return yield* damaged(0, "the length of its header is invalid")
-  const json = yield* source.take(found.headerBytes)
+  if (prefix.byteLength < prefixBytes || magic.some((byte, at) => prefix[at] !== byte))
+    return yield* new BackupError({ reason: new NotABackup({}) })
+  const found = viewOf(prefix).getUint32(8, true)
+  if (found > formatVersion)
+    return yield* new BackupError({ reason: new NewerBackup({ found, supported: formatVersion }) })
+  const headerBytes = viewOf(prefix).getUint32(12, true)
+  if (headerBytes > maxHeaderBytes) return yield* damaged(0, "the length of its header is invalid")
+  const json = yield* source.take(headerBytes)
   const digest = yield* expectDigest(source, 0, chain(noBytes, prefix, json))
-  const header = yield* Effect.mapError(
-    decodeHeader(new TextDecoder().decode(json)),
-    ({ message }) => new BackupError({ reason: new Damaged({ atByte: 0, detail: message }) })
+  const header = yield* Effect.catch(decodeHeader(new TextDecoder().decode(json)), ({ message }) =>
+    damaged(0, message)
   )
   const detail = checkRanges(header)
   if (detail !== undefined) return yield* new BackupError({ reason: new Unloadable({ detail }) })
@@ -244,16 +252,10 @@ const expectDigest = Effect.fnUntraced(function* <E>(
   return Bytes.Equivalence(digest, found) ? digest : yield* damaged(atByte, "its digest does not match")
 })
 
-/** Reads a stream by numbers of bytes. */
-interface Source<E> {
-  /** The number of bytes that were read. */
-  readonly atByte: () => number
-  /** Reads `bytes` bytes; fails with `CutOff` if the stream ends earlier. */
-  readonly take: (bytes: number) => Effect.Effect<Uint8Array, BackupError | E>
-  readonly hasMore: Effect.Effect<boolean, E>
-}
+type Source<E> = ReturnType<typeof toSource<E>>
 
-const toSource = <E>(pull: Pull.Pull<ReadonlyArray<Uint8Array>, E>): Source<E> => {
+/** Reads a stream by numbers of bytes. */
+const toSource = <E>(pull: Pull.Pull<ReadonlyArray<Uint8Array>, E>) => {
   let buffered: Array<Uint8Array> = []
   let bufferedBytes = 0
   let taken = 0
@@ -277,7 +279,9 @@ const toSource = <E>(pull: Pull.Pull<ReadonlyArray<Uint8Array>, E>): Source<E> =
   }
 
   return {
+    /** The number of bytes that were read. */
     atByte: () => taken,
+    /** Reads `bytes` bytes; fails with `CutOff` if the stream ends earlier. */
     take: Effect.fnUntraced(function* (bytes: number) {
       while (bufferedBytes < bytes) {
         if (!(yield* readMore)) {
@@ -404,30 +408,9 @@ export const encodeHeader = (header: BackupHeader): Uint8Array => {
   return bytes
 }
 
-/** Decodes the prefix; `undefined` if the bytes are not a backup. */
-const readPrefix = (
-  prefix: Uint8Array
-): { readonly version: number; readonly headerBytes: number } | undefined => {
-  if (prefix.byteLength < prefixBytes || magic.some((byte, at) => prefix[at] !== byte)) return undefined
-  return { version: viewOf(prefix).getUint32(8, true), headerBytes: viewOf(prefix).getUint32(12, true) }
-}
-
-/** Encodes the length before the contents of a chunk. */
-const encodeLength = (bytes: number): Uint8Array => {
-  const length = new Uint8Array(lengthBytes)
-  viewOf(length).setUint32(0, bytes, true)
-  return length
-}
-
-const readLength = (length: Uint8Array): number => viewOf(length).getUint32(0, true)
-
 /** Encodes the contents of the end. */
 const encodeTotal = (contentsBytes: number): Uint8Array => {
   const total = new Uint8Array(totalBytes)
   viewOf(total).setFloat64(0, contentsBytes, true)
   return total
 }
-
-const readTotal = (total: Uint8Array): number => viewOf(total).getFloat64(0, true)
-
-const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)

@@ -27,6 +27,7 @@ import { checkSignature } from "./BackupCheck.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import { findDifference } from "../checks/DigestComparison.ts"
 import { Kind } from "../model/EntryKinds.ts"
+import { selectState } from "./BackupFormat.ts"
 
 /** A state machine has thrown at `index`, or has a different state there than the cluster had. */
 class ReplayFailed extends Schema.TaggedError<ReplayFailed>()("ReplayFailed", {
@@ -166,25 +167,15 @@ const load = Effect.fnUntraced(function* <E>(
     })
   )
   const inFiles = sections.find(({ name }) => name === DatabaseReplicas.findInFiles(replicas)?.machine.name)
-  let tableBytes = inFiles === undefined ? 0 : inFiles.sessionBytes + inFiles.scheduleBytes
-  const forFiles: Array<Uint8Array> = []
+
   const splitter = new Sections.Splitter(sections.length, (at, bytes) => {
     parts[at]?.add(bytes)
     while (parts[at]?.step?.() === true);
-    if (sections[at] !== inFiles) return
-    forFiles.push(bytes.subarray(tableBytes))
-    tableBytes = Math.max(0, tableBytes - bytes.byteLength)
   })
-  const stateBytes = contents.pipe(
-    Stream.mapEffect((chunk) =>
-      attempt(lastIndex, () => {
-        splitter.add(chunk)
-        return forFiles.splice(0)
-      })
-    ),
-    Stream.flattenIterable
-  )
-  yield* inFiles === undefined ? Stream.runDrain(stateBytes) : install(files!, stateBytes)
+  const chunks = Stream.tap(contents, (chunk) => attempt(lastIndex, () => splitter.add(chunk)))
+  yield* inFiles === undefined
+    ? Stream.runDrain(chunks)
+    : install(files!, selectState(chunks, meta, inFiles.name))
   yield* attempt(lastIndex, () => {
     splitter.finish()
     for (const part of parts) part?.finish()

@@ -42,21 +42,7 @@ export interface Round extends RecordedDigests {
   readonly endedMillis: number
 }
 
-export interface ConsistencyCheck {
-  /** Call it for every applied entry. `capture` captures the current state. */
-  readonly onApplied: (entry: Omit<LogEntry, "machine" | "payload">, capture: () => Captured) => void
-  /** The state was restored from a snapshot. `timestampMillis` is that of its last entry. */
-  readonly onRestored: (timestampMillis: number) => void
-  /** The entry at `index` suggests that states differ. Asks for rounds until a later one confirms or disputes this state. */
-  readonly onSuspicion: (index: number) => void
-  readonly onReport: (from: NodeId, report: ReportAt) => void
-  /** Call it when the start check has passed: sends the last digests again, which now count at the peers. */
-  readonly onChecked: () => void
-  /** The latest rounds, oldest first. */
-  readonly rounds: SubscriptionRef.SubscriptionRef<ReadonlyArray<Round>>
-  readonly isComputing: () => boolean
-  readonly run: Effect.Effect<never, StateDiverged>
-}
+export type ConsistencyCheck = Effect.Success<ReturnType<typeof make>>
 
 export interface Options {
   readonly self: NodeId
@@ -101,9 +87,10 @@ export const isOver = (
   electionTimeoutMillis: number
 ): boolean => nowMillis - endedMillis >= 2 * Math.max(electionTimeoutMillis, endedMillis - beganMillis)
 
-export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Return<ConsistencyCheck> {
+export const make = Effect.fnUntraced(function* (options: Options) {
   const { electionTimeoutMillis, intervalMillis, isChecked, nowMillis, self } = options
   const captured = yield* Queue.sliding<EntryId & { readonly state: Captured }>(1)
+  /** The latest rounds, oldest first. */
   const rounds = yield* SubscriptionRef.make<ReadonlyArray<Round>>([])
   const changed = Latch.makeUnsafe(false)
   let nextMillis = 0
@@ -223,22 +210,28 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
   })
 
   return {
-    onApplied: ({ index, kind, term, timestampMillis }, capture) => {
+    /** Call it for every applied entry. `capture` captures the current state. */
+    onApplied: (
+      { index, kind, term, timestampMillis }: Omit<LogEntry, "machine" | "payload">,
+      capture: () => Captured
+    ) => {
       if (timestampMillis < nextMillis && kind !== Kind.Check) return
       nextMillis = nextIntervalAfter(timestampMillis)
       if (index <= options.replayedIndex || (isComputing && kind !== Kind.Check)) return
       isComputing = true
       Queue.offerUnsafe(captured, { index, term, state: capture() })
     },
-    onRestored: (timestampMillis) => {
+    /** The state was restored from a snapshot. `timestampMillis` is that of its last entry. */
+    onRestored: (timestampMillis: number) => {
       nextMillis = nextIntervalAfter(timestampMillis)
     },
-    onSuspicion: (index) => {
+    /** The entry at `index` suggests that states differ. Asks for rounds until a later one confirms or disputes this state. */
+    onSuspicion: (index: number) => {
       if (index <= suspectIndex) return
       suspectIndex = index
       changed.openUnsafe()
     },
-    onReport: (from, report) => {
+    onReport: (from: NodeId, report: ReportAt) => {
       const earlier = received.get(from)?.filter(({ index }) => index !== report.index) ?? []
       const reports = [...earlier, report]
       // A node that lags by more than the kept rounds would compare nothing, so the next report that it will reach stays.
@@ -249,6 +242,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
       )
       if (own.some(({ index }) => index === report.index)) changed.openUnsafe()
     },
+    /** Call it when the start check has passed: sends the last digests again, which now count at the peers. */
     onChecked: sendLastDigests,
     rounds,
     isComputing: () => isComputing,

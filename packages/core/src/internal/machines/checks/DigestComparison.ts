@@ -16,17 +16,6 @@ export interface Report {
   readonly isChecked: boolean
 }
 
-export interface Comparison {
-  readonly agreeing: ReadonlyArray<NodeId>
-  readonly differing: ReadonlyArray<NodeId>
-  /** A machine whose state differs. */
-  readonly machine: string | undefined
-  /** Whether a majority, this node included, has this node's state. */
-  readonly isConfirmed: boolean
-  /** The members that share another state, if they are a majority. */
-  readonly outvotedBy: ReadonlyArray<NodeId> | undefined
-}
-
 /** The first machine with different digests. A machine with a digest only on one side is not compared. */
 export const findDifference = (one: MachineDigests, other: MachineDigests): string | undefined =>
   one.find(({ digest, machine }) => other.some((each) => each.machine === machine && each.digest !== digest))
@@ -37,13 +26,14 @@ export const compare = (
   own: MachineDigests,
   reports: ReadonlyMap<NodeId, Report>,
   membership: Membership.Membership
-): Comparison => {
+) => {
   const peersWith = (digests: MachineDigests) =>
     Array.from(reports.keys()).filter((peer) => !findDifference(digests, reports.get(peer)!.digests))
   const isMajority = (members: ReadonlyArray<NodeId>) =>
     Quorum.isWon(membership, new Map(members.map((member) => [member, true])))
   const agreeing = peersWith(own)
   const differing = Array.from(reports.keys()).filter((peer) => !agreeing.includes(peer))
+  /** The members that share another state, if they are a majority. */
   const outvotedBy = differing
     .map((peer) => peersWith(reports.get(peer)!.digests).filter((id) => differing.includes(id)))
     .find(isMajority)
@@ -51,7 +41,9 @@ export const compare = (
   return {
     agreeing,
     differing,
+    /** A machine whose state differs. */
     machine: other && findDifference(own, reports.get(other)!.digests),
+    /** Whether a majority, this node included, has this node's state. */
     isConfirmed: isMajority([self, ...agreeing]),
     outvotedBy
   }
@@ -71,7 +63,7 @@ export const judgeStart = (
   membership: Membership.Membership,
   isOver: boolean,
   database?: string
-): (Comparison & { readonly isSame: boolean }) | undefined => {
+) => {
   const voters = Membership.sortedVoterIds(membership)
   const reports = new Map(Array.from(all).filter(([peer]) => voters.includes(peer)))
   const comparison = compare(self, own, reports, membership)

@@ -27,7 +27,7 @@ import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
-import type { Captured, RecordedDigests } from "../model/StateDigest.ts"
+import type { Captured, MachineDigests, RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
@@ -35,16 +35,6 @@ import * as DigestComparison from "./DigestComparison.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import type { WithHealth } from "../model/Health.ts"
-
-export interface StartCheck {
-  /** Call it for every entry that is applied or replayed. */
-  readonly onApplied: (entry: EntryId) => void
-  /** Lets the check continue with what `onApplied` has captured. Within a batch, its fiber would see a half-updated node. */
-  readonly onBatchEnd: () => void
-  /** Succeeds when the replay has reached the recorded digests (step 1). */
-  readonly replayed: Effect.Effect<void>
-  readonly run: (peers: Peers) => Effect.Effect<void, HistoryChanged | StateDiverged>
-}
 
 export interface Peers
   extends
@@ -69,7 +59,28 @@ export interface CheckedNode
   readonly v8: string | undefined
 }
 
-export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
+/** Step 1: fails unless a replay has `found` the recorded digests. It began after the `savedIndex` of each machine. */
+export const compareReplay = (
+  found: MachineDigests,
+  recorded: RecordedDigests,
+  savedIndex: (machine: string) => number,
+  ownV8: string | undefined
+): Effect.Effect<void, HistoryChanged> => {
+  const machine = DigestComparison.findDifference(found, recorded.digests)
+  if (machine === undefined) return Effect.void
+  const fromIndex = LogIndex.LogIndex.make(savedIndex(machine) + 1)
+  const v8 = V8Version.findDifference(ownV8, [recorded.v8])
+  return new HistoryChanged({
+    machine,
+    fromIndex,
+    toIndex: recorded.index,
+    others: [],
+    isOutvoted: false,
+    v8
+  })
+}
+
+export const make = (node: CheckedNode, replicas: Replicas) => {
   const { config, nowMillis, owner, recovered } = node
   const savedIndex = (machine: string) => replicas.savedIndex(machine, recovered.snapshotIndex)
 
@@ -78,6 +89,7 @@ export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
   /** The states at the recorded index, until the check takes them. As the value of a `Deferred` they would never be freed. */
   const captured: Array<Captured[number]> = []
   const reached = Deferred.makeUnsafe<void>()
+  /** Succeeds when the replay has reached the recorded digests (step 1). */
   const replayed = Deferred.makeUnsafe<void>()
 
   const checkReplay = Effect.gen(function* () {
@@ -85,21 +97,12 @@ export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
     // A leader's snapshot may replace the state before the replay gets there.
     const skipped = node.untilApplied((applied) => applied >= recorded.index)
     yield* Effect.raceFirst(Deferred.await(reached), skipped)
-    const machine = DigestComparison.findDifference(
+    yield* compareReplay(
       yield* ConsistencyCheck.compute(captured.splice(0), nowMillis),
-      expected
+      recorded,
+      savedIndex,
+      node.v8
     )
-    if (machine === undefined) return
-    const fromIndex = LogIndex.LogIndex.make(savedIndex(machine) + 1)
-    const v8 = V8Version.findDifference(node.v8, [recorded.v8])
-    return yield* new HistoryChanged({
-      machine,
-      fromIndex,
-      toIndex: recorded.index,
-      others: [],
-      isOutvoted: false,
-      v8
-    })
   })
 
   const isOnlyVoter = () => Membership.isOnlyVoter(node.state().membership, owner.nodeId)
@@ -169,16 +172,18 @@ export const make = (node: CheckedNode, replicas: Replicas): StartCheck => {
   })
 
   return {
-    onApplied: ({ index }) => {
+    /** Call it for every entry that is applied or replayed. */
+    onApplied: ({ index }: EntryId) => {
       if (index !== recorded?.index || expected.length === 0) return
       const names = expected.map(({ machine }) => machine)
       captured.push(...replicas.digest(names))
     },
+    /** Lets the check continue with what `onApplied` has captured. Within a batch, its fiber would see a half-updated node. */
     onBatchEnd: () => {
       if (captured.length > 0) Deferred.doneUnsafe(reached, Effect.void)
     },
     replayed: Deferred.await(replayed),
-    run: Effect.fnUntraced(function* (peers) {
+    run: Effect.fnUntraced(function* (peers: Peers) {
       yield* checkReplay
       // The latch opens before `replayed` lets the start end, so that a single node is ready at once.
       if (isOnlyVoter()) yield* node.markChecked

@@ -20,15 +20,16 @@ import { readCpuMillis } from "../model/Starvation.ts"
 import type { StateName } from "../model/SnapshotMeta.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
-import { Planner } from "../schedule/Planner.ts"
+import { type PlannedTable, Planner } from "../schedule/Planner.ts"
 import { type Candidate, decideWhetherToRun, type Tables } from "../sessions/Verdict.ts"
 import { encode, type EvaluatedCommand, noBytes, overLimitTag, stepBytes } from "./EvaluatedCommand.ts"
 import * as Limits from "./Limits.ts"
-import { PlannedSchedule } from "./PlannedSchedule.ts"
 import type { Host } from "../host/Host.ts"
 import { parseEntry } from "../replica/Commands.ts"
 import type { DatabaseReplica } from "./DatabaseReplica.ts"
 import { Kind } from "../model/EntryKinds.ts"
+import { type Item, sizeOf } from "../schedule/Item.ts"
+import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 
 /** A batch ends at this size of its entries, or when its time slice is over. */
 const maxBatchBytes = 1024 * 1024
@@ -305,4 +306,48 @@ const identify = (entry: CheckedEntry): string => {
   const { session } = parseEntry(entry)!
   const { payload } = entry
   return session ? toSessionKey(session) : `${payload.byteLength} bytes ${StateDigest.ofBytes(payload)}`
+}
+
+/** The schedule as it will be after the commands of a batch that were evaluated so far. The replicated table does not change. */
+class PlannedSchedule implements PlannedTable {
+  private readonly table: ScheduleTable
+  private readonly addedByKey = new Map<string, Item>()
+  /** The ids of the items removed from the table. Added items are not listed, because their ids are not final. */
+  private readonly removed = new Set<string>()
+  bytes: number
+
+  constructor(table: ScheduleTable) {
+    this.table = table
+    this.bytes = table.bytes
+  }
+
+  get(id: string): Item | undefined {
+    return this.unlessRemoved(this.table.get(id))
+  }
+
+  withKey(key: string): Item | undefined {
+    return this.addedByKey.get(key) ?? this.unlessRemoved(this.table.withKey(key))
+  }
+
+  add(item: Item): void {
+    if (item.key !== undefined) {
+      this.cancel(item.key)
+      this.addedByKey.set(item.key, item)
+    }
+    this.bytes += sizeOf(item)
+  }
+
+  cancel(key: string): void {
+    const item = this.withKey(key)
+    if (item !== undefined) this.remove(item)
+  }
+
+  remove(item: Item): void {
+    if (item.key === undefined || !this.addedByKey.delete(item.key)) this.removed.add(item.id)
+    this.bytes -= sizeOf(item)
+  }
+
+  private unlessRemoved(item: Item | undefined): Item | undefined {
+    return item !== undefined && this.removed.has(item.id) ? undefined : item
+  }
 }

@@ -4,23 +4,21 @@
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { Copy } from "../model/OnDisk.ts"
 import * as RaftLog from "../../raft/consensus/RaftLog.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
-import type { SnapshotReader, SnapshotStore, StorageError } from "../../raft/ports/RaftStorage.ts"
+import type { SnapshotReader } from "../../raft/ports/RaftStorage.ts"
 import * as BackupCheck from "./BackupCheck.ts"
-import { bytesOf, type DiskState, type PlannedMigration } from "./DiskState.ts"
+import { bytesOf, type DiskState } from "./DiskState.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { NotYet } from "../../raft/Application.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as MigrationPlan from "./MigrationPlan.ts"
 import type { Host } from "../host/Host.ts"
 import { describeSnapshot } from "../host/Machines.ts"
-import type { Replica } from "../replica/Replica.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 
 /** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
@@ -36,35 +34,9 @@ const tableBytesPerCommit = 256 * 1024
 /** While a copy is sent, the log may grow to this multiple of `snapshotTrailingBytes`. */
 const heldLogFactor = 4
 
-export interface DiskSnapshots {
-  readonly disk: DiskState
-  readonly replica: Replica
-  /** Makes the state on disk durable, and then writes the snapshot of the machines in memory. */
-  readonly writer: (meta: SnapshotMeta) => ReturnType<SnapshotStore["writer"]>
-  /** A snapshot of all machines after the same entry: the last applied or a later one. */
-  readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
-  /**
-   * A snapshot of all machines for a peer, which then needs the entries after it. The peer may ask for any offset, so
-   * the machines in memory are encoded in advance.
-   */
-  readonly copyForPeer: Effect.Effect<SnapshotReader, StorageError, Scope.Scope>
-  /** Whether the log must not be compacted now, because a peer would need the next copy as soon as it has this one. */
-  readonly isLogHeld: () => boolean
-  /** Commits what is applied, when the log is durable up to there. */
-  readonly commit: Effect.Effect<void, StorageError>
-  /** Like `commit`, but also if no entry was applied since the last one. */
-  readonly commitAgain: Effect.Effect<void, StorageError>
-  /** If the next entry runs migrations, returns their plan. `migrateThen` has the files run them, and then runs the batch with that entry. */
-  readonly planMigration: (
-    entry: LogEntry
-  ) => { readonly plan: PlannedMigration; readonly migrateThen: NotYet["withBatch"] } | undefined
-  /** Call it after every turn: wakes a commit that waits for the log to be durable. */
-  readonly onTurn: () => void
-  /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
-  readonly run: Effect.Effect<never, StorageError>
-}
+export type DiskSnapshots = ReturnType<typeof make>
 
-export const make = (node: Host, disk: DiskState): DiskSnapshots => {
+export const make = (node: Host, disk: DiskState) => {
   const { applier, replicas } = node
   const replica = DatabaseReplicas.findInFiles(replicas)!
   const describe: DatabaseReplicas.Describe = (taken) => describeSnapshot(node, taken)
@@ -100,7 +72,9 @@ export const make = (node: Host, disk: DiskState): DiskSnapshots => {
   /** Commits, and runs `then` before the next entry is applied. */
   const commitThen = <A>(then: () => A, current = position) =>
     disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(current)), Effect.map(then)))
+  /** Commits what is applied, when the log is durable up to there. */
   const commit = committing.withPermit(commitThen(() => undefined))
+  /** Like `commit`, but also if no entry was applied since the last one. */
   const commitAgain = committing.withPermit(
     commitThen(
       () => undefined,
@@ -108,8 +82,11 @@ export const make = (node: Host, disk: DiskState): DiskSnapshots => {
     )
   )
 
-  /** It commits even before the start check, which needs later entries. Every release would run this entry in the same way. */
-  const planMigration: DiskSnapshots["planMigration"] = (entry) => {
+  /**
+   * If the next entry runs migrations, returns their plan. `migrateThen` has the files run them, and then runs the batch with that entry.
+   * It commits even before the start check, which needs later entries. Every release would run this entry in the same way.
+   */
+  const planMigration = (entry: LogEntry) => {
     const plan = MigrationPlan.make(replicas, entry, describe)
     if (plan === undefined) return undefined
     const migrateThen: NotYet["withBatch"] = Effect.fnUntraced(function* (batch) {
@@ -153,6 +130,10 @@ export const make = (node: Host, disk: DiskState): DiskSnapshots => {
     }).pipe(Effect.ensuring(release))
   }).pipe((effect) => copying.withPermit(effect))
 
+  /**
+   * A snapshot of all machines for a peer, which then needs the entries after it. The peer may ask for any offset, so
+   * the machines in memory are encoded in advance.
+   */
   const copyForPeer = Effect.gen(function* () {
     yield* Effect.acquireRelease(
       Effect.sync(() => copiesForPeers++),
@@ -174,7 +155,9 @@ export const make = (node: Host, disk: DiskState): DiskSnapshots => {
   return {
     disk,
     replica,
-    writer: (meta) => Effect.andThen(commit, disk.markWriter(meta)),
+    /** Makes the state on disk durable, and then writes the snapshot of the machines in memory. */
+    writer: (meta: SnapshotMeta) => Effect.andThen(commit, disk.markWriter(meta)),
+    /** A snapshot of all machines after the same entry: the last applied or a later one. */
     backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
       meta: snapshot.meta,
       chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
@@ -183,13 +166,16 @@ export const make = (node: Host, disk: DiskState): DiskSnapshots => {
     commit,
     commitAgain,
     planMigration,
+    /** Whether the log must not be compacted now, because a peer would need the next copy as soon as it has this one. */
     isLogHeld: () => {
       if (copiesForPeers === 0) return false
       const { config, log } = node.state()
       const logBytes = RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), log.lastIndex)
       return logBytes < heldLogFactor * config.snapshotTrailingBytes
     },
+    /** Call it after every turn: wakes a commit that waits for the log to be durable. */
     onTurn: () => void persisted.openUnsafe(),
+    /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
     run: Effect.raceAllFirst([
       node.checked.whenOpen(Effect.forever(commitLater)),
       disk.failure,

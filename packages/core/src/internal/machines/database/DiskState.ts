@@ -19,7 +19,6 @@ import { messageOf } from "../../../RaftError.ts"
 import type { StoreId } from "../../raft/model/NodeId.ts"
 import { readMeta, type SnapshotMeta, withoutTables } from "../model/SnapshotMeta.ts"
 import {
-  DamagedStore,
   IoFailed,
   type SnapshotReader,
   type SnapshotStore,
@@ -30,7 +29,7 @@ import type { LogClock } from "../model/ApplyMeta.ts"
 import { explainFault } from "./MigrationHistory.ts"
 import * as Position from "./Position.ts"
 import type { Machine } from "../definition/Machine.ts"
-import type { Store } from "../model/Store.ts"
+import { type Store, toDamageError } from "../model/Store.ts"
 
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024
@@ -210,9 +209,7 @@ export class DiskState {
 
   /** Stops the node, because a check has found its files damaged. */
   reportDamage(detail: string): Effect.Effect<never, StorageError> {
-    const error = new StorageError({
-      reason: new DamagedStore({ location: this.directory, offset: 0, detail })
-    })
+    const error = toDamageError(this.directory, detail)
     return Effect.suspend(() => Effect.andThen(this.stop(error), error))
   }
 
@@ -256,8 +253,7 @@ export const open = Effect.fnUntraced(function* (
 ) {
   const machine = machines.find(({ onDisk }) => onDisk !== undefined)
   if (directory === undefined || machine === undefined) return undefined
-  const damaged = (detail: string) =>
-    new StorageError({ reason: new DamagedStore({ location: directory, offset: 0, detail }) })
+  const damaged = (detail: string) => toDamageError(directory, detail)
   const files = yield* machine.onDisk!.open(directory)
   const disk = yield* Effect.try({
     try: () => new DiskState(machine.name, files, snapshots, directory, identity?.storeId),

@@ -2,14 +2,14 @@
 import * as Effect from "effect/Effect"
 import { IncompatibleSchema } from "../../../RaftError.ts"
 import type { Section, SnapshotMeta } from "../model/SnapshotMeta.ts"
-import { DamagedStore, type SnapshotStore, StorageError } from "../../raft/ports/RaftStorage.ts"
+import type { SnapshotStore } from "../../raft/ports/RaftStorage.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import { hasEntry } from "../checks/SchemaCheck.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 import type { DiskState } from "./DiskState.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
-import type { Store } from "../model/Store.ts"
+import { type Store, toDamageError } from "../model/Store.ts"
 
 /** Migrations that are only in the log are compared when they are applied (see Migrator). */
 export const checkMigrations = (
@@ -50,13 +50,11 @@ export const checkImported = Effect.fnUntraced(function* (
   const section = meta?.machines?.[0]
   if (!isInDoubt(section)) return
   const count = section.migrations!.imported!
-  const differences = yield* Effect.try({
-    try: () =>
-      count > migrations.list.length
-        ? [`the machine has only ${migrations.list.length}`]
-        : migrations.compareSchema(disk.files.state, count),
-    catch: (cause) => SnapshotRestorer.failure(meta!.lastIndex, cause)
-  })
+  const differences = yield* SnapshotRestorer.attempt(meta!, () =>
+    count > migrations.list.length
+      ? [`the machine has only ${migrations.list.length}`]
+      : migrations.compareSchema(disk.files.state, count)
+  )
   if (differences.length === 0) return
   const detail = differences.join("; ")
   return yield* new IncompatibleSchema({
@@ -72,5 +70,5 @@ export const checkPosition = (store: Store, { lastIndex, lastTerm }: SnapshotMet
   if (lastIndex <= snapshotIndex || hasEntry(store.recovered, { index: lastIndex, term: lastTerm }))
     return Effect.void
   const detail = `the files of the state end with the entry at index ${lastIndex} of term ${lastTerm}, which the log lacks`
-  return new StorageError({ reason: new DamagedStore({ location: store.directory!, offset: 0, detail }) })
+  return toDamageError(store.directory!, detail)
 }

@@ -5,6 +5,7 @@
  * machine, other than the migration. That holds until the leader has finished, because it evaluates no command meanwhile. After
  * that, a slower follower would otherwise admit a user whose access the leader has already revoked.
  */
+import * as Bytes from "effect/Bytes"
 import type { ReadableIndex } from "../../raft/calls/Reads.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import * as RaftLog from "../../raft/consensus/RaftLog.ts"
@@ -29,7 +30,7 @@ export const make = (
   const changesMachine = (entry: LogEntry): boolean => {
     if (entry.kind === Kind.Upgrade) return true
     // The leader proposes a migration again if it takes longer than the request timeout.
-    if (entry.kind === Kind.Migration) return !hasSamePayload(entry, migration)
+    if (entry.kind === Kind.Migration) return !Bytes.Equivalence(entry.payload, migration.payload)
     const command = parseEntry(entry)
     if (command === undefined) return false
     // Commands that the leader has evaluated just before the migration follow it in the log, where they have no effect.
@@ -54,6 +55,3 @@ export const make = (
 }
 
 const renamesState = ({ kind }: LogEntry): boolean => kind === Kind.Migration || kind === Kind.Alarm
-
-const hasSamePayload = ({ payload }: LogEntry, other: LogEntry): boolean =>
-  payload.byteLength === other.payload.byteLength && payload.every((byte, at) => byte === other.payload[at])

@@ -14,14 +14,10 @@ export interface Position {
   readonly tables: Uint8Array
 }
 
-/** With the store whose log it refers to. */
-interface Stored extends Position {
-  readonly storeId: StoreId
-}
-
 /** The metadata is JSON, as in snapshots, so that a later release can add fields. */
-export const codec: BinaryCodec.BinaryCodec<Stored> = BinaryCodec.fromSchema(
+export const codec = BinaryCodec.fromSchema(
   Schema.Struct({
+    /** The store whose log it refers to. */
     storeId: StoreId,
     meta: Schema.fromJsonString(Schema.toCodecJson(SnapshotMeta)),
     tables: Schema.Uint8Array

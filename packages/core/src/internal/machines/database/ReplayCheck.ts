@@ -9,6 +9,7 @@
  * Every `Migration` entry names the leader's engine, and a leader evaluates commands only while the last one names its own. Such an
  * entry also renames the state. So a command that is not stale was evaluated on the engine that the log named last.
  */
+import * as Struct from "effect/Struct"
 import type { Difference, Engine } from "../model/OnDisk.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
@@ -35,12 +36,8 @@ export class ReplayCheck {
     this.ownEngine = ownEngine
   }
 
-  restore({ differences, engine, engineChangeIndex }: Saved): void {
-    this.saved = {
-      ...(differences !== undefined && { differences }),
-      ...(engine !== undefined && { engine }),
-      ...(engineChangeIndex !== undefined && { engineChangeIndex })
-    }
+  restore(section: Saved): void {
+    this.saved = Struct.pick(section, ["differences", "engine", "engineChangeIndex"])
   }
 
   /** Whether the log has last named a different engine than this one. */

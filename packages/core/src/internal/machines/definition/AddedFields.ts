@@ -10,7 +10,7 @@ import * as Signature from "../model/Signature.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Classes from "./Classes.ts"
 import type { AnyStruct } from "./Definition.ts"
-import type { AnyDefinition } from "./Machine.ts"
+import type { AnyCommand, AnyDefinition } from "./Machine.ts"
 import * as Results from "./Results.ts"
 
 type State = AnyDefinition["state"]
@@ -68,7 +68,7 @@ export const adapt = (before: AnyDefinition, later: State): AnyDefinition => {
       } else if (!Object.is(oldState[field], before[field])) state[field] = oldState[field]
   }
 
-  const adaptCommand = (command: AnyDefinition["commands"][string], tag: string): typeof command => {
+  const adaptCommand = (command: AnyCommand, tag: string): typeof command => {
     const { apply, checkOutcome } = Results.prepareHandler(tag, command, earlier)
     return {
       ...command,

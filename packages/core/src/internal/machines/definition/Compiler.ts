@@ -4,35 +4,37 @@
  * A reply begins with a byte that says whether the success or the error of the command follows. Only the caller knows the
  * command and therefore the Schema, so a reply stays encoded until it reaches the method.
  */
+import * as Record from "effect/Record"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
-import { fromReason, QuotaExceeded, VersionNotActive } from "../../../RaftError.ts"
+import { fromReason, messageOf, QuotaExceeded, VersionNotActive } from "../../../RaftError.ts"
 import type { HandlerMeta } from "../model/ApplyMeta.ts"
 import { machineIdOf } from "../model/StateDigest.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
 import { lastHandler } from "../model/Handler.ts"
-import type * as Signature from "../model/Signature.ts"
+import * as Signature from "../model/Signature.ts"
 import * as Authorization from "./Authorization.ts"
-import { checkEncodable } from "./CodecCheck.ts"
 import * as Codecs from "./Codecs.ts"
 import {
   type AnyDefinition,
   type AnySchemas,
-  type WrittenDefinition,
+  type Api,
   isBuiltIn,
   isSchema,
   type Machine,
+  type MethodKind,
   stateQuery,
-  withoutBuiltIns
+  withoutBuiltIns,
+  type WrittenDefinition
 } from "./Machine.ts"
 import * as Crons from "../model/Crons.ts"
-import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
+import { checkDefinition, checkEncodable, formatIssue } from "./DefinitionCheck.ts"
 import * as Inheritance from "./Inheritance.ts"
 import * as JsonFormat from "./JsonFormat.ts"
-import * as Api from "./Api.ts"
 import * as Results from "./Results.ts"
+import { LimitExceeded } from "./PayloadLimits.ts"
 
 export const compile = (name: string, written: WrittenDefinition): Machine => {
   const unchecked = Inheritance.resolve(name, written)
@@ -51,12 +53,9 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   const versions = { first: firstVersion, last: version }
   const format =
     isSchema(definition.state) || definition.state.onDisk === undefined ? Codecs.binary : JsonFormat.lenient
-  const codecs = {
-    command: Codecs.ofMethods(name, "command", versions, variants.command, format),
-    job: Codecs.ofMethods(name, "job", versions, variants.job, format),
-    query: Codecs.ofMethods(name, "query", versions, variants.query, format),
-    stream: Codecs.ofMethods(name, "stream", versions, variants.stream, format)
-  }
+  const makeCodecs = (each: Codecs.Format) =>
+    Record.map(variants, (methods, kind) => Codecs.ofMethods(name, kind, versions, methods, each))
+  const codecs = makeCodecs(format)
   const makeReplicated = (kind: "command" | "job", methods: Readonly<Record<string, AnySchemas>>) =>
     previous === undefined
       ? codecs[kind]
@@ -200,7 +199,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     runQuery,
     openStream,
     ...codecs,
-    api: onDisk && Api.make(name, versions, variants),
+    api: onDisk && makeApi(variants, () => makeCodecs(JsonFormat.exact)),
     replicated,
     payloadMaker,
     encodeReply: (result) => replies.get(result.tag)!.encode(result),
@@ -263,3 +262,30 @@ const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.S
     (signature, method) => Object.assign(signature, method),
     isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
   )
+
+/** A machine on disk has no versions. Its API is the set of methods and jobs that this binary has, with their Schemas. */
+const makeApi = (variants: Machine["variants"], makeExactCodecs: () => Pick<Machine, MethodKind>): Api => {
+  let hash: string | undefined
+  let codecs: Pick<Machine, MethodKind> | undefined
+  return {
+    hash: () => (hash ??= hashApi(variants)),
+    findMismatch: (kind, bytes) => {
+      codecs ??= makeExactCodecs()
+      try {
+        codecs[kind].decode(bytes)
+        return undefined
+      } catch (cause) {
+        // No release accepts these bytes, which the ordinary codec reports.
+        return cause instanceof SyntaxError || cause instanceof LimitExceeded ? undefined : messageOf(cause)
+      }
+    }
+  }
+}
+
+const hashApi = (variants: Machine["variants"]): string => {
+  const signature: Signature.Signature = {}
+  for (const [kind, methods] of Object.entries(variants))
+    for (const [tag, { schemas }] of methods)
+      Object.assign(signature, Variants.toSignature(`${kind}.${tag}`, schemas))
+  return Signature.hash(signature).toString(16).padStart(8, "0")
+}

@@ -1,8 +1,9 @@
 /** Node runs TypeScript without checking its types, so the mistakes in a definition that `tsc` finds are checked here too. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as AST from "effect/SchemaAST"
 import * as SchemaIssue from "effect/SchemaIssue"
-import * as SchemaAST from "effect/SchemaAST"
+import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as JobPolicy from "./JobPolicy.ts"
 import { hasFields } from "./Classes.ts"
 import * as Codecs from "./Codecs.ts"
@@ -10,6 +11,9 @@ import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
 import { checkMigrations } from "./MigrationList.ts"
 import { describe } from "./Results.ts"
 import * as Variants from "./Variants.ts"
+import { messageOf } from "../../../RaftError.ts"
+import { schemaOf } from "../state/StateShape.ts"
+import { contains } from "./PayloadLimits.ts"
 
 const definitionKeys = [
   "state",
@@ -107,7 +111,7 @@ const checkJobs = (name: string, { commands, jobs = {} }: AnyDefinition): void =
       )
     const offered = ["error", ...Object.keys(Codecs.payloadOf(job).fields)]
     for (const [field, { ast }] of Object.entries(Codecs.payloadOf(commands[onFailure]!).fields))
-      if (!offered.includes(field) && !SchemaAST.isOptional(ast))
+      if (!offered.includes(field) && !AST.isOptional(ast))
         throw new Error(
           `${subject} cannot give the field "${field}" to its onFailure ${onFailure}; it has: ${offered.join(", ")}`
         )
@@ -197,4 +201,52 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
       checkFunction(`${name}: "${tag}"`, method, handlerNames[kind])
   if (Object.keys(streams ?? {}).length > 0 && isSchema(state))
     throw new Error(`${name}: streams need a Structure as the state; with a Schema, use changes() of a query`)
+}
+
+// --- Schemas that cannot be encoded -------------------------------------------------------------------
+
+const isTagged = (member: AST.AST): boolean => {
+  const ast = member.encoding?.at(-1)?.to ?? member
+  return AST.isObjects(ast) && ast.propertySignatures.some(({ name }) => name === "_tag")
+}
+
+/** Only a Schema with such a part is compiled, which keeps the start fast. */
+const isDoubtful = (ast: AST.AST): boolean => {
+  if (AST.isUnion(ast)) {
+    const members = ast.types.filter((member) => !AST.isNull(member) && !AST.isUndefined(member))
+    return members.length > 1 && !members.every(AST.isLiteral) && !members.every(isTagged)
+  }
+  if (AST.isObjects(ast)) return ast.propertySignatures.some(({ name }) => typeof name === "symbol")
+  if (AST.isDeclaration(ast))
+    return ast.encoding === undefined && ast.annotations?.["representation"] === undefined
+  return AST.isSuspend(ast)
+}
+
+const checkSchema = (what: string, schema: { readonly ast: AST.AST } | undefined): void => {
+  if (schema === undefined || !contains(schema.ast, isDoubtful)) return
+  try {
+    SchemaBinary.encoder(schemaOf(schema.ast))
+  } catch (cause) {
+    throw new Error(
+      `${what} cannot be encoded (${messageOf(cause)}). Give each Struct in a union a tag, name fields with strings, ` +
+        "and use Schema.Class or a transformation instead of Schema.instanceOf or Schema.declare",
+      { cause }
+    )
+  }
+}
+
+/**
+ * Finds the Schemas that the compiler accepts but the binary format cannot encode, such as a union of two Structs without tags. Codecs
+ * are compiled at first use, so otherwise a node would start, and then fail every call of that method, or every snapshot.
+ *
+ * Throws an error that names the first such Schema. It evaluates `Schema.suspend`, so it runs when a node starts.
+ */
+export const checkEncodable = ({ commands, jobs, queries, state, streams }: AnyDefinition): void => {
+  if (isSchema(state)) checkSchema("the state", state)
+  for (const [tag, method] of Object.entries<AnySchemas>({ ...commands, ...jobs, ...queries, ...streams })) {
+    const { codecs, error, success } = method
+    if (codecs?.payload === undefined) checkSchema(`the payload of "${tag}"`, Codecs.payloadOf(method))
+    if (codecs?.success === undefined) checkSchema(`the success of "${tag}"`, success)
+    checkSchema(`the error of "${tag}"`, error)
+  }
 }

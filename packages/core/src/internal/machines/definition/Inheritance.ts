@@ -3,12 +3,10 @@ import { identity } from "effect/Function"
 import * as Record from "effect/Record"
 import { cronsKey } from "../model/CronsKey.ts"
 import * as AddedFields from "./AddedFields.ts"
-import { withInstances } from "./ClassPayloads.ts"
-import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
+import type { AnyCommand, AnyDefinition, AnySchemas, WrittenDefinition } from "./Machine.ts"
 import * as PreviousPayload from "./PreviousPayload.ts"
 import { synchronous } from "./Results.ts"
-
-type Command = AnyDefinition["commands"][string]
+import * as Classes from "./Classes.ts"
 
 /** The names of all functions that take the state as an argument. */
 const listHandlers = ({ allow, commands, queries, streams }: WrittenDefinition): ReadonlyArray<string> =>
@@ -29,12 +27,12 @@ const joinCrons = (
 }
 
 /** Passes a command that is defined again the handler that it replaces, as its fourth argument. */
-const withPrevious = (tag: string, command: Command, replaced: Command): Command => {
+const withPrevious = (tag: string, command: AnyCommand, replaced: AnyCommand): AnyCommand => {
   const apply = synchronous(`the handler of ${tag}`, command.apply)
   const applyReplaced = synchronous(`the previous handler of ${tag}`, replaced.apply)
   // Made at first use, when `checkDefinition` has accepted the Schemas.
   let convert: ((payload: object) => object) | undefined
-  const previous: Command["apply"] = (state, payload, meta) =>
+  const previous: AnyCommand["apply"] = (state, payload, meta) =>
     applyReplaced(state, (convert ??= PreviousPayload.makeConverter(tag, replaced, command))(payload), meta)
   return { ...command, apply: (state, payload, meta) => apply(state, payload, meta, previous) }
 }
@@ -77,7 +75,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
 
   const keep = <A>(methods: Readonly<Record<string, A>>) =>
     Record.filter(methods, (_, tag) => !without.includes(tag))
-  const ownCommands = Record.map(own.commands ?? {}, (command, tag): Command => {
+  const ownCommands = Record.map(own.commands ?? {}, (command, tag): AnyCommand => {
     // `checkDefinition` reports a missing handler.
     if (typeof command?.apply !== "function") return command
     const replaced = Object.hasOwn(commands, tag) ? commands[tag] : undefined
@@ -104,5 +102,39 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
     crons: own.crons ?? before.crons ?? {},
     queries: { ...keep(queries), ...own.queries },
     streams: { ...keep(streams), ...own.streams }
+  }
+}
+
+type Handler = (state: unknown, payload: object, ...rest: Array<unknown>) => unknown
+
+/** The functions of a method whose payload is a `Schema.Class` get an instance of it, as their types say. */
+const adaptMethod = <Method extends AnySchemas>(method: Method, tag: string): Method => {
+  // `checkDefinition` reports a method or a function that is missing.
+  if (!Classes.isClass(method?.payload)) return method
+  const construct = Classes.makeConstructor(method.payload)
+  const adapted = { ...method } as Record<string, unknown>
+  for (const key of ["allow", "apply", "read", "open"]) {
+    if (typeof adapted[key] !== "function") continue
+    const handler = synchronous(`the ${key} of ${tag}`, adapted[key] as Handler)
+    // A copy, because the next version may pass an instance of its own class to the previous handler.
+    adapted[key] = (state: unknown, payload: object, ...rest: Array<unknown>) =>
+      handler(state, construct({ ...payload }), ...rest)
+  }
+  const codec = method.codecs?.payload
+  if (codec !== undefined) {
+    const encode = (payload: object) => codec.encode(construct(payload))
+    adapted["codecs"] = { ...method.codecs, payload: { encode, decode: codec.decode } }
+  }
+  return adapted as Method
+}
+
+/** Jobs have their handlers elsewhere; see `JobRunner`. */
+const withInstances = (definition: WrittenDefinition): WrittenDefinition => {
+  const { commands, queries, streams } = definition
+  return {
+    ...definition,
+    ...(commands && { commands: Record.map(commands, adaptMethod) }),
+    ...(queries && { queries: Record.map(queries, adaptMethod) }),
+    ...(streams && { streams: Record.map(streams, adaptMethod) })
   }
 }

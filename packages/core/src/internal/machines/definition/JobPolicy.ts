@@ -30,19 +30,14 @@ export interface JobOptions {
   readonly onFailure?: string | undefined
 }
 
-export interface JobPolicy {
-  readonly maxAttempts: number
-  readonly backoffMillis: number
-  readonly timeoutMillis: number
-  readonly onFailure: string | undefined
-}
+export type JobPolicy = ReturnType<typeof resolve>
 
 const hourMillis = 3_600_000
 /** JavaScript's timers end at 2^31 ms. */
 const maxDurationMillis = 24 * 24 * hourMillis
 
 /** Throws if an option is invalid. The message begins with `subject`. */
-export const resolve = (subject: string, options: JobOptions): JobPolicy => {
+export const resolve = (subject: string, options: JobOptions) => {
   const { backoff = "1 second", maxAttempts = 20, onFailure, timeout = "5 minutes" } = options
   const invalid = (option: string, value: unknown, expected: string) =>
     new Error(`${subject} has the ${option} ${Formatter.format(value)}; expected ${expected}`)

@@ -8,11 +8,10 @@ import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import type { BinaryCodec } from "../../../BinaryCodec.ts"
-import { type Parent, withEncoding } from "../state/StateShape.ts"
+import { type Parent, schemaOf, withEncoding } from "../state/StateShape.ts"
 import type { PlainSchema } from "./Definition.ts"
 import * as PayloadLimits from "./PayloadLimits.ts"
-
-type Payload = Schema.Struct<Record<string, Schema.Codec<unknown>>>
+import type { PlainStruct } from "./Classes.ts"
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { fatal: true })
@@ -37,8 +36,6 @@ const keepUndefined = (member: AST.AST): AST.AST => {
 const toJsonAst = (schema: PlainSchema): AST.AST =>
   omitUndefined(Schema.toCodecJson(schema as Schema.Codec<unknown>).ast)
 
-const toSchema = (ast: AST.AST) => Schema.make<Schema.Codec<unknown>>(ast)
-
 const scratch = new Uint8Array(16 * 1024)
 
 /** The bytes are valid until the next call. Allocating a buffer takes longer than encoding a short text. */
@@ -55,11 +52,11 @@ const ofBorrowedValue = (schema: PlainSchema): BinaryCodec<unknown> => {
   const absent = AST.isObjects(schema.ast) ? "{}" : "null"
   return {
     encode: (value) => {
-      encode ??= Schema.encodeSync(toSchema(toJsonAst(schema)))
+      encode ??= Schema.encodeSync(schemaOf(toJsonAst(schema)))
       return toBorrowedBytes(JSON.stringify(encode(value)) ?? "")
     },
     decode: (bytes) => {
-      decode ??= Schema.decodeSync(toSchema(toJsonAst(schema)))
+      decode ??= Schema.decodeSync(schemaOf(toJsonAst(schema)))
       return decode(JSON.parse(bytes.byteLength === 0 ? absent : decoder.decode(bytes)))
     }
   }
@@ -69,7 +66,7 @@ const hasDefault = ({ ast }: Schema.Top): boolean => ast.context?.constructorDef
 
 /** From JSON to a payload. A caller of an earlier release leaves out a new field, which then gets its constructor default. */
 const makePayloadDecoder = (
-  payload: Payload,
+  payload: PlainStruct,
   options: AST.ParseOptions | undefined
 ): ((json: object) => object) => {
   const fields = Object.values(payload.fields)
@@ -82,9 +79,9 @@ const makePayloadDecoder = (
       return {}
     }
   const compile = (schema: PlainSchema) =>
-    Schema.decodeSync(toSchema(PayloadLimits.limitText(toJsonAst(schema))), options) as (
+    Schema.decodeSync(schemaOf(PayloadLimits.limitText(toJsonAst(schema))), options) as (
       json: object
-    ) => Payload["Type"]
+    ) => PlainStruct["Type"]
   if (!fields.some(hasDefault)) return compile(payload)
   const decode = compile(
     Schema.Struct(
@@ -94,7 +91,7 @@ const makePayloadDecoder = (
   return (json) => payload.make(decode(json))
 }
 
-const ofPayload = (payload: Payload, options?: AST.ParseOptions): BinaryCodec<object> => {
+const ofPayload = (payload: PlainStruct, options?: AST.ParseOptions): BinaryCodec<object> => {
   const decode = makePayloadDecoder(payload, options)
   const checkLimits = PayloadLimits.makeCheck(payload.fields)
   return {
@@ -120,5 +117,5 @@ export const lenient = { ofPayload, ofBorrowedValue, ofError: ofBorrowedValue }
 /** Refuses a payload with an unknown field, at any depth. */
 export const exact = {
   ...lenient,
-  ofPayload: (payload: Payload) => ofPayload(payload, { onExcessProperty: "error" })
+  ofPayload: (payload: PlainStruct) => ofPayload(payload, { onExcessProperty: "error" })
 }

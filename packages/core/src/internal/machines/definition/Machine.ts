@@ -195,7 +195,7 @@ export interface AnyDefinition {
   readonly crons?: Readonly<Record<string, AnyCron>>
 }
 
-interface AnyCommand extends AnySchemas {
+export interface AnyCommand extends AnySchemas {
   readonly allow?: Allow<unknown, object>
   readonly role?: CertificateRole
   readonly freesSpace?: boolean
@@ -208,12 +208,12 @@ interface AnyCommand extends AnySchemas {
   ) => { readonly state?: unknown; readonly success?: unknown; readonly error?: unknown }
 }
 
-interface AnyQuery extends AnySchemas {
+export interface AnyQuery extends AnySchemas {
   readonly allow?: Allow<unknown, object>
   readonly read: (state: unknown, payload: object, meta: QueryMeta) => unknown
 }
 
-interface AnyStream extends Omit<AnySchemas, "error"> {
+export interface AnyStream extends Omit<AnySchemas, "error"> {
   readonly allow?: Allow<unknown, object>
   readonly open: (state: unknown, payload: object, onReady: () => void, meta: QueryMeta) => Cursor<unknown>
 }

@@ -14,12 +14,9 @@ import { AccessDenied, messageOf } from "../../../RaftError.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { CommandDefect, isShortage, MissingReply } from "../model/Handler.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
-import { type AnyDefinition, isSchema } from "./Machine.ts"
+import { type AnyCommand, type AnyDefinition, type AnyQuery, type AnyStream, isSchema } from "./Machine.ts"
 
-type Command = AnyDefinition["commands"][string]
-type Query = NonNullable<AnyDefinition["queries"]>[string]
-type Stream = NonNullable<AnyDefinition["streams"]>[string]
-type Outcome = ReturnType<Command["apply"]>
+type Outcome = ReturnType<AnyCommand["apply"]>
 
 /** Wraps each function of a definition in a check, whose error names the function and the fix. For commands, see `prepareHandler`. */
 export const checked = (name: string, definition: AnyDefinition): AnyDefinition => {
@@ -27,7 +24,7 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
   const schema = Schema.isSchema(state) ? (state as PlainSchema) : undefined
   const structure = schema === undefined ? (state as Structure<unknown>) : undefined
   const isOnDisk = structure?.onDisk !== undefined
-  const checkedAllow = (tag: string, method: Pick<Command, "allow">) =>
+  const checkedAllow = (tag: string, method: Pick<AnyCommand, "allow">) =>
     method.allow && { allow: failingClosed(`the allow of ${tag}`, method.allow, isOnDisk) }
   return {
     ...definition,
@@ -104,7 +101,7 @@ const matcher = (schema: PlainSchema | undefined): ((value: unknown) => boolean)
 // --- commands -----------------------------------------------------------------------------------------
 
 /** A command's handler, and the check for what it returns. The check is no wrapper, which keeps the handler's stack short. */
-export const prepareHandler = (tag: string, command: Command, form: AnyDefinition["state"]) => {
+export const prepareHandler = (tag: string, command: AnyCommand, form: AnyDefinition["state"]) => {
   const where = `the handler of ${tag}`
   const schema = isSchema(form) ? form : undefined
   const isState = matcher(schema)
@@ -156,23 +153,19 @@ const isSameKind = (a: unknown, b: unknown): boolean =>
  * node may have applied the command, and the states would differ. Then the node stops.
  */
 export const toHandlerFailure = (command: string, cause: unknown): Error =>
-  isShortage(cause) ? new HandlerExhausted(command, cause) : new CommandDefect(cause)
-
-class HandlerExhausted extends Error {
-  constructor(command: string, cause: RangeError) {
-    super(
-      `the handler of ${command} used up the stack or the memory of this process (${cause.message}). The node stops, ` +
-        "because others may have applied the command. Look for a recursion without end, and start all nodes with the " +
-        "fixed binary: their data is intact, and they apply the command again",
-      { cause }
-    )
-  }
-}
+  isShortage(cause)
+    ? new Error(
+        `the handler of ${command} used up the stack or the memory of this process (${cause.message}). The node stops, ` +
+          "because others may have applied the command. Look for a recursion without end, and start all nodes with the " +
+          "fixed binary: their data is intact, and they apply the command again",
+        { cause }
+      )
+    : new CommandDefect(cause)
 
 // --- queries, streams and rules -----------------------------------------------------------------------
 
 /** The codec of the answer finds all other mistakes. */
-const checkedRead = (where: string, query: Query): Query["read"] => {
+const checkedRead = (where: string, query: AnyQuery): AnyQuery["read"] => {
   const read = synchronous(where, query.read)
   const isAnswer = matcher(query.success)
   return (state, payload, meta) => {
@@ -183,7 +176,7 @@ const checkedRead = (where: string, query: Query): Query["read"] => {
   }
 }
 
-const checkedOpen = (where: string, stream: Stream): Stream["open"] => {
+const checkedOpen = (where: string, stream: AnyStream): AnyStream["open"] => {
   const open = synchronous(where, stream.open)
   const isItem = matcher(stream.success)
   return (state, payload, onReady, meta) => {

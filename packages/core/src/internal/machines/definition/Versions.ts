@@ -17,7 +17,14 @@ import type { Envelope } from "../model/Envelope.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import { CommandDefect, isShortage, type Subscription, type Tagged } from "../model/Handler.ts"
 import * as StateCodec from "../state/StateCodec.ts"
-import { isSchema, type Variant, type Machine, type MethodKind, type AnyDefinition } from "./Machine.ts"
+import {
+  type AnyCommand,
+  type AnyDefinition,
+  isSchema,
+  type Machine,
+  type MethodKind,
+  type Variant
+} from "./Machine.ts"
 import * as Codecs from "./Codecs.ts"
 import * as Variants from "./Variants.ts"
 
@@ -70,7 +77,7 @@ export const stateOf = (machine: Machine, given: StateAt<unknown>): unknown => {
 }
 
 /** Throws if the state of that version has no Schema. */
-export const stateCodec = (machine: Machine, version: number): StateCodec.StateCodec<unknown> => {
+export const stateCodec = (machine: Machine, version: number) => {
   const { state } = at(machine, version).definition
   if (!isSchema(state)) throw new Error("the state has no Schema, so it cannot be sent to a client")
   return StateCodec.make(state)
@@ -134,7 +141,7 @@ export const callAt = (machine: Machine, version: number, call: Tagged): Tagged 
 // --- commands -----------------------------------------------------------------------------------------
 
 /** The newest definition of a command. One that `machine` has dropped still runs until the group switches. */
-export const findCommand = (machine: Machine, tag: string): AnyDefinition["commands"][string] | undefined => {
+export const findCommand = (machine: Machine, tag: string): AnyCommand | undefined => {
   const variant = machine.variants.command.get(tag)
   if (variant === undefined) return undefined
   return (

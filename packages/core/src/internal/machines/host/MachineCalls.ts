@@ -9,13 +9,14 @@ import { hasCommand } from "../replica/Commands.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
 import type { Offer } from "../../raft/node/LogAdmission.ts"
-import * as ProposalSpans from "./ProposalSpans.ts"
 import * as ProposalCheck from "../replica/ProposalCheck.ts"
 import { encodeApplied } from "../replica/Replies.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { Host } from "./Host.ts"
 import { decodeReason, encodeReason } from "../errors/Forwarded.ts"
 import { Kind } from "../model/EntryKinds.ts"
+import * as Spans from "../../raft/model/Spans.ts"
+import { findCommand } from "../model/Envelope.ts"
 
 export interface MachineCalls
   extends
@@ -54,8 +55,7 @@ export const makeSteps = (node: Host): Steps => {
     if (replica === undefined) return undefined
     const { lifecycle, machine } = replica
     if (lifecycle() === "Present") return undefined
-    if (lifecycle() === "Removed")
-      return new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] })
+    if (lifecycle() === "Removed") return replica.checkRemoved()
     const state = node.state()
     if (!admission.isWaiting(replica)) return undefined
     // An entry that is not applied yet may have created the machine.
@@ -109,17 +109,28 @@ export const make = Effect.fnUntraced(function* (node: Host, { afterCreation, ch
       offer
     )
   const replicaOf = ({ machine }: CheckedEntry) => replicas.get(machine!)!
-  const withSpan = yield* ProposalSpans.make({
-    nameOf: (entry) => replicaOf(entry).machine.name,
-    ...node.owner
-  })
+  const tracer = yield* Effect.withFiberSucceed(({ cache }) => cache.tracer)
+  const attributes = { "raft.group": node.owner.groupId, "raft.node": node.owner.nodeId }
 
-  const propose: MachineCalls["propose"] = (entry, caller) =>
-    withSpan(
-      afterCreation(entry, () => proposals.await(submit(entry))),
-      entry,
-      caller
+  /**
+   * Records a span for each proposal that belongs to a trace, from its arrival at this node until the call ends. Its `parent` is the
+   * span of the caller, which may be in another process. The tracer is the one with which the node is provided.
+   */
+  const propose: MachineCalls["propose"] = (entry, parent) => {
+    const call = afterCreation(entry, () => proposals.await(submit(entry)))
+    if (parent === undefined || tracer === undefined) return call
+    // A proposal without a command opens, keeps or closes a session.
+    const step = findCommand(entry) === undefined ? "session" : "apply"
+    return call.pipe(
+      Effect.tap(({ index, term }) => Effect.annotateCurrentSpan({ "raft.index": index, "raft.term": term })),
+      Effect.withSpan(
+        Spans.nameOf(replicaOf(entry).machine.name, step),
+        { parent, kind: "server", attributes },
+        { captureStackTrace: false }
+      ),
+      Effect.withTracer(tracer)
     )
+  }
 
   const proposeAll: MachineCalls["proposeAll"] = (entries, report) =>
     afterCreation(entries[0], () => proposals.awaitEach(entries.map(submit), report))

@@ -15,14 +15,7 @@ import * as PeerDirectory from "../../raft/peers/PeerDirectory.ts"
 import * as StartCheck from "../checks/StartCheck.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
-export interface StateChecks extends Pick<StartCheck.StartCheck, "replayed"> {
-  readonly consistencyCheck: ConsistencyCheck.ConsistencyCheck
-  readonly startCheck: StartCheck.StartCheck
-  /** Handles `RequestCheck` and `StateDigest` from a member. */
-  readonly onMessage: (from: NodeId, message: PeerMessage) => void
-  /** Forks the check of the start. */
-  readonly start: (catchUp: StartCheck.Peers["catchUp"]) => Effect.Effect<unknown, never, Scope.Scope>
-}
+export type StateChecks = Effect.Success<ReturnType<typeof make>>
 
 export interface Options extends Pick<ConsistencyCheck.Options, "database"> {
   /** Saves the states that are in files, when the node stops. */
@@ -81,15 +74,17 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
     consistencyCheck.onChecked()
   })
 
-  const checks: StateChecks = {
+  return {
     consistencyCheck,
     startCheck,
     replayed: startCheck.replayed,
-    onMessage: (from, message) => {
+    /** Handles `RequestCheck` and `StateDigest` from a member. */
+    onMessage: (from: NodeId, message: PeerMessage) => {
       if (message._tag === "StateDigest") consistencyCheck.onReport(from, message)
       else if (message._tag === "RequestCheck") Queue.offerUnsafe(requests, undefined)
     },
-    start: (catchUp) => {
+    /** Forks the check of the start. */
+    start: (catchUp: StartCheck.Peers["catchUp"]): Effect.Effect<unknown, never, Scope.Scope> => {
       const run = startCheck.run({
         ...consistencyCheck,
         catchUp,
@@ -101,5 +96,4 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
       return fork("startCheck", Effect.andThen(run, onChecked))
     }
   }
-  return checks
 })

@@ -34,22 +34,7 @@ export interface Watch extends Subscription<Outcome> {
   readonly answer: () => Uint8Array | undefined
 }
 
-export interface LiveQueries {
-  /**
-   * Follows an encoded query; throws if it is invalid. `next` returns the current answer unless that equals the one
-   * before, and throws if the query does, the caller may not ask it, or the answer exceeds `KeptAnswers`.
-   * `onReady` is as in `Subscribe`.
-   */
-  readonly follow: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Subscription
-  /** Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. */
-  readonly watch: (query: Uint8Array, caller: Sender | undefined, onReady: () => void) => Watch
-  /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
-  readonly run: (read: <A>(f: () => A) => Effect.Effect<A, SpecificReason>) => Effect.Effect<void>
-  /** How often each query has run for subscribers, by its name. */
-  readonly runs: ReadonlyMap<string, number>
-  /** The machine was removed, so `read` fails from now on. */
-  readonly onRemoved: () => void
-}
+export type LiveQueries = ReturnType<typeof make>
 
 /** A query with its payload, or the check whether one caller may ask it. */
 interface Computation {
@@ -104,7 +89,7 @@ const answerForAll = (machine: Machine, at: StateAt<unknown>, asked: Tagged): Ui
   return hasReadCaller ? dependsOnCaller : Result.getOrThrow(answer)
 }
 
-export const make = (machine: Machine, applied: AppliedState, kept = new KeptAnswers()): LiveQueries => {
+export const make = (machine: Machine, applied: AppliedState, kept = new KeptAnswers()) => {
   const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
   const computations = new Map<string, Computation>()
   const changed = Latch.makeUnsafe(false)
@@ -114,6 +99,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
   const outdated = new Set<Computation>()
   /** The last state that `noticeChange` has seen, while there are computations. */
   let noticed: StateAt<unknown> | undefined
+  /** How often each query has run for subscribers, by its name. */
   const runs = new Map<string, number>()
   let stopListening = constVoid
 
@@ -211,7 +197,8 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     else wake(computation)
   }
 
-  const watch: LiveQueries["watch"] = (query, caller, onReady) => {
+  /** Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. */
+  const watch = (query: Uint8Array, caller: Sender | undefined, onReady: () => void): Watch => {
     const asked = machine.query.decode(query)
     // The request for a subscription does not carry the role of its caller.
     if (isBuiltIn(asked._tag))
@@ -309,7 +296,12 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     }
   }
 
-  const follow: LiveQueries["follow"] = (query, caller, onReady) => {
+  /**
+   * Follows an encoded query; throws if it is invalid. `next` returns the current answer unless that equals the one
+   * before, and throws if the query does, the caller may not ask it, or the answer exceeds `KeptAnswers`.
+   * `onReady` is as in `Subscribe`.
+   */
+  const follow = (query: Uint8Array, caller: Sender | undefined, onReady: () => void): Subscription => {
     const { close, next } = watch(query, caller, onReady)
     return {
       next: () => {
@@ -327,7 +319,8 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     return taken
   }
 
-  const run: LiveQueries["run"] = (read) =>
+  /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
+  const run = (read: <A>(f: () => A) => Effect.Effect<A, SpecificReason>): Effect.Effect<void> =>
     Effect.gen(function* () {
       yield* changed.await
       // The latch resumes this fiber within the command. One round is enough for the applier's whole batch.
@@ -344,5 +337,8 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
       Effect.catch(() => Effect.sync(() => computations.forEach(wake)))
     )
 
-  return { follow, watch, run, runs, onRemoved: () => void changed.openUnsafe() }
+  /** The machine was removed, so `read` fails from now on. */
+  const onRemoved = (): void => void changed.openUnsafe()
+
+  return { follow, watch, run, runs, onRemoved }
 }

@@ -43,15 +43,9 @@ export interface Host {
 }
 
 /** `next` throws if this node cannot serve the set at all. */
-export interface QuerySet extends Subscription<Transition> {
-  readonly change: (change: SetChange) => void
-  /** Reports a failure for a query instead of adding it. */
-  readonly refuse: (id: number, reason: SpecificReason) => void
-  /** Whether a coming transition reports the watched key. */
-  readonly isKeyIncluded: () => boolean
-}
+export type QuerySet = ReturnType<Open>
 
-export type Open = (after: number, caller: Sender | undefined, onReady: () => void) => QuerySet
+export type Open = ReturnType<typeof make>
 
 interface Member {
   readonly id: number
@@ -85,217 +79,214 @@ const isDue = ({ hasJoined, isWoken, watch }: Member) => hasJoined && (isWoken |
 const isUnmeasured = ({ costMillis, watch }: Member) => costMillis === undefined && watch.isOutdated()
 const byCost = (a: Member, b: Member) => (a.costMillis ?? 0) - (b.costMillis ?? 0)
 
-export const make =
-  (host: Host): Open =>
-  (after, caller, onReady) => {
-    const { machine, maxStepMillis, nowMillis } = host
-    const members = new Map<number, Member>()
-    /** For each query that has not joined: has an item when its read is confirmed. */
-    const joining = new Map<Member, Subscription<true>>()
-    /** The results since the last transition. Each is replaced until a step leaves no query outdated. */
-    let results = new Map<number, QueryResult>()
-    let isConfirmed = false
-    let isClosed = false
-    let includedKey: string | undefined
-    let stopWatchingKey: (() => void) | undefined
-    let progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
+export const make = (host: Host) => (after: number, caller: Sender | undefined, onReady: () => void) => {
+  const { machine, maxStepMillis, nowMillis } = host
+  const members = new Map<number, Member>()
+  /** For each query that has not joined: has an item when its read is confirmed. */
+  const joining = new Map<Member, Subscription<true>>()
+  /** The results since the last transition. Each is replaced until a step leaves no query outdated. */
+  let results = new Map<number, QueryResult>()
+  let isConfirmed = false
+  let isClosed = false
+  let includedKey: string | undefined
+  let stopWatchingKey: (() => void) | undefined
+  let progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
 
-    const remove = (id: number): void => {
-      const member = members.get(id)
-      results.delete(id)
-      if (member === undefined) return
-      members.delete(id)
-      joining.delete(member)
-      member.close()
-    }
+  const remove = (id: number): void => {
+    const member = members.get(id)
+    results.delete(id)
+    if (member === undefined) return
+    members.delete(id)
+    joining.delete(member)
+    member.close()
+  }
 
-    const fail = (id: number, reason: SpecificReason): void => {
-      remove(id)
-      results.set(id, { reason, hasEnded: true })
-    }
+  const fail = (id: number, reason: SpecificReason): void => {
+    remove(id)
+    results.set(id, { reason, hasEnded: true })
+  }
 
-    const refuse: QuerySet["refuse"] = (id, reason) => {
-      fail(id, reason)
-      onReady()
-    }
+  /** Reports a failure for a query instead of adding it. */
+  const refuse = (id: number, reason: SpecificReason): void => {
+    fail(id, reason)
+    onReady()
+  }
 
-    const add = (id: number, query: Uint8Array): void => {
-      remove(id)
-      if (members.size >= maxQueries)
-        return refuse(
-          id,
-          new Overloaded({ kind: "CallerQuota", bound: "liveQueriesPerPage", limit: maxQueries })
-        )
-      let watch: Watch
-      try {
-        watch = host.liveQueries().watch(query, caller, () => {
-          member.isWoken = true
-          onReady()
-        })
-      } catch (cause) {
-        return refuse(id, toQueryFailure(cause))
-      }
-      const confirmation = host.afterCatchUp<true>({ next: () => true, close: watch.close }, onReady)
-      const { close } = confirmation
-      const member: Member = {
+  const add = (id: number, query: Uint8Array): void => {
+    remove(id)
+    if (members.size >= maxQueries)
+      return refuse(
         id,
-        query,
-        watch,
-        close,
-        hasJoined: false,
-        isWoken: true,
-        costMillis: undefined
-      }
-      members.set(id, member)
-      joining.set(member, confirmation)
-    }
-
-    const watchKey = (key: string): void => {
-      stopWatchingKey?.()
-      includedKey = stopWatchingKey = undefined
-      // A client that may not call for this user must not learn which keys the user has.
-      if (caller !== undefined && Authorization.checkForwarding(machine, host.view().current, caller)) return
-      stopWatchingKey = host.keys.watch(key, caller, () => {
-        includedKey = key
+        new Overloaded({ kind: "CallerQuota", bound: "liveQueriesPerPage", limit: maxQueries })
+      )
+    let watch: Watch
+    try {
+      watch = host.liveQueries().watch(query, caller, () => {
+        member.isWoken = true
         onReady()
       })
+    } catch (cause) {
+      return refuse(id, toQueryFailure(cause))
     }
-
-    /**
-     * A confirmed read is at least as new as all that the subscriber has seen, except during a migration: this node then answers
-     * from the old state, while a faster one may have shown the new one. An index that is not even committed comes from a
-     * different history, such as that before a backup was restored, and is ignored.
-     */
-    const checkNotBehind = (): void => {
-      const [{ appliedIndex }, commitIndex] = [host.view(), host.commitIndex()]
-      if (appliedIndex < after && after <= commitIndex)
-        throw new UnconfirmedRead(new Lagging({ appliedIndex, commitIndex }))
+    const confirmation = host.afterCatchUp<true>({ next: () => true, close: watch.close }, onReady)
+    const { close } = confirmation
+    const member: Member = {
+      id,
+      query,
+      watch,
+      close,
+      hasJoined: false,
+      isWoken: true,
+      costMillis: undefined
     }
+    members.set(id, member)
+    joining.set(member, confirmation)
+  }
 
-    const admitConfirmed = (): void => {
-      for (const [member, confirmation] of joining) {
-        if (confirmation.next() === undefined) continue
-        if (!isConfirmed) checkNotBehind()
-        isConfirmed = member.hasJoined = true
-        joining.delete(member)
-      }
-    }
+  const watchKey = (key: string): void => {
+    stopWatchingKey?.()
+    includedKey = stopWatchingKey = undefined
+    // A client that may not call for this user must not learn which keys the user has.
+    if (caller !== undefined && Authorization.checkForwarding(machine, host.view().current, caller)) return
+    stopWatchingKey = host.keys.watch(key, caller, () => {
+      includedKey = key
+      onReady()
+    })
+  }
 
-    const take = (member: Member): void => {
-      member.isWoken = false
-      try {
-        const outcome = member.watch.next()
-        if (outcome === undefined) return
-        results.set(
-          member.id,
-          outcome instanceof AccessDenied ? { reason: outcome, hasEnded: false } : outcome
-        )
-      } catch (cause) {
-        const reason = toQueryFailure(cause)
-        if (isStop(reason)) throw cause
-        fail(member.id, reason)
-      }
-    }
+  /**
+   * A confirmed read is at least as new as all that the subscriber has seen, except during a migration: this node then answers
+   * from the old state, while a faster one may have shown the new one. An index that is not even committed comes from a
+   * different history, such as that before a backup was restored, and is ignored.
+   */
+  const checkNotBehind = (): void => {
+    const [{ appliedIndex }, commitIndex] = [host.view(), host.commitIndex()]
+    if (appliedIndex < after && after <= commitIndex)
+      throw new UnconfirmedRead(new Lagging({ appliedIndex, commitIndex }))
+  }
 
-    /** Takes the results of `due` in one step. `false` if the time was up before the last. */
-    const takeAll = (due: ReadonlyArray<Member>, limitMillis: number): boolean => {
-      const beganMillis = nowMillis()
-      let atMillis = beganMillis
-      for (const member of due) {
-        if (atMillis - beganMillis > limitMillis) return false
-        const [mustRun, startMillis] = [member.watch.isOutdated(), atMillis]
-        take(member)
-        atMillis = nowMillis()
-        if (mustRun) member.costMillis = atMillis - startMillis
-      }
-      return true
-    }
-
-    /** Ends the most expensive of `due`, and further ones until the others fit into one step. */
-    const shed = (due: ReadonlyArray<Member>, isStarved: boolean): void => {
-      const left = due.filter(({ id }) => members.has(id)).toSorted(byCost)
-      let countedMillis = Infinity
-      while (left.length > 1 && countedMillis > maxStepMillis) {
-        const { id, query } = left.pop()!
-        countedMillis = left.slice(0, -1).reduce((sum, { costMillis = 0 }) => sum + costMillis, 0)
-        const method = machine.query.decode(query)._tag
-        fail(
-          id,
-          isStarved
-            ? Starvation.toError(maxStepMillis)
-            : new QueryTooExpensive({ bound: "liveQueriesTime", limit: maxStepMillis, method })
-        )
-      }
-    }
-
-    const takeInLongStep = (due: ReadonlyArray<Member>): boolean => {
-      const [beganMillis, beganCpuMillis] = [nowMillis(), host.cpuMillis()]
-      if (takeAll(due, maxStepMillis)) return true
-      const isStarved = Starvation.isStarved(host.cpuMillis() - beganCpuMillis, nowMillis() - beganMillis)
-      if (!isStarved || ++progress.starvedSteps >= maxStarvedSteps) shed(due, isStarved)
-      return false
-    }
-
-    /** Whether no query is outdated afterwards. The cheap ones go first, so that one slow query does not end the step early. */
-    const bringUpToDate = (): boolean => {
-      const due = Array.from(members.values()).filter(isDue).toSorted(byCost)
-      if (due.length === 0) return true
-      // Each step takes some queries off the list. If the list is no shorter for that, writes have outdated as many again.
-      if (due.length >= progress.dueBefore) progress.setbacks++
-      progress.dueBefore = due.length
-      // All costs are measured in time slices first, so that it is known which query is the most expensive.
-      return progress.setbacks < maxSetbacks || due.some(isUnmeasured)
-        ? takeAll(due, TimeSlice.sliceMillis)
-        : takeInLongStep(due)
-    }
-
-    /** Counts the whole state, because a subscriber may combine several transitions into one. */
-    const limitRepeats = (): void => {
-      const seen = new Set<Uint8Array>()
-      let bytes = 0
-      for (const { id, watch } of Array.from(members.values())) {
-        const answer = watch.answer()
-        if (answer === undefined) continue
-        if (!seen.has(answer)) seen.add(answer)
-        else if ((bytes += answer.byteLength) > maxRepeatedBytes)
-          fail(
-            id,
-            new Overloaded({ kind: "CallerQuota", bound: "liveQueryBytesPerCaller", limit: maxRepeatedBytes })
-          )
-      }
-    }
-
-    const next = (): Transition | undefined => {
-      const removed = host.checkRemoved()
-      if (removed !== undefined) throw removed
-      admitConfirmed()
-      if (!bringUpToDate()) {
-        onReady()
-        return undefined
-      }
-      progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
-      if (results.size === 0 && includedKey === undefined) return undefined
-      if (members.size > 1) limitRepeats()
-      const transition = { index: isConfirmed ? host.view().appliedIndex : after, results, includedKey }
-      results = new Map()
-      includedKey = undefined
-      return transition
-    }
-
-    return {
-      next,
-      change: (change) => {
-        if (isClosed) return
-        if (change._tag === "Add") add(change.id, change.query)
-        else if (change._tag === "Remove") remove(change.id)
-        else watchKey(change.key)
-      },
-      refuse,
-      isKeyIncluded: () => includedKey !== undefined,
-      close: () => {
-        isClosed = true
-        stopWatchingKey?.()
-        for (const id of Array.from(members.keys())) remove(id)
-      }
+  const admitConfirmed = (): void => {
+    for (const [member, confirmation] of joining) {
+      if (confirmation.next() === undefined) continue
+      if (!isConfirmed) checkNotBehind()
+      isConfirmed = member.hasJoined = true
+      joining.delete(member)
     }
   }
+
+  const take = (member: Member): void => {
+    member.isWoken = false
+    try {
+      const outcome = member.watch.next()
+      if (outcome === undefined) return
+      results.set(member.id, outcome instanceof AccessDenied ? { reason: outcome, hasEnded: false } : outcome)
+    } catch (cause) {
+      const reason = toQueryFailure(cause)
+      if (isStop(reason)) throw cause
+      fail(member.id, reason)
+    }
+  }
+
+  /** Takes the results of `due` in one step. `false` if the time was up before the last. */
+  const takeAll = (due: ReadonlyArray<Member>, limitMillis: number): boolean => {
+    const beganMillis = nowMillis()
+    let atMillis = beganMillis
+    for (const member of due) {
+      if (atMillis - beganMillis > limitMillis) return false
+      const [mustRun, startMillis] = [member.watch.isOutdated(), atMillis]
+      take(member)
+      atMillis = nowMillis()
+      if (mustRun) member.costMillis = atMillis - startMillis
+    }
+    return true
+  }
+
+  /** Ends the most expensive of `due`, and further ones until the others fit into one step. */
+  const shed = (due: ReadonlyArray<Member>, isStarved: boolean): void => {
+    const left = due.filter(({ id }) => members.has(id)).toSorted(byCost)
+    let countedMillis = Infinity
+    while (left.length > 1 && countedMillis > maxStepMillis) {
+      const { id, query } = left.pop()!
+      countedMillis = left.slice(0, -1).reduce((sum, { costMillis = 0 }) => sum + costMillis, 0)
+      const method = machine.query.decode(query)._tag
+      fail(
+        id,
+        isStarved
+          ? Starvation.toError(maxStepMillis)
+          : new QueryTooExpensive({ bound: "liveQueriesTime", limit: maxStepMillis, method })
+      )
+    }
+  }
+
+  const takeInLongStep = (due: ReadonlyArray<Member>): boolean => {
+    const [beganMillis, beganCpuMillis] = [nowMillis(), host.cpuMillis()]
+    if (takeAll(due, maxStepMillis)) return true
+    const isStarved = Starvation.isStarved(host.cpuMillis() - beganCpuMillis, nowMillis() - beganMillis)
+    if (!isStarved || ++progress.starvedSteps >= maxStarvedSteps) shed(due, isStarved)
+    return false
+  }
+
+  /** Whether no query is outdated afterwards. The cheap ones go first, so that one slow query does not end the step early. */
+  const bringUpToDate = (): boolean => {
+    const due = Array.from(members.values()).filter(isDue).toSorted(byCost)
+    if (due.length === 0) return true
+    // Each step takes some queries off the list. If the list is no shorter for that, writes have outdated as many again.
+    if (due.length >= progress.dueBefore) progress.setbacks++
+    progress.dueBefore = due.length
+    // All costs are measured in time slices first, so that it is known which query is the most expensive.
+    return progress.setbacks < maxSetbacks || due.some(isUnmeasured)
+      ? takeAll(due, TimeSlice.sliceMillis)
+      : takeInLongStep(due)
+  }
+
+  /** Counts the whole state, because a subscriber may combine several transitions into one. */
+  const limitRepeats = (): void => {
+    const seen = new Set<Uint8Array>()
+    let bytes = 0
+    for (const { id, watch } of Array.from(members.values())) {
+      const answer = watch.answer()
+      if (answer === undefined) continue
+      if (!seen.has(answer)) seen.add(answer)
+      else if ((bytes += answer.byteLength) > maxRepeatedBytes)
+        fail(
+          id,
+          new Overloaded({ kind: "CallerQuota", bound: "liveQueryBytesPerCaller", limit: maxRepeatedBytes })
+        )
+    }
+  }
+
+  const next = (): Transition | undefined => {
+    const removed = host.checkRemoved()
+    if (removed !== undefined) throw removed
+    admitConfirmed()
+    if (!bringUpToDate()) {
+      onReady()
+      return undefined
+    }
+    progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
+    if (results.size === 0 && includedKey === undefined) return undefined
+    if (members.size > 1) limitRepeats()
+    const transition = { index: isConfirmed ? host.view().appliedIndex : after, results, includedKey }
+    results = new Map()
+    includedKey = undefined
+    return transition
+  }
+
+  return {
+    next,
+    change: (change: SetChange) => {
+      if (isClosed) return
+      if (change._tag === "Add") add(change.id, change.query)
+      else if (change._tag === "Remove") remove(change.id)
+      else watchKey(change.key)
+    },
+    refuse,
+    /** Whether a coming transition reports the watched key. */
+    isKeyIncluded: () => includedKey !== undefined,
+    close: () => {
+      isClosed = true
+      stopWatchingKey?.()
+      for (const id of Array.from(members.keys())) remove(id)
+    }
+  }
+}

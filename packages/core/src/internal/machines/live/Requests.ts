@@ -1,7 +1,7 @@
 /** Serves the encoded queries and subscriptions of callers from the applied state, after checking their access. */
 import * as Envelope from "../model/Envelope.ts"
 import * as Sender from "../model/Sender.ts"
-import type { Exit, Subscribe, Subscription, Tagged } from "../model/Handler.ts"
+import type { Subscribe, Subscription, Tagged } from "../model/Handler.ts"
 import * as Authorization from "../definition/Authorization.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LiveQueries } from "./LiveQueries.ts"
@@ -14,50 +14,34 @@ import * as Versions from "../definition/Versions.ts"
 import type { Caller } from "../../../Caller.ts"
 import type { ApiMismatch } from "../../../RaftError.ts"
 import type { AfterCatchUp } from "./FirstAnswers.ts"
+import type { QueryMeta } from "../model/ApplyMeta.ts"
 
-/** Returns the encoded answer. Throws if the query is invalid, and `AccessDenied` or `Forbidden` if the caller may not ask it. */
-export const ask = (
-  machine: Machine,
-  applied: AppliedState,
-  query: Uint8Array,
-  caller?: Caller
-): Uint8Array => {
-  const asked = machine.query.decode(query)
-  return applied.measure(asked._tag, () => {
-    const meta = authorize(machine, applied, asked, caller)
-    return asked._tag === stateQuery
-      ? RemoteState.firstItem(applied, machine)
-      : Versions.answer(machine, applied.current, asked, meta)
-  })
-}
+/** Throws if the query is invalid, and `AccessDenied` or `Forbidden` if the caller may not ask it. */
+const withAuthorization =
+  <A>(answer: (machine: Machine, applied: AppliedState, asked: Tagged, meta: QueryMeta) => A) =>
+  (machine: Machine, applied: AppliedState, query: Uint8Array, caller?: Caller): A => {
+    const asked = machine.query.decode(query)
+    return applied.measure(asked._tag, () => {
+      const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
+      if (forbidden !== undefined) throw forbidden
+      const meta = { caller: Authorization.admitOrThrow(machine, applied.current, caller, asked) }
+      return answer(machine, applied, asked, meta)
+    })
+  }
+
+/** Returns the encoded answer to an encoded query. */
+export const ask = withAuthorization((machine, applied, asked, meta) =>
+  asked._tag === stateQuery
+    ? RemoteState.firstItem(applied, machine)
+    : Versions.answer(machine, applied.current, asked, meta)
+)
 
 /** Like {@link ask}, for a method of `machine` itself in this process, which needs no bytes. */
-export const askInProcess = (
-  machine: Machine,
-  applied: AppliedState,
-  query: Uint8Array,
-  caller?: Caller
-): Exit => {
-  const asked = machine.query.decode(query)
-  return applied.measure(asked._tag, () => {
-    const meta = authorize(machine, applied, asked, caller)
-    const { current } = applied
-    return current.version === machine.version
-      ? machine.copyAnswer(asked._tag, machine.runQuery(current.state, asked, meta))
-      : machine.decodeAnswer(asked._tag, Versions.answer(machine, current, asked, meta))
-  })
-}
-
-const authorize = (
-  machine: Machine,
-  { current }: AppliedState,
-  asked: Tagged,
-  caller: Caller | undefined
-) => {
-  const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
-  if (forbidden !== undefined) throw forbidden
-  return { caller: Authorization.admitOrThrow(machine, current, caller, asked) }
-}
+export const askInProcess = withAuthorization((machine, { current }, asked, meta) =>
+  current.version === machine.version
+    ? machine.copyAnswer(asked._tag, machine.runQuery(current.state, asked, meta))
+    : machine.decodeAnswer(asked._tag, Versions.answer(machine, current, asked, meta))
+)
 
 /** What the subscriptions to a running node need beyond its state. */
 export interface LiveQueryHost {

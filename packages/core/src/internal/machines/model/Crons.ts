@@ -12,18 +12,7 @@ export interface AnyCron {
   readonly payload?: object
 }
 
-export interface CompiledCron {
-  /** Its key in `crons`. */
-  readonly label: string
-  /** Its expression and time zone. Crons with the same text have the same due times. */
-  readonly text: string
-  /** The command or job that it runs. */
-  readonly name: string
-  readonly kind: "Command" | "Job"
-  readonly payload: Uint8Array
-  /** The first due time that is later than the given one. Both are in milliseconds since the epoch. */
-  readonly nextMillis: (afterMillis: number) => number
-}
+export type CompiledCron = ReturnType<typeof compileOne>
 
 type EncodeItem = (name: string, payload: unknown) => { readonly isJob: boolean; readonly bytes: Uint8Array }
 
@@ -48,7 +37,8 @@ export const compile = (
   })
 }
 
-const compileOne = (label: string, written: AnyCron, encodeItem: EncodeItem): CompiledCron => {
+/** `label` is the key of the cron in `crons`, and its `name` is the command or job that it runs. */
+const compileOne = (label: string, written: AnyCron, encodeItem: EncodeItem) => {
   if (!validLabel.test(label)) throw new Error("expected a name of 1 to 100 letters, digits, _ and -")
   if (!Cron.isCron(written?.cron))
     throw new Error(
@@ -62,6 +52,7 @@ const compileOne = (label: string, written: AnyCron, encodeItem: EncodeItem): Co
 
   // Without a zone `Cron` takes that of the host, which may change with the leader.
   const timeZone = Option.getOrElse(cron.tz, () => DateTime.zoneMakeNamedUnsafe("UTC"))
+  /** The first due time that is later than the given one. Both are in milliseconds since the epoch. */
   const nextMillis = (afterMillis: number) =>
     Cron.next(cron, DateTime.makeZonedUnsafe(afterMillis, { timeZone })).getTime()
   if (Result.isFailure(Result.try(() => nextMillis(0))))
@@ -69,11 +60,12 @@ const compileOne = (label: string, written: AnyCron, encodeItem: EncodeItem): Co
 
   // `format` does not show whether a date must match both its day and its weekday, or either.
   const needsBoth = Cron.equals(cron, Cron.make({ ...cron, tz: Option.getOrUndefined(cron.tz), and: true }))
+  /** Its expression and time zone. Crons with the same text have the same due times. */
   const text = [
     Cron.format(cron),
     DateTime.zoneToString(timeZone),
     ...(needsBoth ? ["(day and weekday)"] : []),
     ...(cron.onDstOverlap === "earlier" ? [] : [`(DST overlap: ${cron.onDstOverlap})`])
   ].join(" ")
-  return { label, text, name: run, kind: isJob ? "Job" : "Command", payload: bytes, nextMillis }
+  return { label, text, name: run, kind: isJob ? "Job" : "Command", payload: bytes, nextMillis } as const
 }

@@ -80,7 +80,8 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const noBytes = new Uint8Array()
 const idTooLong = `the id of a caller has at most ${maxIdBytes} bytes`
 
-const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+export const viewOf = (bytes: Uint8Array): DataView =>
+  new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 // --- encoding -----------------------------------------------------------------------------------------
 

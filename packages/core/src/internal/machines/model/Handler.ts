@@ -2,7 +2,6 @@
 import type { Caller } from "../../../Caller.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import { attach } from "../../util/LocalCause.ts"
-import type { Restoration } from "../../raft/model/Snapshot.ts"
 import { messageOf } from "../../../RaftError.ts"
 
 /** A command has exceeded a limit of its evaluation. Its input can cause that without a mistake in the handler. */
@@ -92,17 +91,6 @@ export interface Subscription<Item = Uint8Array> {
 export interface SnapshotOrigin {
   readonly index: number
   readonly version: number
-}
-
-/** Restores a state from a complete snapshot. */
-export const restoreFrom = (
-  target: { readonly restore: (origin: SnapshotOrigin) => Restoration },
-  chunks: Iterable<Uint8Array>,
-  origin: SnapshotOrigin = { index: 0, version: 0 }
-): void => {
-  const restoring = target.restore(origin)
-  for (const chunk of chunks) restoring.add(chunk)
-  restoring.finish()
 }
 
 /** The handler that was called last, so that `SlowSteps` can name it in a warning. */

@@ -28,13 +28,9 @@ export const queryOutcomes = ["answered", "denied", "failed"] as const
 type Outcome = (typeof queryOutcomes)[number]
 
 const toOutcome = (error: unknown): Outcome =>
-  error instanceof AccessDenied
-    ? error.isDefect === true
-      ? "failed"
-      : "denied"
-    : error instanceof Forbidden
-      ? "denied"
-      : "failed"
+  error instanceof Forbidden || (error instanceof AccessDenied && error.isDefect !== true)
+    ? "denied"
+    : "failed"
 
 class QueryStats {
   calls = 0

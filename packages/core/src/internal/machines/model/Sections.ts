@@ -5,9 +5,11 @@
  * (little-endian), and ends with a length of 0. The last section has no frames and ends with the snapshot. A state on disk
  * comes last, so that its copy is passed on as it is, and a snapshot that omits it just ends earlier.
  */
+import * as Bytes from "effect/Bytes"
+
 const lengthBytes = 4
 
-const encodeLength = (length: number): Uint8Array => {
+export const encodeLength = (length: number): Uint8Array => {
   const bytes = new Uint8Array(lengthBytes)
   new DataView(bytes.buffer).setUint32(0, length, true)
   return bytes
@@ -15,20 +17,34 @@ const encodeLength = (length: number): Uint8Array => {
 
 /** The chunks of all sections. They are encoded while they are consumed. */
 export const join = (sections: ReadonlyArray<Iterable<Uint8Array>>): Iterable<Uint8Array> => ({
-  [Symbol.iterator]: () => joined(sections)
+  *[Symbol.iterator]() {
+    for (const section of sections.slice(0, -1)) {
+      for (const chunk of section) {
+        if (chunk.byteLength === 0) continue
+        yield encodeLength(chunk.byteLength)
+        yield chunk
+      }
+      yield encodeLength(0)
+    }
+    yield* sections.at(-1) ?? []
+  }
 })
 
-function* joined(sections: ReadonlyArray<Iterable<Uint8Array>>): Generator<Uint8Array> {
-  for (const section of sections.slice(0, -1)) {
-    for (const chunk of section) {
-      if (chunk.byteLength === 0) continue
-      yield encodeLength(chunk.byteLength)
-      yield chunk
+/** Joins the records of a table into chunks of about `chunkBytes`. They are copied only while the chunks are read. */
+export const concatRecords = (records: Iterable<Uint8Array>, chunkBytes: number): Iterable<Uint8Array> => ({
+  *[Symbol.iterator]() {
+    const parts: Array<Uint8Array> = []
+    let bytes = 0
+    for (const record of records) {
+      parts.push(record)
+      bytes += record.byteLength
+      if (bytes < chunkBytes) continue
+      yield Bytes.concat(parts.splice(0))
+      bytes = 0
     }
-    yield encodeLength(0)
+    if (bytes > 0) yield Bytes.concat(parts)
   }
-  yield* sections.at(-1) ?? []
-}
+})
 
 /** Splits the chunks of a snapshot, which may have any size, into its sections. */
 export class Splitter {

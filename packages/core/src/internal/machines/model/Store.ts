@@ -31,12 +31,12 @@ export type RecoveredState = Omit<LogStore["recovered"], "identity" | "snapshot"
 
 export type Store = Omit<LogStore, "recovered"> & { readonly recovered: RecoveredState }
 
+export const toDamageError = (location: string, detail: string): StorageError =>
+  new StorageError({ reason: new DamagedStore({ location, offset: 0, detail }) })
+
 /** Raft and the storage do not read the machines' fields, so they are validated here, before their first use. */
 export const validate = (store: LogStore): Effect.Effect<Store, StorageError> =>
   Effect.mapBoth(Schema.decodeUnknownEffect(Found)(store.recovered), {
     onSuccess: () => store as Store,
-    onFailure: ({ message: detail }) =>
-      new StorageError({
-        reason: new DamagedStore({ location: store.directory ?? "the store", offset: 0, detail })
-      })
+    onFailure: ({ message: detail }) => toDamageError(store.directory ?? "the store", detail)
   })

@@ -7,10 +7,9 @@
  */
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
-import { HistoryChanged } from "../../../RaftError.ts"
 import * as Configurations from "../../raft/consensus/Configurations.ts"
 import * as LogEntry from "../../raft/model/LogEntry.ts"
-import * as LogIndex from "../../raft/model/LogIndex.ts"
+import type * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
@@ -18,13 +17,13 @@ import type { DiskState } from "../database/DiskState.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
-import * as DigestComparison from "../checks/DigestComparison.ts"
 import * as MigrationPlan from "../database/MigrationPlan.ts"
 import * as DatabaseReplica from "../database/DatabaseReplica.ts"
 import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { completeMeta, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { Store } from "../model/Store.ts"
+import { compareReplay } from "../checks/StartCheck.ts"
 
 /**
  * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.
@@ -53,20 +52,16 @@ export const complete = Effect.fnUntraced(function* (
     yield* DatabaseReplicas.restoreFromStore(replicas, disk, snapshots, snapshot.lastIndex)
   const savedIndex = (machine: string) => replicas.savedIndex(machine, snapshotIndex)
   const replayCheck = DatabaseReplica.find(replicas)?.replayCheck
-  const checkReplay = Effect.fnUntraced(function* ({ digests, index, v8 }: RecordedDigests) {
+  const checkReplay = Effect.fnUntraced(function* (expected: RecordedDigests) {
+    const { digests, index } = expected
     const names = digests.map(({ machine }) => machine).filter((name) => savedIndex(name) < index)
     const state = yield* tryAtIndex(index, () => replicas.digest(names))
-    const machine = DigestComparison.findDifference(yield* ConsistencyCheck.compute(state, () => 0), digests)
-    if (machine === undefined) return
-    const fromIndex = LogIndex.LogIndex.make(savedIndex(machine) + 1)
-    return yield* new HistoryChanged({
-      machine,
-      fromIndex,
-      toIndex: index,
-      others: [],
-      isOutvoted: false,
-      v8: V8Version.findDifference(V8Version.read(), [v8])
-    })
+    yield* compareReplay(
+      yield* ConsistencyCheck.compute(state, () => 0),
+      expected,
+      savedIndex,
+      V8Version.read()
+    )
   })
   const membership = Membership.fromPayload(last.payload)
   const describeAt = (index: LogIndex.LogIndex) => (taken: Omit<ReplicasSnapshot, "chunks">) => {

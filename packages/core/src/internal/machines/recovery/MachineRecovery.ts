@@ -35,7 +35,6 @@ import * as V8Version from "../model/V8Version.ts"
 import * as Admission from "../replica/Admission.ts"
 import * as Releases from "../replica/Releases.ts"
 import * as SlowSteps from "../replica/SlowSteps.ts"
-import * as SupportedVersion from "../replica/SupportedVersion.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import * as ForcedRecovery from "./ForcedRecovery.ts"
 import type { SpecificReason } from "../../../RaftError.ts"
@@ -63,11 +62,11 @@ export const recover = Effect.fnUntraced(function* (
   const clock = yield* Clock.Clock
   const store = yield* openStore({ clusterName, groupId, nodeId })
   const { digests, disk, history, prepared, restoreNote } = yield* prepare(yield* validate(store), options)
-  const slowSteps = SlowSteps.make({
-    electionTimeoutMillis: config.electionTimeoutMillis,
-    nowMillis: () => Monotonic.millisOf(clock),
-    warn: (message) => supervisor.runFork(Effect.logWarning(message))
-  })
+  const slowSteps = SlowSteps.make(
+    config.electionTimeoutMillis,
+    () => Monotonic.millisOf(clock),
+    (message) => supervisor.runFork(Effect.logWarning(message))
+  )
   const keptAnswers = KeptAnswers.make(config.maxLiveQueryBytes, supervisor.runFork)
   const replicas = yield* Effect.try({
     try: () =>
@@ -92,7 +91,7 @@ export const recover = Effect.fnUntraced(function* (
     attributes: {
       ...attributes,
       ...release,
-      ...SupportedVersion.toAttributes(machines, config),
+      ...Admission.toAttributes(machines, config),
       ...(v8 !== undefined && { [V8Version.attribute]: v8 }),
       ...EngineCheck.attributesOf(engine)
     }
@@ -108,8 +107,6 @@ export const recover = Effect.fnUntraced(function* (
 
   /** Joins the recovered machines to the node that was made from their `raftOptions`. */
   const attach = Effect.fnUntraced(function* (raft: RaftHandle<Reply, SpecificReason>) {
-    const { peers, state } = raft
-    const { attributesOf } = peers
     // Raft keeps the machines' fields as they were prepared.
     const identity = raft.identity as Host["identity"]
     const node: Host = {
@@ -121,8 +118,8 @@ export const recover = Effect.fnUntraced(function* (
       recovered: { ...raft.recovered, digests, history },
       v8,
       slowSteps,
-      admission: Admission.make({ config, identity, state, attributesOf }),
-      releases: Releases.make({ own: release, state, connected: peers.connected, attributesOf }),
+      admission: Admission.make(raft, config, identity),
+      releases: Releases.make(raft, release),
       archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
       lastScope
     }

@@ -8,47 +8,61 @@ import * as NodeState from "../../raft/consensus/NodeState.ts"
 import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
-import * as SupportedVersion from "./SupportedVersion.ts"
 import type { Replica } from "./Replica.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { StoredIdentity } from "../model/Store.ts"
 import type { MachineConfig } from "../model/MachineConfig.ts"
+import type { RaftHandle } from "../../raft/RaftHandle.ts"
 
-export interface Admission {
-  /** Whether the machine still has to be created by the leader. */
-  readonly isWaiting: (replica: Replica) => boolean
-  /** The highest version that all members support; -1 if one lacks the machine, or has not connected. */
-  readonly commonVersion: (machine: Machine) => number
-  /** The members that lack the machine, have not connected, or support only deleted versions. */
-  readonly lacking: (machine: Machine) => ReadonlyArray<NodeId>
-  /** The members that keep the group from the highest version that this node supports, if there are any. */
-  readonly pendingUpgrade: (replica: Replica) => MachineStatus["pendingUpgrade"]
-}
+/**
+ * The transport attribute by which a node tells its peers which state machines it has, and the highest version of each that it
+ * supports. Its value lists `id:version`, separated by commas.
+ */
+const attribute = "machines"
 
-export const make = (options: {
-  readonly config: MachineConfig
-  readonly identity: () => StoredIdentity
-  readonly state: () => NodeState.NodeState
-  readonly attributesOf: (peer: NodeId) => Readonly<Record<string, string>>
-}): Admission => {
-  const { attributesOf, config, identity, state } = options
+export const highestVersion = ({ firstVersion, version }: Machine, config: MachineConfig): number =>
+  Math.max(firstVersion, Math.min(version, config.maxMachineVersion))
+
+export const toAttributes = (
+  machines: ReadonlyArray<Machine>,
+  config: MachineConfig
+): Record<string, string> => ({
+  [attribute]: machines.map((machine) => `${machine.id}:${highestVersion(machine, config)}`).join()
+})
+
+export type Admission = ReturnType<typeof make>
+
+export const make = (
+  { peers, state }: Pick<RaftHandle<unknown>, "peers" | "state">,
+  config: MachineConfig,
+  identity: () => StoredIdentity
+) => {
   const isBootstrapped = ({ firstVersion, name }: Machine) =>
     firstVersion === 0 && identity().bootstrapMachines?.includes(name) === true && !hasJoined(identity())
-  const versionOf = (peer: NodeId, machine: Machine) =>
-    SupportedVersion.fromAttributes(attributesOf(peer), machine)
+  /** The version that a peer announces; -1 if it lacks the machine, or has not connected. */
+  const versionOf = (peer: NodeId, { id }: Machine): number => {
+    const listed = peers.attributesOf(peer)[attribute]?.split(",")
+    const announced = listed?.find((each) => each.startsWith(`${id}:`))
+    const version = Number(announced?.split(":")[1])
+    return Number.isSafeInteger(version) && version >= 0 ? version : -1
+  }
+  /** Whether the machine still has to be created by the leader. */
   const isWaiting = ({ lifecycle, machine }: Replica) => lifecycle() === "Absent" && !isBootstrapped(machine)
   return {
     isWaiting,
-    commonVersion: (machine) =>
+    /** The highest version that all members support; -1 if one lacks the machine, or has not connected. */
+    commonVersion: (machine: Machine) =>
       Math.min(
-        SupportedVersion.highest(machine, config),
+        highestVersion(machine, config),
         ...NodeState.peersOf(state()).map((peer) => versionOf(peer, machine))
       ),
-    lacking: (machine) =>
+    /** The members that lack the machine, have not connected, or support only deleted versions. */
+    lacking: (machine: Machine) =>
       NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < machine.firstVersion),
-    pendingUpgrade: (replica) => {
+    /** The members that keep the group from the highest version that this node supports, if there are any. */
+    pendingUpgrade: (replica: Replica): MachineStatus["pendingUpgrade"] => {
       const { lifecycle, machine } = replica
-      const version = SupportedVersion.highest(machine, config)
+      const version = highestVersion(machine, config)
       if (lifecycle() === "Removed" || (!isWaiting(replica) && replica.version() >= version)) return undefined
       const waitingFor = NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < version)
       return waitingFor.length === 0 ? undefined : { version, waitingFor }

@@ -13,16 +13,16 @@ import { constVoid } from "effect/Function"
 import * as Result from "effect/Result"
 import { messageOf, type SpecificReason } from "../../../RaftError.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import * as SupportedVersion from "./SupportedVersion.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
 import * as Versions from "../definition/Versions.ts"
 import * as Replica from "./Replica.ts"
 import type { ProposingNode } from "../../raft/calls/Proposals.ts"
 import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import type { MachineConfig } from "../model/MachineConfig.ts"
-import type { Admission } from "./Admission.ts"
+import { type Admission, highestVersion } from "./Admission.ts"
 import type { Replicas } from "./Replicas.ts"
 import { Kind } from "../model/EntryKinds.ts"
+import * as ErrorText from "../../util/ErrorText.ts"
 
 interface UpgradingNode extends ProposingNode, ReadingNode<SpecificReason> {
   readonly config: MachineConfig
@@ -36,7 +36,7 @@ const retryMillis = 60_000
 /** Runs until the group has the highest version that this node supports. */
 export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Replica.Replica) {
   const { lifecycle, machine, version } = replica
-  const supported = SupportedVersion.highest(machine, node.config)
+  const supported = highestVersion(machine, node.config)
   const current = () => (node.admission.isWaiting(replica) ? -1 : version())
   // Peers get an election timeout to connect before the log names them. Those that a new cluster lacks are named by `Handshakes`.
   const quietUntilMillis = node.nowMillis() + node.config.electionTimeoutMillis
@@ -64,7 +64,10 @@ export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Re
       const checked = yield* Effect.result(checkUpgrade(node, replica, common))
       if (Result.isFailure(checked)) {
         replica.upgradeFailure = { version: common, error: checked.failure }
-        yield* Effect.logError(Replica.describeFailure(replica, replica.upgradeFailure))
+        yield* Effect.logError(
+          `The group stays at version ${version()} of ${machine.name}, because the upgrade to version ${common} has failed: ` +
+            `${ErrorText.escape(checked.failure)}. Nothing was changed. Deploy a binary with a corrected version, or the previous one`
+        )
         yield* Effect.sleep(retryMillis)
         continue
       }

@@ -14,19 +14,14 @@ import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import type { Replica } from "./Replica.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
-export interface Quota {
-  readonly replicas: ReadonlyArray<Replica>
-  readonly quotaBytes: number
-  /** The size at the last measurement. */
-  readonly usedBytes: () => number
-  readonly run: Effect.Effect<never>
-}
+export type Quota = ReturnType<typeof make>
 
 type QuotaNode = Pick<RaftHandle<unknown>, "applier" | "state"> & { readonly config: MachineConfig }
-type Proposer = Pick<ProposingNode, "propose">
 
 /** What a quota limits. */
-interface Resource extends Pick<Quota, "replicas" | "quotaBytes"> {
+interface Resource {
+  readonly replicas: ReadonlyArray<Replica>
+  readonly quotaBytes: number
   /** The subject of log lines. */
   readonly name: string
   readonly setting: "diskQuotaBytes" | "memoryQuotaBytes"
@@ -76,7 +71,7 @@ export const findMemory = (
   }
 }
 
-export const make = (resource: Resource, node: QuotaNode, calls: Proposer): Quota => {
+export const make = (resource: Resource, node: QuotaNode, calls: Pick<ProposingNode, "propose">) => {
   const { applier } = node
   const { name, quotaBytes, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
   let usedBytes = 0
@@ -136,6 +131,7 @@ export const make = (resource: Resource, node: QuotaNode, calls: Proposer): Quot
   return {
     replicas,
     quotaBytes,
+    /** The size at the last measurement. */
     usedBytes: () => usedBytes,
     run: Effect.andThen(untilNeeded, Effect.forever(checkAndWait))
   }

@@ -9,6 +9,7 @@ import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { Machine, MethodKind } from "../definition/Machine.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { RaftStatus } from "../model/RaftStatus.ts"
+import type { RaftHandle } from "../../raft/RaftHandle.ts"
 
 type Attributes = Readonly<Record<string, string>>
 
@@ -24,30 +25,10 @@ export const toAttributes = (machines: ReadonlyArray<Machine>, label: string | u
   }
 }
 
-export interface Releases {
-  readonly apisDiffer: () => boolean
-  /** The connected members that have another API hash. */
-  readonly withOtherApi: () => ReadonlyArray<NodeId>
-  /**
-   * Why this node must not take an encoded call or item while APIs differ. `from` has forwarded it, and counts even if
-   * it has disconnected since.
-   */
-  readonly checkExact: (
-    machine: Machine,
-    kind: MethodKind,
-    bytes: Uint8Array,
-    from?: NodeId
-  ) => ApiMismatch | undefined
-  readonly status: () => Pick<RaftStatus, "releases">
-}
+export type Releases = ReturnType<typeof make>
 
-export const make = (options: {
-  readonly own: Attributes
-  readonly state: () => NodeState.NodeState
-  readonly connected: ReadonlySet<NodeId>
-  readonly attributesOf: (peer: NodeId) => Attributes
-}): Releases => {
-  const { attributesOf, connected, own, state } = options
+export const make = ({ peers, state }: Pick<RaftHandle<unknown>, "peers" | "state">, own: Attributes) => {
+  const { attributesOf, connected } = peers
   const listConnected = () => NodeState.peersOf(state()).filter((peer) => connected.has(peer))
   const isOther = (peer: NodeId): boolean => {
     const hash = attributesOf(peer)[hashAttribute]
@@ -60,15 +41,20 @@ export const make = (options: {
   }
   return {
     apisDiffer,
+    /** The connected members that have another API hash. */
     withOtherApi: () => listConnected().filter(isOther),
-    checkExact: ({ api, name }, kind, bytes, from) => {
+    /**
+     * Why this node must not take an encoded call or item while APIs differ. `from` has forwarded it, and counts even if
+     * it has disconnected since.
+     */
+    checkExact: ({ api, name }: Machine, kind: MethodKind, bytes: Uint8Array, from?: NodeId) => {
       if (!apisDiffer() && (from === undefined || !isOther(from))) return undefined
       const detail = api?.findMismatch(kind, bytes)
       return detail === undefined
         ? undefined
         : new ApiMismatch({ machine: name, nodeId: state().self, detail })
     },
-    status: () => {
+    status: (): Pick<RaftStatus, "releases"> => {
       const { self } = state()
       const releases = [self, ...listConnected()].toSorted().flatMap((nodeId) => {
         const { [hashAttribute]: hash = null, [labelAttribute]: label = null } =

@@ -10,7 +10,6 @@ import * as Latch from "effect/Latch"
 import { CommandFailed, MachineNotActive } from "../../../RaftError.ts"
 import type { CommandMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as Envelope from "../model/Envelope.ts"
-import * as ErrorText from "../../util/ErrorText.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -40,16 +39,6 @@ import { KeyTable } from "../sessions/KeyTable.ts"
 import * as ReplicaTables from "./ReplicaTables.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
-/** The group has not switched to `version`, and the state is unchanged. */
-export interface UpgradeFailure {
-  readonly version: number
-  readonly error: string
-}
-
-export const describeFailure = ({ machine, version }: Replica, failure: UpgradeFailure): string =>
-  `The group stays at version ${version()} of ${machine.name}, because the upgrade to version ${failure.version} has failed: ` +
-  `${ErrorText.escape(failure.error)}. Nothing was changed. Deploy a binary with a corrected version, or the previous one`
-
 /**
  * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
  * process has used up its stack or memory, or runs an older binary.
@@ -69,8 +58,8 @@ export interface Replica extends Commands.CommandTarget {
   readonly changeIndex: () => number
   /** The fields of the status that only some kinds of state have. */
   readonly stateStatus: () => Partial<MachineStatus>
-  /** The last upgrade that has failed on this node since it started. It is no part of the replicated state. */
-  upgradeFailure: UpgradeFailure | undefined
+  /** The last upgrade that has failed on this node since it started. It is no part of the replicated state, which is unchanged. */
+  upgradeFailure: { readonly version: number; readonly error: string } | undefined
   /** Waits until the alarm of its quota is raised for the first time. */
   readonly firstAlarm: Effect.Effect<void>
   /** Called for every entry of the log but its own migrations, with the clock of the one before it. */

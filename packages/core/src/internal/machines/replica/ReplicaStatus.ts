@@ -1,6 +1,6 @@
 /** Describes a replica for the status of its node, the metrics and the dashboard. */
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
-import type { MachineStatus, ScheduledItem, ScheduledItemDetails } from "../model/RaftStatus.ts"
+import type { MachineStatus } from "../model/RaftStatus.ts"
 import type { SchedulingNode } from "../schedule/Scheduler.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import { withoutBuiltIns } from "../definition/Machine.ts"
@@ -31,22 +31,12 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
     version,
     oldestVersion: inSnapshot?.version ?? machine.firstVersion,
     ...replica.stateStatus(),
-    ...(hasFailed && { failedUpgrade: { version: failure.version, error: failure.error } }),
+    ...(hasFailed && { failedUpgrade: failure }),
     ...(pendingUpgrade && { pendingUpgrade }),
     ...(replica.isFull() && { isOverQuota: true }),
-    schedule: ScheduleReport.status(toSources(replica), logMillis)
+    schedule: ScheduleReport.status(replica, logMillis)
   }
 }
-
-/** The scheduled items that are due first. */
-export const listScheduled = (
-  replica: Replica,
-  limit: number,
-  selection: ScheduleReport.Selection = {}
-): ReadonlyArray<ScheduledItem> => ScheduleReport.list(toSources(replica), limit, selection)
-
-export const describeScheduled = (replica: Replica, id: string): ScheduledItemDetails | null =>
-  ScheduleReport.details(toSources(replica), id)
 
 /** The names by which operators can select items: those of this release, and those that another one has left. */
 export const listItemNames = ({ machine, schedule }: Replica): ReadonlyArray<string> => {
@@ -59,8 +49,3 @@ export const listItemNames = ({ machine, schedule }: Replica): ReadonlyArray<str
   ])
   return Array.from(names).sort()
 }
-
-const toSources = (replica: Replica) => ({
-  machine: replica.machine,
-  table: replica.schedule
-})

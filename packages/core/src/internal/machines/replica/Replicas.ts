@@ -48,11 +48,6 @@ export const completeMeta = (
   ...(removed.length === 0 ? undefined : { removed })
 })
 
-interface ReplicasRestoration extends Restoration {
-  /** The offset of the last machine's section, once the chunks have reached it. */
-  readonly lastOffset: () => number | undefined
-}
-
 export class Replicas {
   /** The replicas in the order in which the application lists their machines. */
   readonly listed: ReadonlyArray<Replica.Replica>
@@ -160,7 +155,7 @@ export class Replicas {
       .map(({ digest, machine }) => ({ machine: machine.name, steps: digest() }))
 
   /** Begins to replace all machines with a snapshot. Its chunks may have any size. */
-  readonly restore = (meta: SnapshotMeta): ReplicasRestoration => {
+  readonly restore = (meta: SnapshotMeta) => {
     const { lastIndex, machines = [], removed = [] } = meta
     const parts = machines.map((section): Restoration => {
       const replica = this.byId.get(machineIdOf(section.name))
@@ -175,8 +170,9 @@ export class Replicas {
     })
     const splitter = new Sections.Splitter(parts.length, (position, bytes) => parts[position]!.add(bytes))
     return {
-      add: (chunk) => splitter.add(chunk),
+      add: (chunk: Uint8Array) => splitter.add(chunk),
       step: () => parts.some((part) => part.step?.() === true),
+      /** The offset of the last machine's section, once the chunks have reached it. */
       lastOffset: () => splitter.lastOffset,
       finish: () => {
         splitter.finish()

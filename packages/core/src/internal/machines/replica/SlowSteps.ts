@@ -13,29 +13,25 @@ const quietMillis = 60_000
 /** Runs `step`. The warning has the name of the handler that it has called, or else `name`. */
 type Timer = <A>(name: string, step: () => A) => A
 
-export interface SlowSteps {
-  readonly time: Timer
-  /** Like `time`, for a step that has run, and whose caller reads the clock anyway. */
-  readonly check: (name: string, beganMillis: number, endMillis: number) => void
-}
+export type SlowSteps = ReturnType<typeof make>
 
-export const make = (options: {
-  readonly electionTimeoutMillis: number
-  readonly nowMillis: () => number
-  readonly warn: (message: string) => void
-}): SlowSteps => {
-  const { electionTimeoutMillis, nowMillis } = options
+export const make = (
+  electionTimeoutMillis: number,
+  nowMillis: () => number,
+  warn: (message: string) => void
+) => {
   const throttle = LogThrottle.make(quietMillis)
   const report = (name: string, millis: number): void => {
     if (throttle(name, nowMillis()) === undefined) return
-    options.warn(
+    warn(
       `${name} blocked the event loop for ${Math.round(millis)} ms. Blocks near the election timeout ` +
         `(${electionTimeoutMillis} ms) cause elections: do less work in it, or raise electionTimeout`
     )
   }
   /** The end of the last slow step. A step that contains it is not blamed for that time again. */
   let blamedUntilMillis = -Infinity
-  const check: SlowSteps["check"] = (name, beganMillis, endMillis) => {
+  /** Like `time`, for a step that has run, and whose caller reads the clock anyway. */
+  const check = (name: string, beganMillis: number, endMillis: number): void => {
     const millis = endMillis - Math.max(beganMillis, blamedUntilMillis)
     if (5 * millis >= electionTimeoutMillis) {
       blamedUntilMillis = endMillis

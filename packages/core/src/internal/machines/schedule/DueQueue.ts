@@ -4,25 +4,13 @@
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import type * as Scope from "effect/Scope"
 import { fastest } from "../../raft/consensus/Timestamps.ts"
 import type { Group, Item } from "./Item.ts"
 import { beforeAll, compare, type Cursor } from "./ItemStore.ts"
 import { type Filter, matches, type ScheduleTable } from "./ScheduleTable.ts"
 import { SortedSet } from "./SortedSet.ts"
 
-export interface DueQueue {
-  /**
-   * Waits until an item is due, and returns at most `max` of those that are, the oldest first. An item is returned again only
-   * after `retry`, after the table has updated it, or after a pause or a resumption.
-   */
-  readonly take: (max: number) => Effect.Effect<ReadonlyArray<Item>>
-  /**
-   * Returns an item that was taken, so that it is taken again after this delay, if it is still in the table. The delay is
-   * approximate if more than a window of items wait like this.
-   */
-  readonly retry: (item: Item, delayMillis: number) => void
-}
+export type DueQueue = Effect.Success<ReturnType<typeof make>>
 
 const windowSize = 1024
 const pageSize = 128
@@ -59,7 +47,7 @@ export const make = Effect.fnUntraced(function* (
   table: ScheduleTable,
   logMillis: () => number,
   accepts: (group: Group) => boolean
-): Effect.fn.Return<DueQueue, never, Scope.Scope> {
+) {
   const filter: Filter = {
     state: "Pending",
     where: (group) => accepts(group) && !table.pauses.has(group.name)
@@ -116,7 +104,11 @@ export const make = Effect.fnUntraced(function* (
     return due
   }
 
-  const take: DueQueue["take"] = Effect.fnUntraced(function* (max) {
+  /**
+   * Waits until an item is due, and returns at most `max` of those that are, the oldest first. An item is returned again only
+   * after `retry`, after the table has updated it, or after a pause or a resumption.
+   */
+  const take = Effect.fnUntraced(function* (max: number) {
     while (true) {
       const nowMillis = logMillis()
       const due = takeDue(max, nowMillis)
@@ -137,7 +129,11 @@ export const make = Effect.fnUntraced(function* (
     }
   })
 
-  const retry: DueQueue["retry"] = ({ id }, delayMillis) => {
+  /**
+   * Returns an item that was taken, so that it is taken again after this delay, if it is still in the table. The delay is
+   * approximate if more than a window of items wait like this.
+   */
+  const retry = ({ id }: Item, delayMillis: number): void => {
     const item = table.get(id)
     forget({ id })
     if (item === undefined || !matches(item, filter)) return

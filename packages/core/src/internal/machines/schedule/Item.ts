@@ -13,7 +13,7 @@ import * as Predicate from "effect/Predicate"
 
 /** What items are counted and found by. */
 export interface Group {
-  /** A "Cron" never runs itself: at each due time it adds a pending item (see CronRules). */
+  /** A "Cron" never runs itself: at each due time it adds a pending item (see ScheduleRules). */
   readonly state: "Pending" | "Failed" | "Cron"
   readonly kind: "Command" | "Job"
   readonly name: string

@@ -1,8 +1,9 @@
 /** The items of a machine in memory. */
-import * as Bytes from "effect/Bytes"
+import * as Iterable from "effect/Iterable"
 import { encodeItem, type Group, type Item } from "./Item.ts"
 import { compare, type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "./ItemStore.ts"
 import { SortedSet } from "./SortedSet.ts"
+import { concatRecords } from "../model/Sections.ts"
 
 export class MemoryStore implements ItemStore {
   /** In the order of their sequence numbers. */
@@ -46,8 +47,7 @@ export class MemoryStore implements ItemStore {
 
   /** Captures the items. Their records are copied only while the chunks are read. */
   snapshot(): Iterable<Uint8Array> {
-    const items = Array.from(this.byId.values())
-    return { [Symbol.iterator]: () => toChunks(items) }
+    return concatRecords(Iterable.map(Array.from(this.byId.values()), recordOf), chunkBytes)
   }
 }
 
@@ -55,17 +55,3 @@ export class MemoryStore implements ItemStore {
 const recordOf = ({ payload }: StoredItem): Uint8Array => new Uint8Array(payload.buffer)
 
 const chunkBytes = 256 * 1024
-
-function* toChunks(items: ReadonlyArray<StoredItem>): Generator<Uint8Array> {
-  const records: Array<Uint8Array> = []
-  let bytes = 0
-  for (const item of items) {
-    const record = recordOf(item)
-    records.push(record)
-    bytes += record.byteLength
-    if (bytes < chunkBytes) continue
-    yield Bytes.concat(records.splice(0))
-    bytes = 0
-  }
-  if (bytes > 0) yield Bytes.concat(records)
-}

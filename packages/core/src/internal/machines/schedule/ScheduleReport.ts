@@ -6,14 +6,11 @@ import type { Section } from "../model/SnapshotMeta.ts"
 import type { Item } from "./Item.ts"
 import { compare } from "./ItemStore.ts"
 import { matches, type ScheduleTable } from "./ScheduleTable.ts"
-import type { Machine } from "../definition/Machine.ts"
+import type { ScheduledReplica } from "./Attempts.ts"
 
-export interface Sources {
-  readonly machine: Machine
-  readonly table: ScheduleTable
-}
+type Source = Pick<ScheduledReplica, "machine" | "schedule">
 
-const describe = ({ machine, table }: Sources, item: Item): ScheduledItem => ({
+const describe = ({ machine, schedule: table }: Source, item: Item): ScheduledItem => ({
   id: item.id,
   machine: machine.name,
   name: item.name,
@@ -29,8 +26,8 @@ const describe = ({ machine, table }: Sources, item: Item): ScheduledItem => ({
 })
 
 /** Items are due by the log's time, which may differ from the wall clock. */
-export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
-  const { table } = sources
+export const status = (replica: Source, logMillis: number): ScheduleStatus => {
+  const { schedule: table } = replica
   let [oldest, worst]: Array<Item | undefined> = []
   let [failing, mostAttempts] = [0, 0]
   for (const item of table.scan({ state: "Pending", where: ({ name }) => !table.pauses.has(name) }, 100)) {
@@ -45,9 +42,9 @@ export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
     bytes: table.bytes,
     ...(table.pauses.current && { paused: table.pauses.current }),
     overdueMillis: oldest === undefined ? 0 : Math.ceil(logMillis - oldest.dueMillis),
-    oldestOverdue: oldest === undefined ? null : describe(sources, oldest),
+    oldestOverdue: oldest === undefined ? null : describe(replica, oldest),
     failingJobs: failing,
-    mostFailed: worst === undefined ? null : describe(sources, worst)
+    mostFailed: worst === undefined ? null : describe(replica, worst)
   }
 }
 
@@ -59,11 +56,11 @@ export interface Selection {
 
 /** The first items by their due time. */
 export const list = (
-  sources: Sources,
+  replica: Source,
   limit: number,
-  { name, state }: Selection
+  { name, state }: Selection = {}
 ): ReadonlyArray<ScheduledItem> => {
-  const { table } = sources
+  const { schedule: table } = replica
   const items =
     state === "Running"
       ? Array.from(table.running)
@@ -72,7 +69,7 @@ export const list = (
           .sort(compare)
           .slice(0, limit)
       : table.scan({ name, state }, limit)
-  return items.map((item) => describe(sources, item))
+  return items.map((item) => describe(replica, item))
 }
 
 /** What the metadata of a snapshot says about the table. */
@@ -85,15 +82,15 @@ export const summarize = (table: ScheduleTable): Pick<Section, "itemCounts" | "p
   }
 }
 
-export const details = (sources: Sources, id: string): ScheduledItemDetails | null => {
-  const item = sources.table.get(id)
+export const details = (replica: Source, id: string): ScheduledItemDetails | null => {
+  const item = replica.schedule.get(id)
   if (item === undefined) return null
   // Only the Schema knows which fields are secret, so bytes that it cannot decode are not shown.
   const payload = Result.try(() => {
-    const { _tag, ...fields } = sources.machine[item.kind === "Job" ? "job" : "command"].decode(item.payload)
+    const { _tag, ...fields } = replica.machine[item.kind === "Job" ? "job" : "command"].decode(item.payload)
     return toReadableJson(fields)
   })
-  return { ...describe(sources, item), payload: Result.getOrNull(payload) }
+  return { ...describe(replica, item), payload: Result.getOrNull(payload) }
 }
 
 /** A decoded payload as operators may see it. */

@@ -1,14 +1,19 @@
 /**
  * What a `Schedule` entry does to the table, on every node alike. Its item may have been fired, cancelled or replaced since the
  * entry was proposed, and the entry may be in the log twice, so each rule first checks that it still applies.
+ *
+ * A cron is an item in the state "Cron". When it is due, an entry adds an ordinary item for
+ * that run and moves the cron to its next time, so nothing that happens to a run can end the cron.
+ *
+ * No time fires twice, whichever releases lead in turn: a time fires only when the log's time has reached it, a firing only
+ * moves a cron forward, and a cron that is added or changed only gets a time that the log has not reached.
  */
 import * as Predicate from "effect/Predicate"
 import { CommandFailed } from "../../../RaftError.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { CommandResult } from "../model/Handler.ts"
-import type { Item } from "./Item.ts"
-import * as CronRules from "./CronRules.ts"
-import { toItemId } from "./Planner.ts"
+import { type Item, makeItem } from "./Item.ts"
+import { cronKeyPrefix, toItemId } from "./Planner.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 
@@ -41,7 +46,7 @@ export const apply = (
   meta: ApplyMeta
 ): boolean => {
   if (entry._tag === "ExpireFailed") return expireFailed(table, entry.untilMillis)
-  if (entry._tag === "SetCron") return CronRules.set(table, entry, meta)
+  if (entry._tag === "SetCron") return setCron(table, entry, meta)
   if (entry._tag === "SetPaused") {
     table.pauses.change(entry.name, entry.isPaused)
     return true
@@ -79,7 +84,7 @@ const change = (
       table.remove(item)
       return true
     case "FireCron":
-      return CronRules.fire(table, entry, meta)
+      return fireCron(table, entry, meta)
     case "Retry":
       if (item.state !== "Failed") return false
       table.put({ ...item, ...notAttempted, dueMillis: meta.timestampMillis })
@@ -99,7 +104,15 @@ const change = (
     case "Failed":
       if (!isCurrent(item, entry)) return retractCrash(table, item, entry)
       fail(table, endAttempt(item, entry), meta)
-      if (entry.onFailure !== undefined) table.put(makeTimer(entry.onFailure, meta))
+      if (entry.onFailure !== undefined)
+        table.put(
+          makeItem({
+            ...entry.onFailure,
+            id: toItemId(meta, 0),
+            kind: "Command",
+            dueMillis: meta.timestampMillis
+          })
+        )
       return true
     case "ErrorReported":
       if (item.lastError === undefined) return false
@@ -144,17 +157,6 @@ const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Fai
   lastError: toLastError(error)
 })
 
-const makeTimer = (command: Pick<Item, "name" | "payload">, meta: ApplyMeta): Item => ({
-  ...command,
-  ...notAttempted,
-  id: toItemId(meta, 0),
-  kind: "Command",
-  key: undefined,
-  cron: undefined,
-  dueMillis: meta.timestampMillis,
-  isCancellable: true
-})
-
 /**
  * An error that the command declares is an outcome like a success. The message of an exception in memory may depend on the
  * node's JavaScript engine, so it must not get into the table here: the leader sends its own in an `ErrorReported`.
@@ -189,5 +191,35 @@ const fail = (table: ScheduleTable, item: Item, meta: ApplyMeta): void => {
 const expireFailed = (table: ScheduleTable, untilMillis: number): true => {
   for (const item of table.scan({ state: "Failed" }, maxExpiredPerEntry))
     if (item.dueMillis <= untilMillis) table.remove(item)
+  return true
+}
+
+// --- crons --------------------------------------------------------------------------------------------
+
+type Meta = Pick<ApplyMeta, "index" | "timestampMillis">
+
+/** Adds or changes a cron. Returns whether the entry has had an effect. */
+export const setCron = (table: ScheduleTable, entry: Entry<"SetCron">, meta: Meta): boolean => {
+  const { kind, label, name, nextMillis, payload, text } = entry
+  if (nextMillis <= meta.timestampMillis) return false
+  const key = cronKeyPrefix + label
+  const recorded = table.withKey(key)
+  // A time that was missed during the deployment still fires.
+  const isOverdue = recorded !== undefined && recorded.dueMillis <= meta.timestampMillis
+  const dueMillis = isOverdue ? recorded.dueMillis : nextMillis
+  const id = toItemId(meta, 0)
+  table.add(
+    makeItem({ id, key, name, kind, payload, dueMillis, state: "Cron", cron: text, isCancellable: false })
+  )
+  return true
+}
+
+/** Adds the run for a due time, whatever the quota. Returns whether the entry has had an effect. */
+export const fireCron = (table: ScheduleTable, entry: Entry<"FireCron">, meta: Meta): boolean => {
+  const cron = table.get(entry.id)
+  if (cron?.dueMillis !== entry.dueMillis || meta.timestampMillis < cron.dueMillis) return false
+  const { kind, name, payload } = cron
+  table.put({ ...cron, dueMillis: entry.nextMillis })
+  table.add(makeItem({ id: toItemId(meta, 0), name, kind, payload, dueMillis: meta.timestampMillis }))
   return true
 }

@@ -3,10 +3,9 @@
  * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
  */
 import type { Restoration } from "../../raft/model/Snapshot.ts"
-import type { Section } from "../model/SnapshotMeta.ts"
+import type { Paused, Section } from "../model/SnapshotMeta.ts"
 import { type Group, type Item, makeReader, sizeOf } from "./Item.ts"
 import { beforeAll, compare, type Cursor, type ItemStore, type StoredItem, toGroupKey } from "./ItemStore.ts"
-import { Pauses } from "./Pauses.ts"
 import { MemoryStore } from "./MemoryStore.ts"
 
 /** Selects the items that match all of its fields. */
@@ -34,6 +33,40 @@ type Listener = (item: StoredItem) => void
 type SectionFields = Pick<Section, "scheduleBytes" | "scheduleRows">
 
 const pageSize = 256
+
+/**
+ * What operators have paused in the schedule of a machine. It is replicated, but only the leader acts on it, by not starting
+ * those items: no rule of an entry depends on it.
+ */
+class Pauses {
+  private readonly listeners = new Set<() => void>()
+  /** `undefined` if nothing is paused. */
+  current: Paused | undefined
+
+  has(name: string): boolean {
+    return this.current !== undefined && (this.current === "All" || this.current.includes(name))
+  }
+
+  /** Pauses or resumes a command or job, or without a name, all of them. */
+  change(name: string | undefined, isPaused: boolean): void {
+    if (name === undefined) return this.set(isPaused ? "All" : undefined)
+    if (this.current === "All") return
+    const others = (this.current ?? []).filter((each) => each !== name)
+    const names = isPaused ? [...others, name] : others
+    this.set(names.length === 0 ? undefined : names)
+  }
+
+  set(paused: Paused | undefined): void {
+    this.current = paused
+    for (const listener of this.listeners) listener()
+  }
+
+  /** Calls `listener` at each change, until the returned function is called. */
+  onChange(listener: () => void): () => void {
+    this.listeners.add(listener)
+    return () => void this.listeners.delete(listener)
+  }
+}
 
 export class ScheduleTable {
   private readonly rows: (() => ItemStore) | undefined

@@ -38,15 +38,7 @@ export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNod
   readonly replicas: { readonly clock: { readonly termStartMillis: number } }
 }
 
-export interface Scheduler {
-  /** Fires the commands. Until the table has its first item, it only waits. */
-  readonly runCommands: Effect.Effect<void>
-  /** Records and fires the crons. For a machine that has none and has had none, it only waits. */
-  readonly runCrons: (activeVersion: CronRunner.Options["activeVersion"]) => Effect.Effect<void>
-  readonly runJobs: (options: JobRunner.Options) => Effect.Effect<void>
-  /** See `RaftNode.drainJobs`. */
-  readonly drainJobs: Effect.Effect<void>
-}
+export type Scheduler = ReturnType<typeof make>
 
 /** The commands that are proposed together. The next ones wait until these are applied, which leaves room for clients. */
 const batchSize = 128
@@ -60,7 +52,7 @@ export const make = (
   node: SchedulingNode,
   replica: Attempts.ScheduledReplica,
   isolation: Attempts.Isolation
-): Scheduler => {
+) => {
   const { machine, schedule: table } = replica
   const attempts = Attempts.make(node, replica)
   const { logMillis } = attempts
@@ -211,8 +203,10 @@ export const make = (
   }, Effect.scoped)
 
   return {
+    /** Fires the commands. Until the table has its first item, it only waits. */
     runCommands: whileLeading(fireCommands),
-    runCrons: (activeVersion) =>
+    /** Records and fires the crons. For a machine that has none and has had none, it only waits. */
+    runCrons: (activeVersion: CronRunner.Options["activeVersion"]) =>
       whileLeading(
         () => CronRunner.run({ node, machine, table, logMillis, activeVersion }),
         CronRunner.hasCrons(machine) ? Effect.void : awaitItem(table, {})
@@ -228,6 +222,7 @@ export const make = (
       if (!node.isVolatile) yield* Effect.addFinalizer(() => Effect.raceFirst(isInVain, runner.drain))
       yield* Fiber.join(leading)
     }, Effect.scoped),
+    /** See `RaftNode.drainJobs`. */
     drainJobs: Effect.suspend(() => drainJobs ?? Effect.void)
   }
 }

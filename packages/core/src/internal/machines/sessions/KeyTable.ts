@@ -21,24 +21,18 @@ const expiryStepMillis = 1_000
 /** Bounds the time that one entry takes. */
 const maxExpiredPerEntry = 256
 
-/** How much space the keys may take. */
-interface Allowance {
-  readonly callerBytes: number
-  readonly tableBytes: number
-  /** The upper half of the table is only for callers below this, so that a few busy accounts cannot lock out all others. */
-  readonly lightCallerBytes: number
-}
-
 const [kibibyte, mebibyte] = [1024, 1024 * 1024]
 
-export const inMemory: Allowance = {
+/** How much space the keys may take. */
+export const inMemory = {
   callerBytes: mebibyte,
   tableBytes: 64 * mebibyte,
+  /** The upper half of the table is only for callers below this, so that a few busy accounts cannot lock out all others. */
   lightCallerBytes: 4 * kibibyte
 }
 
 /** The lower half holds the keys of about 5,000 commands a second. */
-export const onDisk: Allowance = {
+export const onDisk: typeof inMemory = {
   callerBytes: 32 * mebibyte,
   tableBytes: 2048 * mebibyte,
   lightCallerBytes: 128 * kibibyte
@@ -50,7 +44,7 @@ const smallReplyBytes = 1024
 export class KeyTable {
   /** A function, because a snapshot may replace the keys. */
   private readonly store: () => KeyStore
-  private readonly allowance: Allowance
+  private readonly allowance: typeof inMemory
   /** Stays empty if the keys are rows, which are in the snapshot of their state. */
   private memory = new MemoryKeys()
   /** What {@link watch} waits for, by the id of the key. It is no part of the replicated state. */

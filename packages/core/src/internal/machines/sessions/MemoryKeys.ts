@@ -1,8 +1,8 @@
 /** The idempotency keys of a machine in memory. They are kept encoded, so that a snapshot only has to copy their list. */
-import * as Bytes from "effect/Bytes"
 import { toId } from "../model/IdempotencyKey.ts"
 import type { KeptKey, KeyStore, Removal } from "../model/KeyStore.ts"
 import { Reader, Writer } from "../../raft/wire/MessageBytes.ts"
+import { concatRecords } from "../model/Sections.ts"
 
 const overheadBytes = 128
 
@@ -30,14 +30,6 @@ const read = (reader: Reader): KeptKey => ({
 const decode = (record: Uint8Array): KeptKey => read(new Reader(record, 0, record.byteLength))
 
 const chunkBytes = 64 * 1024
-
-function* toChunks(records: ReadonlyArray<Uint8Array>): Generator<Uint8Array> {
-  for (let end = 0; end < records.length;) {
-    const start = end
-    for (let bytes = 0; end < records.length && bytes < chunkBytes; end++) bytes += records[end]!.byteLength
-    yield Bytes.concat(records.slice(start, end))
-  }
-}
 
 export class MemoryKeys implements KeyStore {
   /** In the order of their expiry. */
@@ -90,6 +82,6 @@ export class MemoryKeys implements KeyStore {
   /** Later changes do not affect the result. */
   snapshot(): { readonly sizeBytes: number; readonly chunks: Iterable<Uint8Array> } {
     const records = Array.from(this.records.values())
-    return { sizeBytes: this.recordBytes, chunks: { [Symbol.iterator]: () => toChunks(records) } }
+    return { sizeBytes: this.recordBytes, chunks: concatRecords(records, chunkBytes) }
   }
 }

@@ -35,7 +35,7 @@ import {
 } from "../../../RaftError.ts"
 import type { Channel, ProposeOptions } from "./Channel.ts"
 import type { Maintenance } from "../../raft/model/Maintenance.ts"
-import type { SessionId, SessionLimits } from "../model/SessionId.ts"
+import type { SessionId } from "../model/SessionId.ts"
 import { Deadline } from "./Deadline.ts"
 import * as Monotonic from "../../../Monotonic.ts"
 import * as Refusals from "../../raft/trace/Refusals.ts"
@@ -60,25 +60,7 @@ type Answer<Tag> = Extract<SessionAnswer, { readonly _tag: Tag }>
 export type Applied = Answer<"Applied">
 
 /** An open session. Several fibers may use it at the same time. */
-export interface Session {
-  readonly id: SessionId
-  readonly limits: SessionLimits
-
-  /**
-   * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried.
-   * If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
-   *
-   * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
-   * applied once a later command has succeeded that was sent while no earlier one was pending.
-   */
-  readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Applied, RaftError>
-
-  /** Whether a command is pending. */
-  readonly isBusy: () => boolean
-
-  /** Never succeeds. Fails with `SessionExpired` when the client learns that the session has expired. */
-  readonly expired: Effect.Effect<never, RaftError>
-}
+export type Session = Effect.Success<ReturnType<typeof open>>
 
 /** The options of a session. */
 export interface Options {
@@ -91,31 +73,16 @@ export interface Options {
 
 const defaultTimeoutMillis = 30_000
 
-/** A session whose commands may have begun before it was open. */
-interface OpenSession extends Session {
-  readonly proposeUntil: (
-    deadline: Deadline,
-    command: Uint8Array,
-    options: ProposeOptions | undefined
-  ) => Effect.Effect<Applied, RaftError>
-}
-
 /** Opens a session that is closed with the Scope. */
-export const open = (channel: Records, options?: Options): Effect.Effect<Session, RaftError, Scope.Scope> =>
-  openSession(channel, options?.timeoutMillis ?? defaultTimeoutMillis)
-
-const openSession = (
-  channel: Records,
-  timeoutMillis: number
-): Effect.Effect<OpenSession, RaftError, Scope.Scope> =>
+export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }: Options = {}) =>
   Effect.gen(function* () {
     const clock = yield* Clock.Clock
     const opening = new Deadline(clock, timeoutMillis).start()
-    const open = send(channel, { _tag: "Open" })
+    const request = send(channel, { _tag: "Open" })
     const expiry = Deferred.makeUnsafe<never, RaftError>()
     const { limits, session: id } = yield* Effect.acquireRelease(
       Effect.interruptible(
-        Effect.catch(open, (error) => retryAfter(error, opening.limit(open, error), opening))
+        Effect.catch(request, (error) => retryAfter(error, opening.limit(request, error), opening))
       ),
       ({ session }) => (Deferred.isDoneUnsafe(expiry) ? Effect.void : close(channel, session))
     )
@@ -214,19 +181,29 @@ const openSession = (
     return {
       id,
       limits,
+      /** `propose` for a command that may have begun before the session was open. */
       proposeUntil,
-      propose: (command, options) =>
+      /**
+       * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried.
+       * If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
+       *
+       * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
+       * applied once a later command has succeeded that was sent while no earlier one was pending.
+       */
+      propose: (command: Uint8Array, options?: ProposeOptions) =>
         Effect.suspend(() => proposeUntil(new Deadline(clock, timeoutMillis), command, options)),
+      /** Whether a command is pending. */
       isBusy: () => sequences.isBusy,
+      /** Never succeeds. Fails with `SessionExpired` when the client learns that the session has expired. */
       expired: Deferred.await(expiry)
     }
   })
 
 /** The session of a channel, from the first attempt to open it until it is closed. */
 interface Held {
-  readonly opened: Deferred.Deferred<OpenSession, RaftError>
+  readonly opened: Deferred.Deferred<Session, RaftError>
   /** The value of `opened`, once it has succeeded. */
-  session: OpenSession | undefined
+  session: Session | undefined
   /** The number of consecutive checks that found no command. */
   idleChecks: number
 }
@@ -271,7 +248,7 @@ export const make = (
 
     const hold = Effect.fnUntraced(
       function* (held: Held) {
-        const session = (held.session = yield* openSession(channel, timeoutMillis))
+        const session = (held.session = yield* open(channel, { timeoutMillis }))
         yield* Deferred.succeed(held.opened, session)
         while (held.idleChecks <= maxIdleChecks) {
           yield* Effect.sleep(idleCheckMillis)

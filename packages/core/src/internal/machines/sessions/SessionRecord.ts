@@ -51,8 +51,6 @@ export const decode = (payload: Uint8Array): SessionRecord => {
 /** Answers are short-lived: a connection keeps a copy. */
 const slab = new ByteSlab()
 
-const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-
 /** The limit that was reached, by its name in `RaftConfig`. */
 const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSessionReplyBytes"])
 export type SessionBound = typeof SessionBound.Type
@@ -99,7 +97,7 @@ export const answerCodec: BinaryCodec.BinaryCodec<SessionAnswer> = {
     if (answer._tag !== "Applied")
       return Bytes.concat([Uint8Array.of(answerCodes.other), schemaCodec.encode(answer)])
     const bytes = slab.take(appliedHeadBytes + answer.reply.byteLength)
-    const view = viewOf(bytes)
+    const view = Envelope.viewOf(bytes)
     bytes[0] = answer.isRepeated ? answerCodes.repeated : answerCodes.applied
     view.setFloat64(1, answer.index, true)
     view.setFloat64(9, answer.term, true)
@@ -114,7 +112,7 @@ export const answerCodec: BinaryCodec.BinaryCodec<SessionAnswer> = {
       bytes.byteLength < appliedHeadBytes
     )
       throw new Error(`Cannot decode a session's answer of ${bytes.byteLength} bytes with the code ${code}`)
-    const view = viewOf(bytes)
+    const view = Envelope.viewOf(bytes)
     return {
       _tag: "Applied",
       index: view.getFloat64(1, true) as LogIndex,

@@ -112,9 +112,35 @@ export class SessionTable {
   /** The answer to a command that must not run, such as a duplicate (thesis, section 6.3); `undefined` for a new one. Changes nothing. */
   findAnswer(record: SessionCommand, at: ApplyMeta): SessionAnswer | undefined {
     const session = this.find(record)
-    return session === undefined || hasExpired(session, at)
-      ? { _tag: "Expired" }
-      : findAnswerIn(session, record, at, this.bytes)
+    if (session === undefined || hasExpired(session, at)) return { _tag: "Expired" }
+    const { limits, replies } = session
+    const { sequence } = record
+    const known = replies.get(sequence)
+    if (known !== undefined) {
+      const { answer, index, term } = known
+      if (answer instanceof Uint8Array)
+        return { _tag: "Applied", index, term, reply: answer, isRepeated: true }
+      const detail = answer.isApplied
+        ? "it was too large to be kept for a retry, or does not match the schema"
+        : "see the log of the node that applied it for the reason"
+      return { _tag: "Failed", reason: new CommandFailed({ index, ...answer, detail }), isRepeated: true }
+    }
+    if (sequence < session.acknowledgedBelow) {
+      return { _tag: "Acknowledged", acknowledgedBelow: session.acknowledgedBelow }
+    }
+    // This answer is final for earlier attempts too, and `Session` relies on it: only an entry of the token's term can apply
+    // the command, and every such entry is before this one or will never be committed. If one has applied it, its reply was
+    // found above.
+    if (record.token !== undefined && record.token !== at.term) return { _tag: "StaleToken", term: at.term }
+    if (replies.size >= limits.maxReplies) {
+      return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
+    }
+    // The lowest command is always applied, because the replies to later ones are kept until it has ended.
+    const isFull = session.replyBytes >= limits.maxReplyBytes || this.bytes >= maxTableBytes
+    if (isFull && sequence > session.acknowledgedBelow) {
+      return { _tag: "Full", bound: "maxSessionReplyBytes", limit: limits.maxReplyBytes }
+    }
+    return undefined
   }
 
   /** Keeps the encoded reply of a command that had no answer, for a retry. */
@@ -202,41 +228,6 @@ export class SessionTable {
 
 const hasExpired = ({ lastActiveMillis, limits }: OpenSession, at: LeaseTime): boolean =>
   hasLeaseEnded({ renewedMillis: lastActiveMillis, ttlMillis: limits.timeoutMillis }, at)
-
-const findAnswerIn = (
-  session: OpenSession,
-  record: SessionCommand,
-  at: Pick<EntryId, "term">,
-  tableBytes: number
-): SessionAnswer | undefined => {
-  const { limits, replies } = session
-  const { sequence } = record
-  const known = replies.get(sequence)
-  if (known !== undefined) {
-    const { answer, index, term } = known
-    if (answer instanceof Uint8Array) return { _tag: "Applied", index, term, reply: answer, isRepeated: true }
-    const detail = answer.isApplied
-      ? "it was too large to be kept for a retry, or does not match the schema"
-      : "see the log of the node that applied it for the reason"
-    return { _tag: "Failed", reason: new CommandFailed({ index, ...answer, detail }), isRepeated: true }
-  }
-  if (sequence < session.acknowledgedBelow) {
-    return { _tag: "Acknowledged", acknowledgedBelow: session.acknowledgedBelow }
-  }
-  // This answer is final for earlier attempts too, and `Session` relies on it: only an entry of the token's term can apply
-  // the command, and every such entry is before this one or will never be committed. If one has applied it, its reply was
-  // found above.
-  if (record.token !== undefined && record.token !== at.term) return { _tag: "StaleToken", term: at.term }
-  if (replies.size >= limits.maxReplies) {
-    return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
-  }
-  // The lowest command is always applied, because the replies to later ones are kept until it has ended.
-  const isFull = session.replyBytes >= limits.maxReplyBytes || tableBytes >= maxTableBytes
-  if (isFull && sequence > session.acknowledgedBelow) {
-    return { _tag: "Full", bound: "maxSessionReplyBytes", limit: limits.maxReplyBytes }
-  }
-  return undefined
-}
 
 /** Removes the replies to commands below `sequence`. A lower number than before changes nothing. */
 const acknowledge = (session: OpenSession, sequence: number): void => {

@@ -7,25 +7,13 @@
  */
 import { constVoid, identity, memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
-import type * as AST from "effect/SchemaAST"
+import * as AST from "effect/SchemaAST"
+import * as SchemaTransformation from "effect/SchemaTransformation"
 import type { BinaryCodec } from "../../../BinaryCodec.ts"
-import type * as StateDigest from "../model/StateDigest.ts"
 import * as LoneSurrogates from "./LoneSurrogates.ts"
-import * as RecordOrder from "./RecordOrder.ts"
 import * as ShapeDigest from "./ShapeDigest.ts"
 import { type Frame, FrameReader, toChunks } from "./StateFrames.ts"
 import * as Shape from "./StateShape.ts"
-
-export interface StateCodec<State> {
-  /**
-   * Returns at once; each chunk is encoded when it is consumed. The iterator throws if the state does not match the
-   * Schema, or could not be decoded again.
-   */
-  readonly encode: (state: State) => Iterable<Uint8Array>
-  readonly decoder: () => Decoder<State>
-  /** Equal states have equal digests, whatever the order within their maps, sets and records. */
-  readonly digest: (state: State) => StateDigest.Steps
-}
 
 /** `step` and `finish` throw if the bytes are invalid. */
 export interface Decoder<State> {
@@ -37,10 +25,17 @@ export interface Decoder<State> {
   readonly finish: () => State
 }
 
-export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>): StateCodec<State> => ({
-  encode: (state) => ({ [Symbol.iterator]: () => toChunks(framesOfState(ast, state)) }),
+export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>) => ({
+  /**
+   * Returns at once; each chunk is encoded when it is consumed. The iterator throws if the state does not match the
+   * Schema, or could not be decoded again.
+   */
+  encode: (state: State): Iterable<Uint8Array> => ({
+    [Symbol.iterator]: () => toChunks(framesOfState(ast, state))
+  }),
   decoder: () => decoder(ast) as Decoder<State>,
-  digest: (state) => ShapeDigest.make(ast, state)
+  /** Equal states have equal digests, whatever the order within their maps, sets and records. */
+  digest: (state: State) => ShapeDigest.make(ast, state)
 })
 
 /**
@@ -56,11 +51,35 @@ const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> => ({
   decode
 })
 
-const makeCodec = memoize((ast: AST.AST) => verified(LoneSurrogates.makeCodec(RecordOrder.preserved(ast))))
+const makeCodec = memoize((ast: AST.AST) => verified(LoneSurrogates.makeCodec(keepRecordOrder(ast))))
 
 const makeBatchCodec = memoize(({ item }: Shape.Collection) =>
   makeCodec(Schema.Array(Shape.schemaOf(item)).ast)
 )
+
+/**
+ * A Schema with the same values, whose encoding has the order of every Record in it. `SchemaBinary` sorts the keys, so a handler that
+ * takes the first entry of `Object.entries` would take another one on a restored node. Here a Record is encoded as a list of entries.
+ */
+const keepRecordOrder: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
+  const rebuilt = Shape.mapEncoded(ast, keepRecordOrder)
+  if (ast.encoding !== undefined || !AST.isObjects(rebuilt) || rebuilt.propertySignatures.length > 0)
+    return rebuilt
+  const [index, ...others] = rebuilt.indexSignatures
+  if (index === undefined || others.length > 0) return rebuilt
+  const entry = Schema.Tuple([Schema.String, Shape.schemaOf(AST.toEncoded(index.type))])
+  // The entries are wrapped in a Struct, so that a union can still tell the Record from an Array.
+  // The context has the optionality and id of a field.
+  const { propertySignatures } = Schema.Struct({ entries: Schema.Array(entry) }).ast
+  const stored = new AST.Objects(propertySignatures, [], undefined, undefined, undefined, ast.context)
+  return Shape.withEncoding(rebuilt, [new AST.Link(stored, asEntries)])
+})
+
+const asEntries = SchemaTransformation.transform({
+  decode: ({ entries }: { readonly entries: ReadonlyArray<readonly [string, unknown]> }): object =>
+    Object.fromEntries(entries),
+  encode: (record) => ({ entries: Object.entries(record) })
+})
 
 /** A container within unions and transformations. `finish` runs their checks, and returns the outermost value. */
 interface FoundContainer {

@@ -7,6 +7,7 @@ import type { Replica } from "../../machines/replica/Replica.ts"
 import * as ReplicaStatus from "../../machines/replica/ReplicaStatus.ts"
 import * as ScheduleEntry from "../../machines/schedule/ScheduleEntry.ts"
 import { validate } from "./Parameters.ts"
+import * as ScheduleReport from "../../machines/schedule/ScheduleReport.ts"
 
 const defaultListLimit = 100
 
@@ -73,14 +74,14 @@ export const make = (
       const { options = {} } = yield* validate("scheduled", { options: given })
       const { limit = defaultListLimit, name, state } = options
       return (yield* select("scheduled", options))
-        .flatMap((replica) => ReplicaStatus.listScheduled(replica, limit, { name, state }))
+        .flatMap((replica) => ScheduleReport.list(replica, limit, { name, state }))
         .sort((a, b) => a.dueMillis - b.dueMillis)
         .slice(0, limit)
     }),
     scheduledItem: Effect.fnUntraced(function* (given: string) {
       const { id } = yield* validate("scheduledItem", { id: given })
       const owner = findOwner(id)
-      return owner === undefined ? null : ReplicaStatus.describeScheduled(owner, id)
+      return owner === undefined ? null : ScheduleReport.details(owner, id)
     }),
     cancelScheduled: Effect.fnUntraced(function* (given: string) {
       const { id } = yield* validate("cancelScheduled", { id: given })

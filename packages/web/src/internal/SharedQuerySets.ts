@@ -3,16 +3,14 @@
  * It remembers the queries and the key, so that a set can be opened again after its node has failed. All sets share the
  * decoding and rendering of equal answers.
  */
+import { fromReason, type RaftError } from "@effect-raft/core/RaftError"
+import { Answers, keyPattern, type QuerySet } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { fromReason, type RaftError } from "../../../RaftError.ts"
-import { keyPattern } from "../model/IdempotencyKey.ts"
-import type { OpenOptions, QueryResult, SetChange, Transition } from "../model/QuerySet.ts"
-import * as Answers from "./Answers.ts"
-import * as RemoteQuerySet from "./RemoteQuerySet.ts"
+import { share } from "./SharedAnswers.ts"
 
 /** The new result of the query that was added with `label`. */
 export interface Result<Label, A> {
@@ -24,7 +22,7 @@ export interface Result<Label, A> {
 }
 
 /** See `Transition`. */
-export interface State<Label, A> extends Omit<Transition, "results"> {
+export interface State<Label, A> extends Omit<QuerySet.Transition, "results"> {
   /** The set was opened anew, so earlier results no longer belong to the state. Each query gets a new one, now or later. */
   readonly isFirst: boolean
   readonly results: ReadonlyArray<Result<Label, A>>
@@ -45,17 +43,20 @@ interface Query<Label, A> {
   readonly render: (answer: Uint8Array) => Effect.Effect<A, unknown>
 }
 
-const toResult = <Label, A>({ label, render }: Query<Label, A>, result: QueryResult): Result<Label, A> =>
+const toResult = <Label, A>(
+  { label, render }: Query<Label, A>,
+  result: QuerySet.QueryResult
+): Result<Label, A> =>
   result instanceof Uint8Array
     ? { label, answer: Effect.suspend(() => render(result)), hasEnded: false }
     : { label, answer: Effect.fail(fromReason(result.reason)), hasEnded: result.hasEnded }
 
 /** Succeeds when a node accepts the client that has these queries. It opens an empty set, which costs the node no query. */
 export const probe = (queries: ReadonlyArray<Answers.Changes>): Effect.Effect<void, RaftError> => {
-  const channel = queries.map((changes) => Answers.share(changes, constVoid)).find(Boolean)?.channel
+  const channel = queries.map((changes) => share(changes, constVoid)).find(Boolean)?.channel
   if (channel === undefined || channel.local !== undefined) return Effect.void
   return Effect.flatMap(Latch.make(), (opened) => {
-    const set = RemoteQuerySet.follow(channel, { after: 0, onOpen: () => opened.openUnsafe() })
+    const set = Answers.followSet(channel, { after: 0, onOpen: () => opened.openUnsafe() })
     return Effect.raceFirst(opened.await, Stream.runDrain(set))
   })
 }
@@ -67,23 +68,19 @@ export const make = <A>(
   >
 ) => {
   const shared = new Map(
-    Object.entries(methods).map(([name, { changes, render }]) => [name, Answers.share(changes, render)])
+    Object.entries(methods).map(([name, { changes, render }]) => [name, share(changes, render)])
   )
   const channel = Array.from(shared.values()).find((query) => query !== undefined)?.channel
 
-  const follow = (options: OpenOptions): Stream.Stream<Transition, RaftError> => {
-    if (channel === undefined) return Stream.never
-    return channel.local === undefined
-      ? RemoteQuerySet.follow(channel, options)
-      : channel.local().followSet(options)
-  }
+  const follow = (options: QuerySet.OpenOptions): Stream.Stream<QuerySet.Transition, RaftError> =>
+    channel === undefined ? Stream.never : Answers.followSet(channel, options)
 
   return <Label>(): SharedQuerySet<Label, A> => {
     const queries = new Map<number, Query<Label, A>>()
     let lastId = 0
     let watchedKey: string | undefined
     /** Changes the set at its node, while it is open. */
-    let change: ((change: SetChange) => void) | undefined
+    let change: ((change: QuerySet.SetChange) => void) | undefined
 
     const add = Effect.fnUntraced(function* (name: string, payload: object, label: Label) {
       const method = shared.get(name)
@@ -114,13 +111,13 @@ export const make = <A>(
 
     const states = (after: number) => {
       let isFirst = true
-      const onOpen: OpenOptions["onOpen"] = (changeOpened) => {
+      const onOpen: QuerySet.OpenOptions["onOpen"] = (changeOpened) => {
         isFirst = true
         change = changeOpened
         if (watchedKey !== undefined) change({ _tag: "WatchKey", key: watchedKey })
         for (const [id, { query }] of queries) change({ _tag: "Add", id, query })
       }
-      const toState = ({ includedKey, index, ...transition }: Transition): State<Label, A> => {
+      const toState = ({ includedKey, index, ...transition }: QuerySet.Transition): State<Label, A> => {
         const results: Array<Result<Label, A>> = []
         for (const [id, result] of transition.results) {
           const query = queries.get(id)
