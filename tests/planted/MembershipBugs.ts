@@ -25,8 +25,8 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     seed: 2,
     claim: "a change begins when the one before it is committed (thesis, 4.1)",
     file: "raft/consensus/Reconfiguration.ts",
-    find: 'return index > state.commitIndex ? { _tag: "ChangeInFlight", index } : undefined',
-    replace: "return undefined",
+    find: 'index > state.commitIndex || membership._tag === "Joint"',
+    replace: 'membership._tag === "Joint"',
     aim: Aims.reconfigured
   },
   {

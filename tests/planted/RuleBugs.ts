@@ -292,15 +292,11 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     test: "core/test/raft/consensus/read-index",
     claim: "a leader must check whether it has been deposed before it answers a read (paper, 8)",
     file: "raft/consensus/Transition.ts",
-    find: '    case "AppendEntries":\n    case "InstallSnapshot":\n      return StableStorage.sendWhenTermAndVoteAreDurable(',
+    find: '{ _tag: "StaleTerm", term: state.currentTerm } as const',
     replace:
-      '    case "AppendEntries":\n' +
-      '      if (message._tag === "AppendEntries") {\n' +
-      "        const conflict = { conflictTerm: message.prevLogTerm, conflictIndex: message.prevLogIndex }\n" +
-      "        const { prevLogIndex, round } = message\n" +
-      '        return StableStorage.sendWhenTermAndVoteAreDurable(state, from, { _tag: "AppendEntriesRejected", term: state.currentTerm, prevLogIndex, round, ...conflict }, emit)\n' +
-      "      }\n" +
-      '    case "InstallSnapshot":\n      return StableStorage.sendWhenTermAndVoteAreDurable(',
+      '_tag === "AppendEntries"\n' +
+      '    ? { _tag: "AppendEntriesRejected", term: state.currentTerm, prevLogIndex: message.prevLogIndex, round: message.round, conflictTerm: message.prevLogTerm, conflictIndex: message.prevLogIndex }\n' +
+      '    : { _tag: "StaleTerm", term: state.currentTerm }',
     unseen: "a leader drops answers to rounds that it has not asked"
   },
   {

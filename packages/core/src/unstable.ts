@@ -107,7 +107,6 @@ export * as CommittedCommands from "./internal/machines/replica/CommittedCommand
 export type { MachineService } from "./internal/service/node/RunningNode.ts"
 export * as ReplicaStatus from "./internal/machines/replica/ReplicaStatus.ts"
 export { RaftRules, type Rules } from "./internal/raft/node/Node.ts"
-export { PriorityQueue } from "./internal/util/PriorityQueue.ts"
 export { parseEntry } from "./internal/machines/replica/Commands.ts"
 export { make as makeReplicas } from "./internal/machines/database/DatabaseReplicas.ts"
 export * as Replica from "./internal/machines/replica/Replica.ts"

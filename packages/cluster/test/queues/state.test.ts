@@ -1,8 +1,8 @@
 /** The state behind Effect's persisted queues, without a cluster. */
 import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
-import { PriorityQueue } from "@effect-raft/core/unstable"
 import { assert, describe, it } from "@effect/vitest"
+import { PriorityQueue } from "../../src/internal/queues/PriorityQueue.ts"
 import type { ClaimRequest, OfferRequest, Outcome } from "../../src/internal/queues/QueueRecords.ts"
 import { Queues, QueuesFull } from "../../src/internal/queues/Queues.ts"
 import { metaAt } from "../support/Meta.ts"

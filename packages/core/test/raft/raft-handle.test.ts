@@ -15,7 +15,7 @@ type Internals = Pick<
 it("the machines have neither the whole node, nor its queues, nor its writable state", () => {
   expectTypeOf<Extract<keyof Host, keyof Internals | "node" | "raft">>().toBeNever()
   expectTypeOf<keyof Host["checked"]>().toEqualTypeOf<"await" | "isOpen" | "whenOpen">()
-  expectTypeOf<Extract<keyof Host["health"], "hasDiverged">>().toBeNever()
+  expectTypeOf<Extract<keyof Host["health"], "setDiverged">>().toBeNever()
   expectTypeOf<keyof Host["snapshots"]>().toEqualTypeOf<"reader">()
 })
 

@@ -1,7 +1,7 @@
 /**
  * The elements of queues that can be claimed, now or when they are due.
  */
-import { PriorityQueue } from "@effect-raft/core/unstable"
+import { PriorityQueue } from "./PriorityQueue.ts"
 import type { QueueElement } from "./QueueRecords.ts"
 
 interface Pending {

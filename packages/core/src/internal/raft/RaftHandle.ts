@@ -9,7 +9,14 @@ import * as Effect from "effect/Effect"
 import { until } from "../util/Condition.ts"
 import type { AdminCalls } from "./calls/AdminCalls.ts"
 import type { ObservedNode } from "./calls/AtLeader.ts"
-import type { ExplainWait, Applied, ForwardingNode, Outcome, PendingProposal } from "./calls/Proposals.ts"
+import type {
+  Applied,
+  CheckedEntry,
+  ExplainWait,
+  ForwardingNode,
+  Outcome,
+  PendingProposal
+} from "./calls/Proposals.ts"
 import type { NodeState } from "./consensus/NodeState.ts"
 import type { StoredIdentity } from "./model/ClusterIdentity.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
@@ -25,6 +32,8 @@ import type { Raft } from "./Raft.ts"
 import type { HealthMonitor } from "./trace/Health.ts"
 import type { ReadingNode } from "./calls/Reads.ts"
 import type { Reason } from "./errors/Reason.ts"
+import type { Offer } from "./node/LogAdmission.ts"
+import type { Applier } from "./node/Applier.ts"
 
 /** `Reply` is that of the node's `Application`, and `Failure` are its reasons together with those of Raft. */
 export interface RaftHandle<Reply, Failure = Reason> {
@@ -96,14 +105,7 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly refuseProposals: () => void
 }
 
-export interface AppliedProgress {
-  /** The index of the last applied entry, also in the middle of a batch. */
-  readonly appliedIndex: () => LogIndex
-  /** The last index of the snapshot from which the state was last restored, or 0. */
-  readonly restoredIndex: () => LogIndex
-  /** Waits until an entry after `index` is applied. */
-  readonly appliedBeyond: (index: number) => Effect.Effect<void>
-}
+export type AppliedProgress = Pick<Applier, "appliedBeyond" | "appliedIndex" | "restoredIndex">
 
 /** A `Latch` that its holder can neither open nor close. */
 export interface ReadonlyLatch {
@@ -116,11 +118,11 @@ interface ApplicationCalls<Reply, Failure> {
   /** Proposes an entry on this node, and waits until it is applied. */
   readonly propose: ForwardingNode<Reply, Failure>["propose"]
   /** Begins a proposal without waiting. The application chooses the `offer`, and may wrap it to refuse the proposal or to queue it first. */
-  readonly submit: Calls["submit"]
+  readonly submit: (entry: CheckedEntry, offer: Offer) => PendingProposal
   /** The `offer` that lets a command wait for room in the log. */
-  readonly offer: Calls["admission"]["offer"]
+  readonly offer: Offer
   /** The `offer` for an entry that must not wait, or has waited elsewhere. */
-  readonly offerAtOnce: Calls["admission"]["offerAtOnce"]
+  readonly offerAtOnce: Offer
   /** The commands that wait for room in the log. */
   readonly queue: { readonly size: number }
   /** Why the log does not advance, for a warning; `undefined` if it does. */
@@ -209,8 +211,8 @@ export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => 
       reply: peers.send
     },
     markChecked: Effect.asVoid(node.checked.open),
-    setCheckHeldUp: (isHeldUp) => void (node.health.isCheckHeldUp = isHeldUp),
-    setDiverged: (isDiverged) => void (node.health.hasDiverged = isDiverged),
+    setCheckHeldUp: node.health.setCheckHeldUp,
+    setDiverged: node.health.setDiverged,
     explainWaits: (explain) => void (node.waits.explain = explain),
     saveIdentity: (identity) => node.store.saveIdentity(identity),
     refuseProposals: calls.refuseProposals

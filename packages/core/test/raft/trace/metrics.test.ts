@@ -5,7 +5,7 @@ import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../../src/StateMachine.ts"
-import * as DroppedMessages from "../../../src/internal/raft/peers/DroppedMessages.ts"
+import * as ActionLog from "../../../src/internal/raft/peers/ActionLog.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Bank } from "../../support/Bank.ts"
 
@@ -42,7 +42,7 @@ const separately = Effect.provideServiceEffect(
 
 it.effect("a message counts as dropped if the mailbox has no room for it, and is not logged", () =>
   Effect.gen(function* () {
-    const { onQueueFull } = yield* DroppedMessages.make(() => 0)
+    const { onQueueFull } = yield* ActionLog.make(() => 0)
     onQueueFull()
     const values = yield* Metric.snapshot
     const dropped = values.filter(({ id }) => id === "raft_messages_dropped_total")

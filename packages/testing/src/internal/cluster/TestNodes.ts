@@ -44,6 +44,7 @@ import type { AnyNodes } from "./Nodes.ts"
 import * as Testbed from "./Testbed.ts"
 import type { Source } from "./TraceLog.ts"
 import * as Waits from "./Waits.ts"
+import { combineTracers } from "./Tracers.ts"
 
 export interface Options {
   /** Number of members, with the ids n1, n2, … */
@@ -165,7 +166,7 @@ const makeOn = <Handle>(
     // --- nodes ------------------------------------------------------------------------------------
 
     const makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer =>
-      RaftTrace.all([
+      combineTracers([
         trace.makeTracer({ address: addressOf(nodeId), describeCommand }),
         invariants.makeTracer(nodeId),
         options.observe?.(nodeId) ?? RaftTrace.silent,

@@ -5,7 +5,7 @@
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { SpecificReason } from "@effect-raft/core/RaftError"
-import { RaftTrace } from "@effect-raft/core/unstable"
+import type { RaftTrace } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -15,6 +15,7 @@ import type { Incident } from "../cluster/Failures.ts"
 import { properties } from "../cluster/NodeFailures.ts"
 import type { AnyNodes } from "../cluster/Nodes.ts"
 import type * as TestNodes from "../cluster/TestNodes.ts"
+import { combineTracers } from "../cluster/Tracers.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
 import * as Coverage from "./Coverage.ts"
@@ -96,7 +97,7 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
       const named = members.get(nodeId)
       return named === undefined ? {} : { members: named, join: false }
     },
-    observe: (nodeId) => RaftTrace.all(watch.map((makeTracer) => makeTracer(nodeId)))
+    observe: (nodeId) => combineTracers(watch.map((makeTracer) => makeTracer(nodeId)))
   }
   const cluster: Cluster = yield* make(settings, processOf)
   yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })

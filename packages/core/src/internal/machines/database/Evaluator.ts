@@ -10,9 +10,8 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import { OutcomeUnknown, type SpecificReason } from "../../../RaftError.ts"
-import { ProposalQueue } from "../../raft/calls/ProposalQueue.ts"
+import { ProposalQueue, toRefusal } from "../../raft/calls/ProposalQueue.ts"
 import type { CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Proposals.ts"
-import * as Reasons from "../../raft/calls/Reasons.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
@@ -42,7 +41,7 @@ export const make = Effect.fnUntraced(function* (
   /** The batch that is proposed, and not yet applied. */
   let proposed: ReadonlyArray<{ readonly waiting: PendingProposal; readonly entry: PendingProposal }> = []
 
-  const onStepDown = (): void => queue.refuseAll(Reasons.refusal("NotLeader", node.state()))
+  const onStepDown = (): void => queue.refuseAll(toRefusal("NotLeader", node.state()))
 
   /** Whether this node leads, has applied the entries of all earlier leaders, and the log names its engine. */
   const isReady = (): boolean => {
@@ -117,7 +116,7 @@ export const make = Effect.fnUntraced(function* (
     /** Adds a proposal to the waiting ones, or returns why it is refused. */
     offer: (proposal: PendingProposal): SpecificReason | undefined => {
       const state = node.state()
-      if (state.role._tag !== "Leader") return Reasons.refusal("NotLeader", state)
+      if (state.role._tag !== "Leader") return toRefusal("NotLeader", state)
       const refusal = queue.add(proposal)
       if (queue.size === 1) Queue.offerUnsafe(wakeUps, undefined)
       return refusal

@@ -20,19 +20,6 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
-export interface AdminCalls {
-  /** Changes the membership if this node is the leader. Ends when the change is committed. */
-  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, Reason>
-  /** Transfers leadership to `to`, or to the best successor. Ends when this node knows the next leader. */
-  readonly transferLeadership: (to: NodeId | null) => Effect.Effect<NodeId, Reason>
-  /** A membership change is in this leader's log, and other nodes may get it. Call it before the log is written. */
-  readonly onAppended: (action: MembershipAppended) => void
-  /** Call it after every turn: ends the calls that are complete. */
-  readonly onTurn: (before: NodeState, after: NodeState, actions: ReadonlyArray<Action>) => void
-  /** The node stops. */
-  readonly failAll: (reason: Reason) => void
-}
-
 export interface Options {
   readonly config: ResolvedConfig
   /** Adds a request to the mailbox, or returns why it is refused. */
@@ -46,43 +33,40 @@ export interface Options {
   }
 }
 
-export const make = (options: Options): AdminCalls => {
+export type AdminCalls = ReturnType<typeof make>
+
+export const make = (options: Options) => {
   const { endpoint, reachability } = options
   /** By the index and term at which they are in this leader's log. */
   const changes = new PendingRequests<EntryId, Membership>(options)
   /** By their target and the term in which they began. */
   const transfers = new PendingRequests<TransferBegun, NodeId>(options)
 
-  const changeMembership: AdminCalls["changeMembership"] = (change) =>
+  /** Changes the membership if this node is the leader. Ends when the change is committed. */
+  const changeMembership = (change: MembershipChange): Effect.Effect<Membership, Reason> =>
     Effect.suspend(() => {
-      const problem = badAddress(change, endpoint)
-      return problem === undefined
-        ? changes.run({
-            event: (requestId) => ({ _tag: "MembershipRequested", requestId, change }),
-            onTimeout: (position) =>
-              new OutcomeUnknown({ ...position, detail: "the change is not committed yet" })
-          })
-        : Effect.fail(problem)
+      const address = "address" in change ? change.address : undefined
+      const detail = address === undefined ? undefined : endpoint.validateAddress(address)
+      if (address !== undefined && detail !== undefined)
+        return Effect.fail(new MembershipRejected({ rejection: { _tag: "InvalidAddress", address, detail } }))
+      return changes.run(
+        (requestId) => ({ _tag: "MembershipRequested", requestId, change }),
+        (position) => new OutcomeUnknown({ ...position, detail: "the change is not committed yet" })
+      )
     })
 
-  const transferLeadership: AdminCalls["transferLeadership"] = (to) =>
-    transfers.run({
-      event: (requestId) => ({ _tag: "TransferRequested", requestId, to }),
-      onTimeout: () => new TransferFailed({ to, detail: "no new leader is known yet", hasBegun: true })
-    })
+  /** Transfers leadership to `to`, or to the best successor. Ends when this node knows the next leader. */
+  const transferLeadership = (to: NodeId | null): Effect.Effect<NodeId, Reason> =>
+    transfers.run(
+      (requestId) => ({ _tag: "TransferRequested", requestId, to }),
+      () => unfinished(to, "no new leader is known yet")
+    )
 
   /** This leader has stepped down. Another leader may complete or undo the changes in its log. */
-  const failBegunChanges = (): void =>
-    changes.endWhere((position) =>
-      position === undefined
-        ? undefined
-        : Effect.fail(
-            new OutcomeUnknown({
-              ...position,
-              detail: "the leader stepped down before the change was complete"
-            })
-          )
-    )
+  const failBegunChanges = (): void => {
+    const detail = "the leader stepped down before the change was complete"
+    changes.endWhere((position) => position && Effect.fail(new OutcomeUnknown({ ...position, detail })))
+  }
 
   /** Why a transfer to `to` that has begun can no longer succeed, if that is known. */
   const findObstacle = (to: NodeId, wasConnected: boolean): string | undefined => {
@@ -98,14 +82,11 @@ export const make = (options: Options): AdminCalls => {
       if (begun === undefined) return undefined
       if (leader === null || state.currentTerm <= begun.term) {
         const detail = findObstacle(begun.to, begun.wasConnected)
-        return detail === undefined
-          ? undefined
-          : Effect.fail(new TransferFailed({ to: begun.to, detail, hasBegun: true }))
+        return detail === undefined ? undefined : Effect.fail(unfinished(begun.to, detail))
       }
-      const detail = `${leader} was elected instead`
       return leader === begun.to
         ? Effect.succeed(leader)
-        : Effect.fail(new TransferFailed({ to: begun.to, detail, hasBegun: true }))
+        : Effect.fail(unfinished(begun.to, `${leader} was elected instead`))
     })
   }
 
@@ -144,10 +125,7 @@ export const make = (options: Options): AdminCalls => {
         const detail = reachability.isConnected(action.to)
           ? `${action.to} did not take over within an election timeout`
           : `${action.to} did not take over, because it is not connected`
-        return transfers.end(
-          action.requestId,
-          Effect.fail(new TransferFailed({ to: action.to, detail, hasBegun: true }))
-        )
+        return transfers.end(action.requestId, Effect.fail(unfinished(action.to, detail)))
       }
       default:
         return undefined
@@ -157,34 +135,27 @@ export const make = (options: Options): AdminCalls => {
   return {
     changeMembership,
     transferLeadership,
-    onAppended: ({ index, requestId, term }) => changes.begin(requestId, { index, term }),
-    onTurn: (before, after, actions) => {
+    /** A membership change is in this leader's log, and other nodes may get it. Call it before the log is written. */
+    onAppended: ({ index, requestId, term }: MembershipAppended) => changes.begin(requestId, { index, term }),
+    /** Call it after every turn: ends the calls that are complete. */
+    onTurn: (before: NodeState, after: NodeState, actions: ReadonlyArray<Action>) => {
       for (const action of actions) answer(action, after)
       if (before.role._tag === "Leader" && after.role._tag !== "Leader") failBegunChanges()
       settleTransfers(after)
     },
-    failAll: (reason) => {
+    /** The node stops. */
+    failAll: (reason: Reason) => {
       failBegunChanges()
       changes.endWhere(() => Effect.fail(reason))
       transfers.endWhere((begun) =>
-        Effect.fail(
-          begun === undefined
-            ? reason
-            : new TransferFailed({ to: begun.to, detail: reason.message, hasBegun: true })
-        )
+        Effect.fail(begun === undefined ? reason : unfinished(begun.to, reason.message))
       )
     }
   }
 }
 
-const badAddress = (change: MembershipChange, endpoint: Endpoint): MembershipRejected | undefined => {
-  if (!("address" in change)) return undefined
-  const { address } = change
-  const detail = endpoint.validateAddress(address)
-  return detail === undefined
-    ? undefined
-    : new MembershipRejected({ rejection: { _tag: "InvalidAddress", address, detail } })
-}
+/** The end of a transfer that was not refused, so the leader may have changed or may still change. */
+const unfinished = (to: NodeId | null, detail: string) => new TransferFailed({ to, detail, hasBegun: true })
 
 const rejected = (
   reason: "NotLeader" | MembershipRejection,
@@ -234,21 +205,21 @@ class PendingRequests<Begun, A> {
   }
 
   /** Passes a request to the rules and waits for its outcome. */
-  run(request: {
-    readonly event: (requestId: number) => MembershipRequested | TransferRequested
-    readonly onTimeout: (begun: Begun | undefined) => Reason
-  }): Effect.Effect<A, Reason> {
+  run(
+    toEvent: (requestId: number) => MembershipRequested | TransferRequested,
+    onTimeout: (begun: Begun | undefined) => Reason
+  ): Effect.Effect<A, Reason> {
     return Effect.suspend(() => {
       const { config, enqueue } = this.options
       const requestId = this.nextId++
       const pending: PendingRequest<Begun, A> = { outcome: Deferred.makeUnsafe(), begun: undefined }
       this.byId.set(requestId, pending)
-      const refusal = enqueue(request.event(requestId))
+      const refusal = enqueue(toEvent(requestId))
       if (refusal !== undefined) this.end(requestId, Effect.fail(refusal))
       return Deferred.await(pending.outcome).pipe(
         Effect.timeoutOrElse({
           duration: config.requestTimeoutMillis,
-          orElse: () => Effect.fail(request.onTimeout(pending.begun))
+          orElse: () => Effect.fail(onTimeout(pending.begun))
         }),
         Effect.ensuring(Effect.sync(() => this.byId.delete(requestId)))
       )

@@ -38,29 +38,6 @@ export interface ForwardingApplication {
   readonly decodeReason: (text: string) => Reason
 }
 
-export interface Forwarder {
-  /**
-   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. It must already lead in `term`: a
-   * candidate would refuse the command, but could accept a copy of the message after it has won.
-   */
-  readonly forward: ForwardingNode["forward"]
-  readonly onMessage: (from: NodeId, message: ForwardingMessage, application: ForwardingApplication) => void
-  /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
-  readonly expire: (sinceMillis: number) => void
-  /** When the timeout of the oldest pending command has begun. */
-  readonly oldestMillis: () => number | undefined
-  /** At the leader, after each turn: now and then tells the followers that their commands still wait, so that they keep waiting too. */
-  readonly reportQueued: (nowMillis: number) => void
-  /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
-  readonly onPeerLost: (peer: NodeId) => void
-  /** `leader` has replaced a silent leader: the outcome of all commands that were forwarded to others is unknown. */
-  readonly onFailover: (leader: NodeId) => void
-  /** The node stops: ends all calls, and forwards no more commands. */
-  readonly failAll: () => void
-  /** The number of commands that wait for a reply. */
-  readonly size: () => number
-}
-
 /** A message that does not concern the rules. */
 export type ForwardingMessage = ForwardProposal | ForwardAbandoned | ForwardQueued | ForwardReply
 
@@ -86,7 +63,7 @@ export const make = (options: {
   readonly runFork: (effect: Effect.Effect<void>) => void
   readonly send: (to: NodeId, message: RaftMessage) => boolean
   readonly explainWait: ExplainWait
-}): Forwarder => {
+}) => {
   const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
   /** At the leader: the commands of each peer that have had to wait for the log, with the functions that drop them. */
   const queued = new Map<NodeId, Map<number, () => void>>()
@@ -98,7 +75,11 @@ export const make = (options: {
   let reportedMillis = Number.NEGATIVE_INFINITY
   let hasStopped = false
 
-  const forward: Forwarder["forward"] = Effect.fnUntraced(function* (
+  /**
+   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. It must already lead in `term`: a
+   * candidate would refuse the command, but could accept a copy of the message after it has won.
+   */
+  const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (
     leader,
     term,
     { kind, machine, payload }
@@ -190,16 +171,18 @@ export const make = (options: {
 
   return {
     forward,
-    // The ids are in the order in which the commands were sent.
-    expire: (sinceMillis) => {
+    /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
+    expire: (sinceMillis: number) => {
+      // The ids are in the order in which the commands were sent.
       if (progressMillis <= sinceMillis)
         waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failOverdue)
     },
+    /** When the timeout of the oldest pending command has begun. */
     oldestMillis: () => {
       const oldest = waiting.oldest()
       return oldest && Math.max(oldest.sentMillis, progressMillis)
     },
-    onMessage: (from, message, application) => {
+    onMessage: (from: NodeId, message: ForwardingMessage, application: ForwardingApplication) => {
       if (message._tag === "ForwardProposal") onRequest(from, message, application)
       else if (message._tag === "ForwardAbandoned") onAbandoned(from, message.requestId)
       else if (message._tag === "ForwardReply") onReply(from, message, application)
@@ -207,7 +190,8 @@ export const make = (options: {
       else if (waiting.oldest()?.leader === from && message.requestId <= waiting.oldestId)
         progressMillis = options.nowMillis()
     },
-    reportQueued: (nowMillis) => {
+    /** At the leader, after each turn: now and then tells the followers that their commands still wait, so that they keep waiting too. */
+    reportQueued: (nowMillis: number) => {
       if (nowMillis - reportedMillis < options.timeoutMillis / 3) return
       reportedMillis = nowMillis
       for (const [peer, commands] of queued) {
@@ -216,16 +200,20 @@ export const make = (options: {
           options.send(peer, { _tag: "ForwardQueued", term: options.currentTerm(), requestId })
       }
     },
-    onPeerLost: (peer) => {
+    /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
+    onPeerLost: (peer: NodeId) => {
       waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown)
       // The peer does the same, and so waits for none of its commands any more.
       for (const requestId of Array.from(queued.get(peer)?.keys() ?? [])) onAbandoned(peer, requestId)
     },
-    onFailover: (next) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
+    /** `next` has replaced a silent leader: the outcome of all commands that were forwarded to others is unknown. */
+    onFailover: (next: NodeId) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
+    /** The node stops: ends all calls, and forwards no more commands. */
     failAll: () => {
       hasStopped = true
       waiting.takeWhile(() => true).forEach(failUnknown)
     },
+    /** The number of commands that wait for a reply. */
     size: () => waiting.size
   }
 }

@@ -7,13 +7,15 @@
  * (fair queuing), so a lane that needs less than its share never grows, and none can starve another.
  */
 import type { Reason } from "../errors/Reason.ts"
-import { Overloaded } from "../errors/Unavailable.ts"
+import { NotLeader, Overloaded } from "../errors/Unavailable.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { CountRefusals } from "../trace/Refusals.ts"
 import { AdmissionQueue } from "./AdmissionQueue.ts"
 import type { CommandCost } from "./CommandCost.ts"
 import type { TimedCalls } from "./PendingCalls.ts"
 import type { PendingProposal } from "./Proposals.ts"
+import type { ProposalRefusal } from "../consensus/Action.ts"
+import * as NodeState from "../consensus/NodeState.ts"
 
 export interface QueueingNode {
   readonly config: ResolvedConfig
@@ -33,6 +35,18 @@ export const callerGaveUp = new Overloaded({ bound: "callerPatience", limit: 0 }
 
 /** An error costs more than the rest of a refusal, so all queues share this one in a flood (see `AdmissionQueue`). */
 export const flooded = new Overloaded({ kind: "Flood", bound: "flood", limit: 0 })
+
+/** Why the rules refused proposals. */
+export const toRefusal = (reason: ProposalRefusal, state: NodeState.NodeState): NotLeader | Overloaded => {
+  switch (reason) {
+    case "NotLeader":
+      return new NotLeader({ leader: NodeState.leaderOf(state) })
+    case "Transferring":
+      return new NotLeader({ leader: NodeState.transferTo(state) ?? null, isTransferring: true })
+    case "TooMuchUncommitted":
+      return new Overloaded({ bound: "maxUncommittedBytes", limit: state.config.maxUncommittedBytes })
+  }
+}
 
 interface Lane {
   readonly queue: AdmissionQueue<PendingProposal>

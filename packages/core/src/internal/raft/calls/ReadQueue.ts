@@ -10,13 +10,6 @@ import type { CountRefusals } from "../trace/Refusals.ts"
 import { AdmissionQueue } from "./AdmissionQueue.ts"
 import { flooded, maxWaitTimeouts } from "./ProposalQueue.ts"
 
-export interface ReadQueue {
-  /** Runs `work` in a time slice, unless it has to wait for too long. */
-  readonly run: <A>(work: () => A) => Effect.Effect<A, Overloaded>
-  /** Whether reads wait for so long that their callers may give up. */
-  readonly isLong: () => boolean
-}
-
 const longWaitMillis = 50
 
 const describeCause = () =>
@@ -29,7 +22,7 @@ export const make = (
     readonly nowMillis: () => number
     readonly countRefusals: CountRefusals
   }
-): ReadQueue => {
+) => {
   const { countRefusals, nowMillis } = node
   const waited = { kind: "QueueTimeout", bound: "queryWaitMillis" } as const
   const limit = maxWaitTimeouts * node.timeoutMillis
@@ -65,7 +58,9 @@ export const make = (
   })
 
   return {
-    run: (work) => slices.run(work, wait),
+    /** Runs `work` in a time slice, unless it has to wait for too long. */
+    run: <A>(work: () => A): Effect.Effect<A, Overloaded> => slices.run(work, wait),
+    /** Whether reads wait for so long that their callers may give up. */
     isLong: () => queue.size > 0 && nowMillis() - queue.oldest!.arrivedMillis >= longWaitMillis
   }
 }

@@ -167,18 +167,14 @@ export interface Creation {
   readonly hasMetCluster: boolean
 }
 
-/** The voters that must exchange introductions before the cluster is created, sorted by id. */
-export const bootstrapIds = (membership: Membership.Membership): ReadonlyArray<NodeId> =>
-  Membership.sortedVoterIds(membership)
-
-/** The bootstrap members from which this node still needs an introduction. */
+/** The bootstrap members from which this node still needs an introduction: all voters must exchange them. */
 export const missingBootstrapMembers = ({
   introductions,
   identity,
   membership,
   self
 }: Creation): ReadonlyArray<NodeId> =>
-  bootstrapIds(membership).filter((bootstrapMember) => {
+  Membership.sortedVoterIds(membership).filter((bootstrapMember) => {
     if (bootstrapMember === self) return false
     const introduction = introductions.get(bootstrapMember)
     return identity.cluster === null

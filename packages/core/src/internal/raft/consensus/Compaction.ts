@@ -13,12 +13,11 @@
  * for the bytes of the largest window if snapshots are more frequent. So the log stays bounded, and a follower that
  * does not respond holds nothing back.
  */
-import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { NodeState, Readings } from "./NodeState.ts"
-import type { Progress } from "./Progress.ts"
+import { isResponding, type Progress } from "./Progress.ts"
 import * as RaftLog from "./RaftLog.ts"
 
 /** The newest snapshot, and the one before it. */
@@ -46,31 +45,20 @@ const lastToCover = (
 
 /** Whether a peer does not respond. It may be restarting, and lack only a few entries. Only a leader knows this. */
 const hasUnresponsivePeer = ({ config, role }: NodeState, context: Readings): boolean =>
-  role._tag === "Leader" && role.progress.values().some((peer) => !isResponding(peer, config, context))
+  role._tag === "Leader" &&
+  role.progress.values().some((peer) => !isResponding(peer, config, context.nowMillis))
 
 /** Whether this node leads, and `peer` has answered it within the last election timeout. */
 export const isPeerResponding = ({ config, role }: NodeState, peer: NodeId, nowMillis: number): boolean => {
   const progress = role._tag === "Leader" ? role.progress.get(peer) : undefined
-  return progress !== undefined && isResponding(progress, config, { nowMillis })
+  return progress !== undefined && isResponding(progress, config, nowMillis)
 }
-
-const isResponding = (
-  { contactMillis, isLost }: Progress,
-  { electionTimeoutMillis }: ResolvedConfig,
-  { nowMillis }: Pick<Readings, "nowMillis">
-): boolean => !isLost && nowMillis - contactMillis < electionTimeoutMillis
 
 /** A smaller window would cover only a moment of a busy leader's writes. */
 const leastWindowBytes = 512 * 1024
 
 /** The window has at most a quarter of the bytes that the snapshot removes. */
 const coveredToWindow = 4
-
-/** How much may remain before the end of a snapshot. */
-interface Window {
-  readonly entries: number
-  readonly bytes: number
-}
 
 /** The last index before the window, without regard to any peer's progress. */
 const lastBeforeWindow = (
@@ -90,7 +78,7 @@ const lastBeforeWindow = (
 const lastBefore = (
   log: RaftLog.RaftLog,
   lastIndex: LogIndex.LogIndex,
-  window: Window
+  window: { readonly entries: number; readonly bytes: number }
 ): LogIndex.LogIndex => {
   let low = LogIndex.max(log.base.index, LogIndex.plus(lastIndex, -window.entries))
   let high = lastIndex
@@ -117,7 +105,7 @@ const lastHeldByPeers = (state: NodeState, snapshots: Snapshots, context: Readin
   const reach = reachOf(state, snapshots)
   return role.progress
     .values()
-    .filter((peer) => isResponding(peer, config, context))
+    .filter((peer) => isResponding(peer, config, context.nowMillis))
     .map((peer) => lastHeldBy(peer, reach, log) ?? log.lastIndex)
     .reduce(LogIndex.min, log.lastIndex)
 }

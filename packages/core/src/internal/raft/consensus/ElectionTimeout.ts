@@ -15,9 +15,6 @@ import * as SlowDisk from "./SlowDisk.ts"
 import * as Succession from "./Succession.ts"
 
 /** The number of voters before this node in the order, without `leader`; all voters if it is not a voter itself. */
-const slotAfter = (state: NodeState, leader: NodeId | null): number =>
-  slotAmong(Membership.sortedVoterIds(state.membership), state, leader)
-
 const slotAmong = (
   voters: ReadonlyArray<NodeId>,
   { self, succession }: NodeState,
@@ -38,7 +35,7 @@ export const delayAmong = (state: NodeState, candidates: ReadonlySet<NodeId>): n
 
 /** How long a follower that has just lost `leader` waits before its election, in milliseconds. */
 export const delayAfter = (state: NodeState, leader: NodeId): number =>
-  delayOf(slotAfter(state, leader), state.config)
+  delayOf(slotAmong(Membership.sortedVoterIds(state.membership), state, leader), state.config)
 
 /** How long a node that has just started waits for the heartbeat of a leader, in milliseconds. */
 export const heartbeatDelay = (config: ResolvedConfig): number => delayOf(1, config)

@@ -7,7 +7,6 @@
  * breaks, the leader aborts it and accepts commands again.
  */
 import type { NodeId } from "../model/NodeId.ts"
-import type { TimeoutNow } from "../model/RaftMessage.ts"
 import type { Emit, TransferRefusal } from "./Action.ts"
 import * as ClockSkew from "./ClockSkew.ts"
 import * as Configurations from "./Configurations.ts"
@@ -23,7 +22,7 @@ import {
   type StepContext,
   type Transfer
 } from "./NodeState.ts"
-import type { Progress } from "./Progress.ts"
+import { isResponding, type Progress } from "./Progress.ts"
 import * as Succession from "./Succession.ts"
 
 /** A call requests a transfer to `to`, or to the best successor if that is `null`. */
@@ -91,8 +90,8 @@ const bestVoter = (
   let best: { readonly voter: NodeId; readonly progress: Progress } | undefined
   for (const voter of otherVoters(state)) {
     const progress = state.role.progress.get(voter)
-    if (progress === undefined || progress.isLost || progress.matchIndex === 0) continue
-    if (context.nowMillis - progress.contactMillis >= state.config.electionTimeoutMillis) continue
+    if (progress === undefined || progress.matchIndex === 0) continue
+    if (!isResponding(progress, state.config, context.nowMillis)) continue
     if (ClockSkew.isFarAhead(state, voter, context)) continue
     const order = best === undefined ? 1 : compare(progress, best.progress)
     if (order > 0 || (order === 0 && Succession.precedes(state.succession, voter, best!.voter)))
@@ -113,21 +112,10 @@ export const proceed = (state: NodeState, context: StepContext): NodeState => {
   if (ClockSkew.isFarAhead(state, to, context)) return state
   const isReady =
     role.progress.get(to)?.matchIndex === state.log.lastIndex && state.commitIndex === state.log.lastIndex
-  return isReady && timeoutNowHeartbeat < role.heartbeatCount
-    ? sendTimeoutNow(state, role, role.transfer, context.emit)
-    : state
-}
-
-const sendTimeoutNow = (state: NodeState, role: Leader, transfer: Transfer, emit: Emit): NodeState => {
-  emit({ _tag: "SendNow", to: transfer.to, message: { _tag: "TimeoutNow", term: state.currentTerm } })
-  return {
-    ...state,
-    role: {
-      ...role,
-      transfer: { ...transfer, timeoutNowHeartbeat: role.heartbeatCount },
-      timeoutNowSent: true
-    }
-  }
+  if (!isReady || timeoutNowHeartbeat >= role.heartbeatCount) return state
+  context.emit({ _tag: "SendNow", to, message: { _tag: "TimeoutNow", term: state.currentTerm } })
+  const transfer = { ...role.transfer, timeoutNowHeartbeat: role.heartbeatCount }
+  return { ...state, role: { ...role, transfer, timeoutNowSent: true } }
 }
 
 /** Aborts the transfer with the last heartbeat before the deadline, so commands wait at most an election timeout. */
@@ -152,12 +140,7 @@ const abort = (state: NodeState, role: Leader, { requestId, to }: Transfer, emit
 }
 
 /** The leader asks this node to take over. It starts an election at once and without pre-votes, unless it is stopping. */
-export const onTimeoutNow = (
-  state: NodeState,
-  from: NodeId,
-  _message: TimeoutNow,
-  context: StepContext
-): NodeState => {
+export const onTimeoutNow = (state: NodeState, from: NodeId, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Follower" || role.leader !== from || !Election.mayCampaign(state)) return state
   if (context.isStopping === true) return state

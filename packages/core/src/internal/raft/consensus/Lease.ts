@@ -8,7 +8,7 @@
  * has sent `TimeoutNow` has no lease for the rest of its term, because that message may arrive at any time.
  */
 import type { Leader, NodeState, Readings } from "./NodeState.ts"
-import * as Progress from "./Progress.ts"
+import type { Progress } from "./Progress.ts"
 import * as Quorum from "./Quorum.ts"
 
 /**
@@ -52,7 +52,8 @@ export const onRoundBegun = (state: NodeState, context: Readings): NodeState => 
 }
 
 /** A peer has confirmed `round`, and with it all earlier rounds. */
-export const confirm = (role: Leader, progress: Progress.Progress, round: number): Progress.Progress => {
+export const confirm = (role: Leader, progress: Progress, round: number): Progress => {
   const start = role.roundStarts.findLast((known) => known.round <= round)
-  return start === undefined ? progress : Progress.confirmed(progress, start.startMillis)
+  if (start === undefined || start.startMillis <= progress.confirmedMillis) return progress
+  return { ...progress, confirmedMillis: start.startMillis }
 }

@@ -19,6 +19,7 @@ import * as Quorum from "./Quorum.ts"
 import * as RaftLog from "./RaftLog.ts"
 import * as StableStorage from "./StableStorage.ts"
 import * as Unapplied from "./Unapplied.ts"
+import * as Term from "../model/Term.ts"
 
 /**
  * Whether a correct leader can have sent this message: its blocks are consecutive, their configurations can be
@@ -113,10 +114,7 @@ const toRejection = (state: NodeState, message: AppendEntries): AppendEntriesRej
   if (term === message.prevLogTerm) return undefined
   const where =
     term === undefined
-      ? {
-          conflictTerm: 0 as AppendEntriesRejected["conflictTerm"],
-          conflictIndex: LogIndex.plus(state.log.lastIndex, 1)
-        }
+      ? { conflictTerm: Term.zero, conflictIndex: LogIndex.plus(state.log.lastIndex, 1) }
       : { conflictTerm: term, conflictIndex: RaftLog.firstIndexOfTermAt(state.log, prevLogIndex) }
   return { _tag: "AppendEntriesRejected", term: state.currentTerm, prevLogIndex, round, ...where }
 }
@@ -136,7 +134,7 @@ const appendNewEntries = (
     throw new Error(`The leader would remove the committed entry at ${firstNew} (State Machine Safety)`)
   }
   // Usually all blocks are new.
-  const fresh = blocks[0]!.firstIndex >= firstNew ? blocks : blocksFrom(blocks, firstNew)
+  const fresh = blocks[0]!.firstIndex >= firstNew ? blocks : LogEntry.dropBefore(blocks, firstNew)
   return StableStorage.appendBlocks(
     state,
     fresh,
@@ -144,14 +142,6 @@ const appendNewEntries = (
     emit
   )
 }
-
-const blocksFrom = (
-  blocks: ReadonlyArray<LogEntry.EntryBlock>,
-  first: LogIndex.LogIndex
-): ReadonlyArray<LogEntry.EntryBlock> =>
-  blocks
-    .filter((block) => LogEntry.lastIndex(block) >= first)
-    .map((block) => LogEntry.slice(block, LogIndex.max(block.firstIndex, first), LogEntry.lastIndex(block)))
 
 const firstNewIndex = (
   state: NodeState,

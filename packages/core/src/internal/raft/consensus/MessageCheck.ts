@@ -57,13 +57,14 @@ export const dropReasonOf = (
 export const isMember = (state: NodeState, id: NodeId): boolean => {
   if (id === state.self) return false
   if (state.role._tag === "Leader" && state.role.progress.get(id) !== undefined) return true
-  return (
-    leaderOf(state) === id ||
-    Configurations.lastCommittedAndLater(state.configurations, state.commitIndex).some(({ membership }) =>
-      Membership.isMember(membership, id)
-    )
-  )
+  return leaderOf(state) === id || mayBeMember(state, id)
 }
+
+/** A peer counts as a member while any configuration that may stay in effect contains it. */
+export const mayBeMember = ({ commitIndex, configurations }: NodeState, id: NodeId): boolean =>
+  Configurations.lastCommittedAndLater(configurations, commitIndex).some(({ membership }) =>
+    Membership.isMember(membership, id)
+  )
 
 const configurationIn = (message: RaftMessage): Configuration | undefined =>
   "configuration" in message ? message.configuration : undefined

@@ -7,6 +7,7 @@
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 
 export interface Progress {
   readonly mode: "Probe" | "Replicate"
@@ -87,9 +88,9 @@ export const contacted = (progress: Progress, nowMillis: number, round: number):
   confirmedRound: Math.max(progress.confirmedRound, round)
 })
 
-/** The peer has confirmed a round that began at `startMillis`. */
-export const confirmed = (progress: Progress, startMillis: number): Progress =>
-  startMillis > progress.confirmedMillis ? { ...progress, confirmedMillis: startMillis } : progress
+/** Whether the peer has replied within the last election timeout, and its connection has not broken since. */
+export const isResponding = (progress: Progress, config: ResolvedConfig, nowMillis: number): boolean =>
+  !progress.isLost && nowMillis - progress.contactMillis < config.electionTimeoutMillis
 
 /** The peer's log matches up to `matchIndex`. A delayed reply with a lower index changes nothing. */
 export const accepted = (progress: Progress, matchIndex: LogIndex.LogIndex): Progress => {
@@ -125,8 +126,8 @@ export const lost = (progress: Progress): Progress => {
   return { ...probeFrom(progress, nextIndex), mayHaveLostLog: true, isLost: true }
 }
 
-/** Sends everything again that was not acknowledged, beginning with a probe at `nextIndex`. */
-const probeFrom = (progress: Progress, nextIndex: LogIndex.LogIndex): Progress => ({
+/** Sends everything again that was not acknowledged, beginning with a probe at `nextIndex`, but not below what already matches. */
+export const probeFrom = (progress: Progress, nextIndex: LogIndex.LogIndex): Progress => ({
   ...progress,
   mode: "Probe",
   nextIndex: LogIndex.max(nextIndex, LogIndex.plus(progress.matchIndex, 1)),
@@ -145,10 +146,6 @@ export const afterLostLog = (progress: Progress, nextIndex: LogIndex.LogIndex): 
 export const isCurrentRejection = (progress: Progress, prevLogIndex: LogIndex.LogIndex): boolean =>
   prevLogIndex > progress.matchIndex &&
   (progress.mode === "Replicate" || prevLogIndex === progress.nextIndex - 1)
-
-/** The peer rejected the append. The next attempt is from `nextIndex`, but not below what already matches. */
-export const rejected = (progress: Progress, nextIndex: LogIndex.LogIndex): Progress =>
-  probeFrom(progress, nextIndex)
 
 /**
  * The {@link Progress} of all peers.

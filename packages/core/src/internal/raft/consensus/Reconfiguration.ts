@@ -56,22 +56,15 @@ const nextMembership = (
   context: Readings
 ): Membership.Membership | MembershipRejection => {
   const { membership } = state
-  const inFlight = whyNoChangeNow(state)
-  if (inFlight !== undefined) return inFlight
-  if (membership._tag === "Joint") return { _tag: "ChangeInFlight", index: latestIndex(state) }
-  const next = applyChange(membership, change, state.stores)
-  return isMembership(next) ? (unsuitableVoters(state, next, context) ?? next) : next
-}
-
-/** Why no change at all can begin now. */
-const whyNoChangeNow = (state: LeaderState): MembershipRejection | undefined => {
   if (state.role.transfer !== undefined) return { _tag: "TransferInProgress", to: state.role.transfer.to }
   // A leader must first commit an entry of its own term. The first publication of single-server changes lacked this
   // rule (thesis, section 4.1, and the fix of 2015).
   if (state.commitIndex < state.role.termStartIndex)
     return { _tag: "NothingCommittedYet", term: state.currentTerm }
   const index = latestIndex(state)
-  return index > state.commitIndex ? { _tag: "ChangeInFlight", index } : undefined
+  if (index > state.commitIndex || membership._tag === "Joint") return { _tag: "ChangeInFlight", index }
+  const next = applyChange(membership, change, state.stores)
+  return isMembership(next) ? (unsuitableVoters(state, next, context) ?? next) : next
 }
 
 const latestIndex = (state: NodeState): LogIndex.LogIndex => Configurations.latest(state.configurations).index
@@ -136,9 +129,7 @@ const unreachable = (
 
 /** Whether a peer has acknowledged entries in this term, has replied within the last election timeout, and is not lost since. */
 const isResponding = ({ config }: NodeState, progress: Progress.Progress, context: Readings): boolean =>
-  progress.matchIndex > LogIndex.zero &&
-  !progress.isLost &&
-  context.nowMillis - progress.contactMillis < config.electionTimeoutMillis
+  progress.matchIndex > LogIndex.zero && Progress.isResponding(progress, config, context.nowMillis)
 
 /** Appends a configuration, which takes effect immediately. */
 const append = (state: LeaderState, membership: Membership.Membership, context: StepContext): NodeState => {
@@ -307,15 +298,10 @@ const replaceVoters = (
   stores: Stores
 ): Next => {
   if (named.length === 0) return { _tag: "NoVoterLeft" }
-  const members = new Map(
-    [...now.voters, ...now.learners.map((learner) => toVoter(learner, stores))].map((voter) => [
-      voter.id,
-      voter
-    ])
-  )
+  const members = [...now.voters, ...now.learners.map((learner) => toVoter(learner, stores))]
   const voters: Array<Voter> = []
   for (const nodeId of named) {
-    const member = members.get(nodeId)
+    const member = members.findLast(({ id }) => id === nodeId)
     if (member === undefined) return { _tag: "NotAMember", nodeId }
     if (voters.includes(member)) return { _tag: "NamedTwice", nodeId }
     voters.push(member)
@@ -325,7 +311,9 @@ const replaceVoters = (
     .filter((id) => !named.includes(id) && !mayRemove.includes(id))
   if (nodeIds.length > 0) return { _tag: "RemovalNotNamed", nodeIds }
   const learners = now.learners.filter(({ id }) => !named.includes(id))
-  switch (votersThatDiffer(now.voters, voters)) {
+  const kept = now.voters.filter(({ id }) => named.includes(id)).length
+  // The number of voters that are added or removed.
+  switch (now.voters.length + voters.length - 2 * kept) {
     case 0:
       return { _tag: "NothingToChange" }
     case 1:
@@ -333,12 +321,6 @@ const replaceVoters = (
     default:
       return { _tag: "Joint", voters, outgoing: now.voters, learners }
   }
-}
-
-/** The number of voters that are added or removed. */
-const votersThatDiffer = (before: ReadonlyArray<Member>, after: ReadonlyArray<Member>): number => {
-  const both = after.filter(({ id }) => before.some((member) => member.id === id)).length
-  return before.length + after.length - 2 * both
 }
 
 const move = (now: Simple, moved: Member): Next => {

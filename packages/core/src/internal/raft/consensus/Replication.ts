@@ -15,7 +15,7 @@ import type {
   CommitNotice
 } from "../model/RaftMessage.ts"
 import * as Term from "../model/Term.ts"
-import type { Emit } from "./Action.ts"
+import type { Emit, ProposalRefusal } from "./Action.ts"
 import * as Configurations from "./Configurations.ts"
 import { isLeader, type LeaderState, type NodeState, peersOf, type StepContext } from "./NodeState.ts"
 import { ProgressMap } from "./Progress.ts"
@@ -89,29 +89,22 @@ export const onProposed = (
   entries: ReadonlyArray<LogEntry.NewEntry>,
   context: StepContext
 ): NodeState => {
-  if (!isLeader(state)) {
-    context.emit({ _tag: "ProposalsRefused", reason: "NotLeader" })
-    return state
-  }
-  if (state.role.transfer !== undefined) {
-    context.emit({ _tag: "ProposalsRefused", reason: "Transferring" })
-    return state
-  }
-  const uncommitted = RaftLog.bytesBetween(
-    state.log,
-    LogIndex.plus(state.commitIndex, 1),
-    state.log.lastIndex
-  )
-  if (uncommitted >= state.config.maxUncommittedBytes) {
-    context.emit({ _tag: "ProposalsRefused", reason: "TooMuchUncommitted" })
-    return state
-  }
+  if (!isLeader(state)) return refuse(state, "NotLeader", context)
+  if (state.role.transfer !== undefined) return refuse(state, "Transferring", context)
+  const { commitIndex, config, log } = state
+  const uncommitted = RaftLog.bytesBetween(log, LogIndex.plus(commitIndex, 1), log.lastIndex)
+  if (uncommitted >= config.maxUncommittedBytes) return refuse(state, "TooMuchUncommitted", context)
   context.emit({
     _tag: "ProposalsAppended",
     firstIndex: LogIndex.plus(state.log.lastIndex, 1),
     term: state.currentTerm
   })
   return appendToLog(state, entries, context)
+}
+
+const refuse = (state: NodeState, reason: ProposalRefusal, { emit }: StepContext): NodeState => {
+  emit({ _tag: "ProposalsRefused", reason })
+  return state
 }
 
 /** A peer's log matches the leader's up to `matchIndex`, and is durable up to there. */
@@ -141,7 +134,7 @@ export const onRejected = (
       return Progress.afterLostLog(progress, nextIndexAfter(state, message))
     }
     return Progress.isCurrentRejection(progress, message.prevLogIndex)
-      ? Progress.rejected(progress, nextIndexAfter(state, message))
+      ? Progress.probeFrom(progress, nextIndexAfter(state, message))
       : progress
   })
 
@@ -234,9 +227,13 @@ export const nextAppend = (
   }
   const blocks = entriesToSend(state, progress)
   if (blocks.length === 0 && !isDue) {
-    return needsCommitNotice(state, progress)
-      ? { message: commitNotice(state), progress: { ...progress, sentCommitIndex: state.commitIndex } }
-      : undefined
+    if (!needsCommitNotice(state, progress)) return undefined
+    const message = {
+      _tag: "CommitNotice",
+      term: state.currentTerm,
+      leaderCommit: state.commitIndex
+    } as const
+    return { message, progress: { ...progress, sentCommitIndex: state.commitIndex } }
   }
   const prevLogIndex = LogIndex.plus(progress.nextIndex, -1)
   return {
@@ -311,12 +308,6 @@ const needsCommitNotice = (
   commitIndex > sentCommitIndex &&
   matchIndex > sentCommitIndex &&
   nextIndex === matchIndex + 1
-
-const commitNotice = ({ currentTerm, commitIndex }: NodeState): CommitNotice => ({
-  _tag: "CommitNotice",
-  term: currentTerm,
-  leaderCommit: commitIndex
-})
 
 const appendEntries = (
   state: LeaderState,

@@ -91,13 +91,8 @@ export const onInstallSnapshot = (
   // This node already has these entries. It acknowledges only what is durable.
   const matchIndex = LogIndex.min(lastIndex, following.durability.durableIndex)
   if (matchIndex === lastIndex) {
-    reply(
-      following,
-      from,
-      { snapshotId: id, offset: message.sizeBytes, matchIndex },
-      following.durability.hardStateTicket,
-      context.emit
-    )
+    const reply = toReply(following, id, message.sizeBytes, matchIndex)
+    StableStorage.sendWhenTermAndVoteAreDurable(following, from, reply, context.emit)
   }
   return following
 }
@@ -114,24 +109,15 @@ export const progressReply = (
 ): InstallSnapshotReply | undefined => {
   const { hardStateTicket, durableTicket } = state.durability
   if (leaderOf(state) !== leader || hardStateTicket > durableTicket) return undefined
-  const term = state.currentTerm
-  return { _tag: "InstallSnapshotReply", term, snapshotId, offset, matchIndex: LogIndex.zero }
+  return toReply(state, snapshotId, offset, LogIndex.zero)
 }
 
-const reply = (
-  state: NodeState,
-  to: NodeId,
-  progress: Omit<InstallSnapshotReply, "_tag" | "term">,
-  ticket: number,
-  emit: Emit
-): void =>
-  StableStorage.sendAfter(
-    state,
-    ticket,
-    to,
-    { _tag: "InstallSnapshotReply", term: state.currentTerm, ...progress },
-    emit
-  )
+const toReply = (
+  { currentTerm: term }: NodeState,
+  snapshotId: string,
+  offset: number,
+  matchIndex: LogIndex.LogIndex
+): InstallSnapshotReply => ({ _tag: "InstallSnapshotReply", term, snapshotId, offset, matchIndex })
 
 /**
  * A received snapshot is complete and durable. It replaces the log, except for the entries after an entry with the same
@@ -163,13 +149,8 @@ export const onSnapshotReceived = (
     Configurations.fromBlocks(first, kept)
   )
   emit({ _tag: "RestoreMachine", snapshot })
-  reply(
-    installed,
-    from,
-    { snapshotId: snapshot.id, offset: 0, matchIndex: lastIndex },
-    based.durability.lastTicket,
-    emit
-  )
+  const reply = toReply(installed, snapshot.id, 0, lastIndex)
+  StableStorage.sendAfter(installed, based.durability.lastTicket, from, reply, emit)
   return installed
 }
 

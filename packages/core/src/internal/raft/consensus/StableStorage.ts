@@ -73,18 +73,11 @@ export const appendBlocks = (
           truncationTicket: ticket,
           durableIndex: LogIndex.min(state.durability.durableIndex, LogIndex.plus(truncateFrom, -1))
         }
-  return withConfigurations({ ...state, log, durability }, configurationsAfter(state, blocks, truncateFrom))
+  const { configurations } = state
+  const earlier =
+    truncateFrom === undefined ? configurations : Configurations.truncateFrom(configurations, truncateFrom)
+  return withConfigurations({ ...state, log, durability }, Configurations.append(earlier, blocks))
 }
-
-const configurationsAfter = (
-  { configurations }: NodeState,
-  blocks: ReadonlyArray<EntryBlock>,
-  truncateFrom: LogIndex.LogIndex | undefined
-): Configurations.Configurations =>
-  Configurations.append(
-    truncateFrom === undefined ? configurations : Configurations.truncateFrom(configurations, truncateFrom),
-    blocks
-  )
 
 /** Uses the latest of these configurations from now on. */
 export const withConfigurations = (

@@ -163,19 +163,10 @@ const checkTerm = (
  * pending reads (section 8).
  */
 const rejectStale = (state: NodeState, from: NodeId, message: RaftMessage, emit: Emit): void => {
-  switch (message._tag) {
-    case "RequestVote":
-    case "AppendEntries":
-    case "InstallSnapshot":
-      return StableStorage.sendWhenTermAndVoteAreDurable(
-        state,
-        from,
-        { _tag: "StaleTerm", term: state.currentTerm },
-        emit
-      )
-    default:
-      return undefined
-  }
+  const { _tag } = message
+  if (_tag !== "RequestVote" && _tag !== "AppendEntries" && _tag !== "InstallSnapshot") return
+  const reply = { _tag: "StaleTerm", term: state.currentTerm } as const
+  StableStorage.sendWhenTermAndVoteAreDurable(state, from, reply, emit)
 }
 
 const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context: StepContext): NodeState => {
@@ -197,7 +188,7 @@ const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context
     case "AppendEntriesRejected":
       return Replication.onRejected(state, from, message, context)
     case "TimeoutNow":
-      return LeadershipTransfer.onTimeoutNow(state, from, message, context)
+      return LeadershipTransfer.onTimeoutNow(state, from, context)
     case "ReadIndex":
       return ReadIndex.onReadIndex(state, from, message, context)
     case "ReadIndexReply":

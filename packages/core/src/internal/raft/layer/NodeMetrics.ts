@@ -66,22 +66,17 @@ export const makeRegistry = Effect.gen(function* () {
 })
 
 /** The number of calls that wait. */
-export interface Waiting {
+export const countWaiting = ({ calls, node }: Raft, queued: number) => ({
   /** Commands that wait in front of this leader's log. */
-  readonly queued: number
-  /** Proposals in this leader's log that are not applied yet. */
-  readonly proposals: number
-  readonly reads: number
-  /** Commands that were forwarded to the leader. */
-  readonly forwarded: number
-}
-
-export const countWaiting = ({ calls, node }: Raft, queued: number): Waiting => ({
   queued,
+  /** Proposals in this leader's log that are not applied yet. */
   proposals: node.proposals.size,
   reads: node.reads.size,
+  /** Commands that were forwarded to the leader. */
   forwarded: calls.forwarder.size()
 })
+
+export type Waiting = ReturnType<typeof countWaiting>
 
 /** The figures that depend on the application. */
 export interface Sources {

@@ -6,7 +6,7 @@ import * as Schema from "effect/Schema"
 import type * as SchemaIssue from "effect/SchemaIssue"
 import { InvalidOptions, type RaftConfig } from "../../../RaftConfig.ts"
 import { decodeOption, toNumbers } from "../../util/Options.ts"
-import { type Membership, none, ofVoters } from "../model/Membership.ts"
+import { none, ofVoters } from "../model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 
@@ -119,7 +119,7 @@ export const check = Effect.fnUntraced(function* <Resolved>(
     groupId: options.groupId ?? "default",
     preferredLeader: options.preferredLeader,
     attributes: options.attributes ?? {},
-    membership: yield* toBootstrapMembership(options, nodeId),
+    membership: yield* toBootstrapMembership(options),
     addresses,
     address: options.address ?? addresses.get(nodeId) ?? null,
     config
@@ -129,22 +129,19 @@ export const check = Effect.fnUntraced(function* <Resolved>(
 const publicNames = (message: string): string => message.replaceAll("Millis", "")
 
 /** The initial membership of a new cluster; empty for a node that joins an existing one. */
-const toBootstrapMembership = (
-  options: NumericOptions,
-  nodeId: NodeId
-): Effect.Effect<Membership, InvalidOptions> =>
-  Effect.gen(function* () {
-    const members = options.members ?? {}
-    const names = Object.keys(members)
-    const invalid = (detail: string) => new InvalidOptions({ option: "members", detail })
-    if (options.join === true && names.length > 0)
-      return yield* invalid(
-        "a node that joins a cluster (join: true) gets its members from the leader; leave them out"
-      )
-    if (options.join === true) return none
-    if (names.length === 0)
-      return yield* invalid("list the members of a new cluster, or set join: true to join an existing one")
-    for (const name of names) yield* decodeOption("members", NodeId, name)
-    if (!names.includes(nodeId)) return yield* invalid(`${nodeId} is not one of them (${names.join(", ")})`)
-    return ofVoters(members)
-  })
+const toBootstrapMembership = Effect.fnUntraced(function* (options: NumericOptions) {
+  const { nodeId } = options
+  const members = options.members ?? {}
+  const names = Object.keys(members)
+  const invalid = (detail: string) => new InvalidOptions({ option: "members", detail })
+  if (options.join === true && names.length > 0)
+    return yield* invalid(
+      "a node that joins a cluster (join: true) gets its members from the leader; leave them out"
+    )
+  if (options.join === true) return none
+  if (names.length === 0)
+    return yield* invalid("list the members of a new cluster, or set join: true to join an existing one")
+  for (const name of names) yield* decodeOption("members", NodeId, name)
+  if (!names.includes(nodeId)) return yield* invalid(`${nodeId} is not one of them (${names.join(", ")})`)
+  return ofVoters(members)
+})

@@ -66,40 +66,23 @@ const unlock = (store: Store) =>
   })
 
 const toLogStore = (store: Store): RaftStorage.LogStore => {
+  const closed = { operation: "write", location: "memory", detail: "the store is closed" }
   const expectOpen = Effect.suspend(() =>
-    store.isOpen
-      ? Effect.void
-      : fail(
-          new RaftStorage.IoFailed({ operation: "write", location: "memory", detail: "the store is closed" })
-        )
+    store.isOpen ? Effect.void : fail(new RaftStorage.IoFailed(closed))
   )
+  const persist = (change: () => void) => Effect.andThen(expectOpen, Effect.sync(change))
   return {
     isVolatile: true,
     recovered: {
-      hardState: store.state.hardState,
-      base: store.state.base,
+      ...store.state,
       blocks: store.state.blocks.slice(),
-      committed: store.state.committed,
       snapshot: store.snapshots.newest?.meta,
       identity: store.identity,
       notes: []
     },
-    write: (batch) =>
-      Effect.andThen(
-        expectOpen,
-        Effect.sync(() => applyBatch(store, batch))
-      ),
-    saveIdentity: (identity) =>
-      Effect.andThen(
-        expectOpen,
-        Effect.sync(() => {
-          store.identity = identity
-        })
-      ),
-    snapshots: open(store.snapshots, {
-      expectOpen,
-      persist: (change) => Effect.andThen(expectOpen, Effect.sync(change))
-    })
+    write: (batch) => persist(() => applyBatch(store, batch)),
+    saveIdentity: (identity) => persist(() => void (store.identity = identity)),
+    snapshots: open(store.snapshots, { expectOpen, persist })
   }
 }
 
@@ -160,37 +143,21 @@ export interface Disk {
 export const open = (snapshots: StoredBytes, disk: Disk): SnapshotStore => {
   const writing = new Set<SnapshotPurpose>()
 
-  const claim = (purpose: SnapshotPurpose) =>
-    Effect.suspend(() => {
-      if (writing.has(purpose))
-        return Effect.die(new Error(`A snapshot writer for "${purpose}" is open already`))
-      writing.add(purpose)
-      return Effect.void
-    })
-
   return {
-    writer: ({ meta, purpose, resume = false }) =>
-      disk.expectOpen.pipe(
-        Effect.andThen(
-          Effect.acquireRelease(claim(purpose), () => Effect.sync(() => void writing.delete(purpose)))
-        ),
-        Effect.map(() => toWriter(snapshots, disk, purpose, takePart(snapshots, purpose, meta, resume)))
-      ),
+    writer: Effect.fnUntraced(function* ({ meta, purpose, resume = false }) {
+      yield* disk.expectOpen
+      const claim = Effect.sync(() => {
+        if (writing.has(purpose)) throw new Error(`A snapshot writer for "${purpose}" is open already`)
+        writing.add(purpose)
+      })
+      yield* Effect.acquireRelease(claim, () => Effect.sync(() => writing.delete(purpose)))
+      const left = snapshots.parts.get(purpose)
+      const part: Part = resume && left?.meta.id === meta.id ? left : { meta, chunks: [], sizeBytes: 0 }
+      snapshots.parts.set(purpose, part)
+      return toWriter(snapshots, disk, purpose, part)
+    }),
     reader: Effect.map(disk.expectOpen, () => snapshots.newest && toReader(snapshots.newest))
   }
-}
-
-const takePart = (
-  snapshots: StoredBytes,
-  purpose: SnapshotPurpose,
-  meta: SnapshotMeta,
-  resume: boolean
-): Part => {
-  const left = snapshots.parts.get(purpose)
-  if (resume && left !== undefined && left.meta.id === meta.id) return left
-  const part: Part = { meta, chunks: [], sizeBytes: 0 }
-  snapshots.parts.set(purpose, part)
-  return part
 }
 
 const toWriter = (

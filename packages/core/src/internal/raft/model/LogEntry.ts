@@ -275,6 +275,12 @@ export const slice = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.L
   }
 }
 
+/** The blocks without the entries before `first`. Copies no entry. */
+export const dropBefore = (blocks: ReadonlyArray<EntryBlock>, first: LogIndex.LogIndex): Array<EntryBlock> =>
+  blocks
+    .filter((block) => lastIndex(block) >= first)
+    .map((block) => slice(block, LogIndex.max(block.firstIndex, first), lastIndex(block)))
+
 /**
  * Whether a block contains configuration entries. A starting node checks its whole log with it, so it avoids the cost
  * of an iterator.

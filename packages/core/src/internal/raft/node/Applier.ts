@@ -69,6 +69,7 @@ export class Applier {
     this.node = node
   }
 
+  /** The index of the last applied entry, also in the middle of a batch. */
   readonly appliedIndex = (): LogIndex.LogIndex => this.applied
 
   /** Waits until an entry after `index` is applied. */

@@ -13,9 +13,9 @@ import { CommandCost } from "../calls/CommandCost.ts"
 import { ForwardDedup } from "../calls/ForwardDedup.ts"
 import * as Forwarding from "../calls/Forwarding.ts"
 import * as PendingCalls from "../calls/PendingCalls.ts"
-import { callerGaveUp, type QueueingNode } from "../calls/ProposalQueue.ts"
-import type { CheckedEntry, PendingProposal, ProposingNode } from "../calls/Proposals.ts"
-import type { ReadingNode } from "../calls/Reads.ts"
+import { callerGaveUp, type QueueingNode, toRefusal } from "../calls/ProposalQueue.ts"
+import type { CheckedEntry, PendingProposal } from "../calls/Proposals.ts"
+import type * as Reads from "../calls/Reads.ts"
 import * as MessageCheck from "../consensus/MessageCheck.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
@@ -29,31 +29,9 @@ import type { Offer } from "./LogAdmission.ts"
 import type { Request } from "./Mailbox.ts"
 import type { Node } from "./Node.ts"
 import type { Peers } from "./Peers.ts"
-import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
-export interface Calls extends ProposingNode, Pick<ReadingNode, "confirmRead">, Pick<QueueingNode, "refuse"> {
-  /** Begins a proposal without waiting for it. If the node takes proposals, it goes to `offer`. */
-  readonly submit: (entry: CheckedEntry, offer: Offer) => PendingProposal
-  /** Appends an entry without a wait in front of the log, and ends as soon as it has its position (`Start` in the labs). */
-  readonly start: (entry: CheckedEntry) => Effect.Effect<EntryId, Reason>
-  readonly admission: Pick<Admission, "describeBlockedLog" | "offer" | "offerAtOnce" | "queue">
-  readonly countRefusals: Refusals.CountRefusals
-  /** Whether this node's leadership in that term has ended with a transfer. */
-  readonly hasHandedOver: (term: number) => boolean
-  readonly admin: AdminCalls.AdminCalls
-  readonly forwarder: Forwarding.Forwarder
-  /** Records where the entries of a turn's calls are in the log, and answers the calls that the turn has ended. */
-  readonly settle: (turn: Turn) => void
-  /** The node is about to stop: from now on it refuses new proposals whenever it leads. As a follower it still forwards them. */
-  readonly refuseProposals: () => void
-  /** The node stops: closes the mailbox and answers every proposal. */
-  readonly failProposals: (reason: Reason) => void
-  /** The node stops: answers all other calls. */
-  readonly failOthers: (reason: Reason) => void
-}
-
-type Admission = Effect.Success<ReturnType<typeof LogAdmission.make>>
+export type Calls = Effect.Success<ReturnType<typeof make>>
 
 export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier) {
   const { config, mailbox, nowMillis, proposals, reads, supervisor } = node
@@ -66,7 +44,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       : new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests }))
 
   const countRefusals = yield* Refusals.make(nowMillis, supervisor.runFork)
-  const refuse: Calls["refuse"] = (refused, given, cause) => {
+  const refuse: QueueingNode["refuse"] = (refused, given, cause) => {
     const reason = node.waits.explain(given)
     if (reason instanceof Overloaded && given !== callerGaveUp) countRefusals(reason, refused.length, cause)
     if (supervisor.stopped() !== undefined) proposals.refuse(refused, reason)
@@ -80,6 +58,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const defaultCost = new CommandCost("an entry of Raft", false)
   let isStopping = false
 
+  /** Begins a proposal without waiting for it. If the node takes proposals, it goes to `offer`. */
   const submit = (entry: CheckedEntry, offer: Offer, until: PendingProposal["until"] = "Applied") => {
     const { cost, decoded, kind, machine = 0, onWait, payload } = entry
     const proposal: PendingProposal = {
@@ -134,36 +113,71 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     })
   )
 
+  /** Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the first answer. */
+  const settle = (turn: Turn, applied: LogIndex.LogIndex): void => {
+    const { actions, after, before, proposed } = turn
+    let block = 0
+    for (const action of actions) {
+      if (action._tag === "MembershipAppended") admin.onAppended(action)
+      else if (action._tag === "ProposalsRefused") block += 1
+      else if (action._tag === "ProposalsAppended")
+        proposals.add({ index: action.firstIndex, term: action.term }, proposed[block++]!, turn.nowMillis)
+    }
+
+    block = 0
+    for (const action of actions) {
+      if (action._tag === "ProposalsAppended") proposals.answerSubmitted(proposed[block++]!, action.term)
+      else if (action._tag === "ProposalsRefused") refuse(proposed[block++]!, toRefusal(action.reason, after))
+      else if (action._tag === "ReadsConfirmed") reads.confirm(action.readIds, action.readIndex, applied)
+      else if (action._tag === "ReadsRefused")
+        reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))
+    }
+    // A follower can learn a read's index before the entries up to it, and an applier that waits does not look at those.
+    if (reads.readableIndex !== undefined && after.commitIndex > before.commitIndex) reads.onApplied(applied)
+    admin.onTurn(before, after, actions)
+    if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
+    // After a transfer the previous leader's replies still arrive. Waiting for a silent one would only delay the retry.
+    const leader = NodeState.leaderOf(after)
+    const wasSilent = turn.nowMillis - before.lastLeaderContactMillis >= after.config.electionTimeoutMillis
+    if (leader !== null && leader !== NodeState.leaderOf(before) && wasSilent) forwarder.onFailover(leader)
+  }
+
   let handedOverTerm: number | undefined
-  const calls: Calls = {
-    hasHandedOver: (term) => term === handedOverTerm,
+  return {
+    /** Whether this node's leadership in that term has ended with a transfer. */
+    hasHandedOver: (term: number) => term === handedOverTerm,
     submit,
     admission,
     refuse,
     countRefusals,
-    propose: (entry) =>
+    propose: (entry: CheckedEntry) =>
       Effect.suspend(() =>
         proposals.await(submit(entry, entry.kind === "Command" ? admission.offer : admission.offerAtOnce))
       ),
-    start: (entry) => Effect.suspend(() => proposals.await(submit(entry, admission.offerAtOnce, "Appended"))),
-    confirmRead: ({ machine, mayUseLease }) =>
+    /** Appends an entry without a wait in front of the log, and ends as soon as it has its position (`Start` in the labs). */
+    start: (entry: CheckedEntry): Effect.Effect<EntryId, Reason> =>
+      Effect.suspend(() => proposals.await(submit(entry, admission.offerAtOnce, "Appended"))),
+    confirmRead: ({ machine, mayUseLease }: Reads.Options) =>
       Effect.suspend(() =>
         reads.run(nowMillis(), (readId) => enqueue({ _tag: "Read", readId, mayUseLease }), machine)
       ),
     admin,
     forwarder,
-    settle: (turn) => {
+    /** Records where the entries of a turn's calls are in the log, and answers the calls that the turn has ended. */
+    settle: (turn: Turn) => {
       admission.onTaken()
-      settle(node, calls, turn, applier.appliedIndex())
+      settle(turn, applier.appliedIndex())
       if (admission.queue.size > 0) admission.onTurn(turn)
       forwarder.reportQueued(turn.nowMillis)
       if (turn.before.role._tag !== "Leader" || turn.after.role._tag === "Leader") return
       if (turn.before.role.transfer !== undefined) handedOverTerm = turn.before.currentTerm
     },
+    /** The node is about to stop: from now on it refuses new proposals whenever it leads. As a follower it still forwards them. */
     refuseProposals: () => {
       isStopping = true
     },
-    failProposals: (reason) => {
+    /** The node stops: closes the mailbox and answers every proposal. */
+    failProposals: (reason: Reason) => {
       const unhandled = mailbox.close()
       admission.queue.refuseAll(reason)
       proposals.failAll()
@@ -171,13 +185,13 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
         if (mail._tag === "Propose" && mail.proposal.index === undefined)
           Deferred.doneUnsafe(mail.proposal.outcome, Effect.fail(reason))
     },
-    failOthers: (reason) => {
+    /** The node stops: answers all other calls. */
+    failOthers: (reason: Reason) => {
       reads.failAll(reason)
       admin.failAll(reason)
       forwarder.failAll()
     }
   }
-  return calls
 })
 
 /**
@@ -190,41 +204,5 @@ const checkBackpressure = (state: NodeState.NodeState, applied: LogIndex.LogInde
     role._tag === "Leader" &&
     applied < commitIndex &&
     RaftLog.bytesBetween(log, LogIndex.plus(applied, 1), commitIndex) >= config.maxUncommittedBytes
-  return isBehind ? Reasons.refusal("TooMuchUncommitted", state) : undefined
-}
-
-/** Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the first answer. */
-const settle = (
-  node: Node,
-  { admin, forwarder, refuse }: Pick<Calls, "admin" | "forwarder" | "refuse">,
-  turn: Turn,
-  applied: LogIndex.LogIndex
-): void => {
-  const { proposals, reads } = node
-  const { actions, after, before, proposed } = turn
-  let block = 0
-  for (const action of actions) {
-    if (action._tag === "MembershipAppended") admin.onAppended(action)
-    else if (action._tag === "ProposalsRefused") block += 1
-    else if (action._tag === "ProposalsAppended")
-      proposals.add({ index: action.firstIndex, term: action.term }, proposed[block++]!, turn.nowMillis)
-  }
-
-  block = 0
-  for (const action of actions) {
-    if (action._tag === "ProposalsAppended") proposals.answerSubmitted(proposed[block++]!, action.term)
-    else if (action._tag === "ProposalsRefused")
-      refuse(proposed[block++]!, Reasons.refusal(action.reason, after))
-    else if (action._tag === "ReadsConfirmed") reads.confirm(action.readIds, action.readIndex, applied)
-    else if (action._tag === "ReadsRefused")
-      reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))
-  }
-  // A follower can learn a read's index before the entries up to it, and an applier that waits does not look at those.
-  if (reads.readableIndex !== undefined && after.commitIndex > before.commitIndex) reads.onApplied(applied)
-  admin.onTurn(before, after, actions)
-  if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
-  // After a transfer the previous leader's replies still arrive. Waiting for a silent one would only delay the retry.
-  const leader = NodeState.leaderOf(after)
-  const wasSilent = turn.nowMillis - before.lastLeaderContactMillis >= after.config.electionTimeoutMillis
-  if (leader !== null && leader !== NodeState.leaderOf(before) && wasSilent) forwarder.onFailover(leader)
+  return isBehind ? toRefusal("TooMuchUncommitted", state) : undefined
 }

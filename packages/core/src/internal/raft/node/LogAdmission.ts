@@ -9,9 +9,8 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type { Reason } from "../errors/Reason.ts"
 import { ConcurrencyLimit } from "../calls/ConcurrencyLimit.ts"
-import { ProposalQueue, type QueueingNode } from "../calls/ProposalQueue.ts"
+import { ProposalQueue, type QueueingNode, toRefusal } from "../calls/ProposalQueue.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"
-import * as Reasons from "../calls/Reasons.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import type { Applier } from "./Applier.ts"
 import { CatchUpRoom } from "./CatchUpRoom.ts"
@@ -108,7 +107,7 @@ export const make = Effect.fnUntraced(function* (
     },
     /** Call it after a turn while commands wait. Refused proposals make room, although nothing is applied. */
     onTurn: ({ after, nowMillis: atMillis }: Turn): void => {
-      if (after.role._tag !== "Leader") return queue.refuseAll(Reasons.refusal("NotLeader", after))
+      if (after.role._tag !== "Leader") return queue.refuseAll(toRefusal("NotLeader", after))
       catchUp.observe(after.role, applier.appliedIndex(), atMillis)
       return admit(atMillis)
     },

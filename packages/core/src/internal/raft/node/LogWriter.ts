@@ -63,7 +63,7 @@ export const merge = (first: WriteBatch, second: WriteBatch): WriteBatch => {
     mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom
   const base = laterBase(first.base, second.base)
   const committed = laterIndex(first.committed, second.committed)
-  const above = base === undefined ? kept : kept.flatMap((block) => keepAfter(block, base.index))
+  const above = base === undefined ? kept : LogEntry.dropBefore(kept, LogIndex.plus(base.index, 1))
   return {
     ...(hardState === undefined ? undefined : { hardState }),
     ...(truncateFrom === undefined ? undefined : { truncateFrom }),
@@ -83,12 +83,6 @@ const laterIndex = (
   second: LogIndex.LogIndex | undefined
 ): LogIndex.LogIndex | undefined =>
   first === undefined || second === undefined ? (second ?? first) : LogIndex.max(first, second)
-
-const keepAfter = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
-  if (block.firstIndex > index) return [block]
-  const last = LogEntry.lastIndex(block)
-  return last <= index ? [] : [LogEntry.slice(block, LogIndex.plus(index, 1), last)]
-}
 
 const keepBefore = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
   if (LogEntry.lastIndex(block) < index) return [block]

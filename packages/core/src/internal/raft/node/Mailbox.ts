@@ -21,36 +21,28 @@ export type Request =
 
 export type Mail = Event | Request
 
-export interface Mailbox {
-  /** Adds an event of the node itself. */
-  readonly post: (event: Event) => void
-  /** Adds a message from a peer. Returns `false` if too many wait, and the message is dropped. */
-  readonly offerMessage: (event: Event) => boolean
-  /** Adds a request. Returns `false` if too many wait. */
-  readonly offerRequest: (request: Request) => boolean
-  /** Only the actor takes from this queue: all mail at once, which it then reports to `onTaken`. */
-  readonly queue: Queue.Dequeue<Mail>
-  readonly onTaken: (batch: ReadonlyArray<Mail>) => void
-  /** Ends the actor. Returns the mail that it has not taken, and its last batch, which a defect may have cut short. */
-  readonly close: () => ReadonlyArray<Mail>
-}
-
-export const make = Effect.fnUntraced(function* (config: ResolvedConfig): Effect.fn.Return<Mailbox> {
+export const make = Effect.fnUntraced(function* (config: ResolvedConfig) {
   const queue = yield* Queue.unbounded<Mail>()
   let messages = 0
   let requests = 0
   let lastBatch: ReadonlyArray<Mail> = []
   return {
-    post: (event) => void Queue.offerUnsafe(queue, event),
-    offerMessage: (event) => ++messages <= config.maxQueuedMessages && Queue.offerUnsafe(queue, event),
-    offerRequest: (request) => ++requests <= config.maxQueuedRequests && Queue.offerUnsafe(queue, request),
-    queue,
-    onTaken: (batch) => {
+    /** Adds an event of the node itself. */
+    post: (event: Event) => void Queue.offerUnsafe(queue, event),
+    /** Adds a message from a peer. Returns `false` if too many wait, and the message is dropped. */
+    offerMessage: (event: Event) => ++messages <= config.maxQueuedMessages && Queue.offerUnsafe(queue, event),
+    /** Adds a request. Returns `false` if too many wait. */
+    offerRequest: (request: Request) =>
+      ++requests <= config.maxQueuedRequests && Queue.offerUnsafe(queue, request),
+    /** Only the actor takes from this queue: all mail at once, which it then reports to `onTaken`. */
+    queue: Queue.asDequeue(queue),
+    onTaken: (batch: ReadonlyArray<Mail>) => {
       lastBatch = batch
       messages = 0
       requests = 0
     },
-    close: () => {
+    /** Ends the actor. Returns the mail that it has not taken, and its last batch, which a defect may have cut short. */
+    close: (): ReadonlyArray<Mail> => {
       const left = [...lastBatch]
       for (let next = Queue.takeUnsafe(queue); next && Exit.isSuccess(next); next = Queue.takeUnsafe(queue))
         left.push(next.value)

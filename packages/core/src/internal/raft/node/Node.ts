@@ -13,37 +13,22 @@ import * as Queue from "effect/Queue"
 import * as Random from "effect/Random"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Monotonic from "../../../Monotonic.ts"
-import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { AppendedProposals, type ExplainWait } from "../calls/Proposals.ts"
 import { PendingReads, type ReadsWait } from "../calls/Reads.ts"
 import type { Action, Persist } from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as Transition from "../consensus/Transition.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { Membership } from "../model/Membership.ts"
-import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/NodeStatus.ts"
 import { PauseDetector } from "../model/PauseDetector.ts"
-import type { LogStore } from "../ports/RaftStorage.ts"
 import { RaftTrace } from "../trace/RaftTrace.ts"
-import { HealthMonitor } from "../trace/Health.ts"
+import * as Health from "../trace/Health.ts"
 import type { ApplyMessage } from "./Applier.ts"
 import * as Mailbox from "./Mailbox.ts"
 import * as Recovery from "./Recovery.ts"
 import type { Supervisor } from "./Supervisor.ts"
 
-/** The options of a node. The caller has checked all ids. */
-export interface Options {
-  readonly clusterName: ClusterName
-  readonly groupId: GroupId
-  readonly nodeId: NodeId
-  readonly preferredLeader?: NodeId | undefined
-  /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
-  readonly membership: Membership
-  readonly config: ResolvedConfig
-  /** The open store (the `Persister` of the labs), from `Recovery.openStore`. */
-  readonly store: LogStore
-  readonly prepared?: Recovery.Prepared | undefined
+export interface Options extends Recovery.Options {
   /** Default: "Applied". */
   readonly readsWaitUntil?: ReadsWait
 }
@@ -59,7 +44,7 @@ export type Node = Effect.Success<ReturnType<typeof make>>
 
 /** Recovers the state from the store. Starts no fiber. */
 export const make = Effect.fnUntraced(function* (options: Options, supervisor: Supervisor) {
-  const { clusterName, config, groupId, membership, nodeId, prepared, store } = options
+  const { config, nodeId, prepared, store } = options
   const clock = yield* Clock.Clock
   const random = yield* Random.Random
   const tracer = (yield* RaftTrace)(nodeId)
@@ -74,17 +59,11 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
   const waits: { explain: ExplainWait } = { explain: (reason) => reason }
 
-  const owner = { clusterName, groupId, nodeId }
-  const { actions, bootstrapMembers, guard, identity, state } = yield* Recovery.recover({
-    store,
-    prepared,
-    owner,
-    config,
-    preferredLeader: options.preferredLeader,
-    membership,
-    newRequestId: randomNumber,
-    takeReadings
-  })
+  const { actions, bootstrapMembers, guard, identity, owner, state } = yield* Recovery.recover(
+    options,
+    randomNumber(),
+    takeReadings()
+  )
   tracer.onStart?.(state, nowMillis())
   const stateRef = MutableRef.make(state)
 
@@ -97,9 +76,9 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const applied = yield* SubscriptionRef.make(LogIndex.zero)
   const reads = new PendingReads(config.requestTimeoutMillis, options.readsWaitUntil)
   const pauses = new PauseDetector(config, nowMillis)
-  const checked = yield* Latch.make(prepared?.needsCheck !== true)
+  const checked = yield* Latch.make(!prepared.needsCheck)
 
-  const health = new HealthMonitor({
+  const health = Health.make({
     state: () => MutableRef.get(stateRef),
     appliedIndex: () => SubscriptionRef.getUnsafe(applied),
     readableIndex: () => reads.readableIndex?.() ?? SubscriptionRef.getUnsafe(applied),

@@ -10,19 +10,16 @@ import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import { concernsRules, type InstallSnapshot, type RaftMessage } from "../model/RaftMessage.ts"
 import {
-  type Endpoint,
   InvalidAddress,
   RaftTransport,
   TransportError,
   type TransportHandler
 } from "../ports/RaftTransport.ts"
-import * as CatchUpLog from "../peers/CatchUpLog.ts"
-import * as DroppedMessages from "../peers/DroppedMessages.ts"
+import * as ActionLog from "../peers/ActionLog.ts"
 import * as Handshakes from "../peers/Handshakes.ts"
 import { announce, type Node } from "./Node.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
 import * as Reachability from "../peers/Reachability.ts"
-import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
 export interface Options extends Pick<Handshakes.Options, "address" | "machines" | "restoreNote"> {
@@ -36,30 +33,16 @@ export interface Options extends Pick<Handshakes.Options, "address" | "machines"
   readonly isPossibleSnapshot?: (chunk: InstallSnapshot) => boolean
 }
 
-export interface Peers {
-  readonly endpoint: Endpoint
-  readonly handshakes: Handshakes.Handshakes
-  /** Returns `false` if the message was dropped. */
-  readonly send: (to: NodeId, message: RaftMessage) => boolean
-  /** Forwarded commands, their replies and the application's messages, in order with the losses of connections. */
-  readonly inbox: Queue.Dequeue<Received | PeerLost>
-  readonly connected: ReadonlySet<NodeId>
-  readonly reachability: Reachability.Reachability
-  /**
-   * Follows changes of the membership, announces that a leader reaches different peers, and logs what the rules have found wrong
-   * with a peer or with this log.
-   */
-  readonly onTurn: (turn: Turn) => Effect.Effect<void>
-}
+export type Peers = Effect.Success<ReturnType<typeof open>>
 
 /** Connects until the Scope closes. */
 export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
   const { address, addresses = new Map(), attributes = {}, machines } = options
   const { nodeId } = node.owner
   const { mailbox, supervisor, tracer } = node
+  /** Forwarded commands, their replies and the application's messages, in order with the losses of connections. */
   const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
-  const dropped = yield* DroppedMessages.make(node.nowMillis)
-  const catchUpLog = CatchUpLog.make(node.nowMillis)
+  const actionLog = yield* ActionLog.make(node.nowMillis)
   const directory = PeerDirectory.make(node.state, addresses)
   const connected = new Set<NodeId>()
 
@@ -110,7 +93,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     onMessage: (from, message) => {
       if (supervisor.stopped() !== undefined || !handshakes.acceptsMessagesFrom(from)) return
       if (message._tag === "InstallSnapshot" && options.isPossibleSnapshot?.(message) === false) {
-        const log = dropped.onFailedCheck({
+        const log = actionLog.onDropped({
           _tag: "MessageDropped",
           reason: "Impossible",
           from,
@@ -121,7 +104,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       }
       const event: Received = { _tag: "Received", from, message }
       const isQueued = concernsRules(message) ? mailbox.offerMessage(event) : Queue.offerUnsafe(inbox, event)
-      if (!isQueued) dropped.onQueueFull()
+      if (!isQueued) actionLog.onQueueFull()
     },
     onPeerLost: (peer) => {
       connected.delete(peer)
@@ -155,20 +138,25 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     yield* supervisor.fork("firstElection", Effect.andThen(until(node.applied, isRestored), report))
   }
 
-  const peers: Peers = {
+  return {
     endpoint,
     handshakes,
-    inbox,
+    inbox: Queue.asDequeue(inbox),
     connected,
     reachability,
-    send: (to, message) => {
+    /** Returns `false` if the message was dropped. */
+    send: (to: NodeId, message: RaftMessage) => {
       tracer.onSend?.(to, message)
       return endpoint.send(to, message)
     },
-    onTurn: (turn) => {
+    /**
+     * Follows changes of the membership, announces that a leader reaches different peers, and logs what the rules have found wrong
+     * with a peer or with this log.
+     */
+    onTurn: (turn: Turn): Effect.Effect<void> => {
       const { after, before } = turn
       directory.onTurn(before, after)
-      const logs = logActions(turn, dropped, catchUpLog)
+      const logs = actionLog.onTurn(turn)
       if (after.role._tag !== "Leader") return logs
       const isHeartbeat =
         before.role._tag !== "Leader" || before.role.heartbeatCount !== after.role.heartbeatCount
@@ -177,24 +165,4 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       return reachability.havePeersChanged() ? Effect.andThen(logs, announce(node)) : logs
     }
   }
-  return peers
 })
-
-const logActions = (
-  { actions, after }: Turn,
-  dropped: DroppedMessages.DroppedMessages,
-  catchUpLog: CatchUpLog.CatchUpLog
-) => {
-  let logs: Effect.Effect<void> = Effect.void
-  for (const action of actions) {
-    let log: Effect.Effect<void> | undefined
-    if (action._tag === "PeerLostEntries") log = Effect.logError(Reasons.describeLostLog(action))
-    else if (action._tag === "MessageDropped") log = dropped.onFailedCheck(action)
-    else if (action._tag === "SteppedDown") log = Reasons.logStepDown(action)
-    else if (action._tag === "CandidateClockAhead")
-      log = Effect.logWarning(Reasons.describeCandidateClock(action))
-    else log = catchUpLog(action, after)
-    if (log !== undefined) logs = Effect.andThen(logs, log)
-  }
-  return logs
-}

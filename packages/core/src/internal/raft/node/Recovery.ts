@@ -36,31 +36,18 @@ export interface Prepared {
   readonly needsCheck: boolean
 }
 
-export interface Options {
-  readonly store: LogStore
-  readonly prepared?: Prepared | undefined
-  readonly owner: StoreOwner
-  readonly config: ResolvedConfig
+/** The options of a node. The caller has checked all ids. */
+export interface Options extends StoreOwner {
   readonly preferredLeader?: NodeId | undefined
-  /** The initial membership, for a cluster that is not created yet. */
+  /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
   readonly membership: Membership
-  readonly newRequestId: () => number
-  readonly takeReadings: () => NodeState.Readings
+  readonly config: ResolvedConfig
+  /** The open store (the `Persister` of the labs), from {@link openStore}. */
+  readonly store: LogStore
+  readonly prepared: Prepared
 }
 
 const isSameIdentity = Schema.toEquivalence(Schema.UndefinedOr(ClusterIdentity.StoredIdentity))
-
-/** Without an identity, a store with a log could join any cluster. */
-const failWithoutIdentity = (nodeId: NodeId) =>
-  Effect.fail(
-    new StorageError({
-      reason: new DamagedStore({
-        location: `the store of node ${nodeId}`,
-        offset: 0,
-        detail: "it contains a log, but not the id of the cluster to which the log belongs"
-      })
-    })
-  )
 
 /**
  * The log determines the members of a cluster. Warns if the node's list was edited in the hope of changing them. The list
@@ -89,29 +76,32 @@ const warnIfMembersDiffer = (
 export const openStore = Effect.fnUntraced(function* (owner: StoreOwner) {
   const store = yield* (yield* RaftStorage).open(owner)
   for (const note of store.recovered.notes) yield* Effect.logWarning(note)
-  if (store.recovered.identity === undefined && isUsed(store.recovered))
-    return yield* failWithoutIdentity(owner.nodeId)
+  // Without an identity, a store with a log could join any cluster.
+  if (store.recovered.identity === undefined && isUsed(store.recovered)) {
+    const location = `the store of node ${owner.nodeId}`
+    const detail = "it contains a log, but not the id of the cluster to which the log belongs"
+    return yield* new StorageError({ reason: new DamagedStore({ location, offset: 0, detail }) })
+  }
   return store
 })
 
 /** `actions` contains the writes that are still due, which make the log consistent with the snapshot. */
-export const recover = Effect.fnUntraced(function* (options: Options) {
-  const { config, membership, newRequestId, owner, prepared, store, takeReadings } = options
-  const { base, blocks, committed, hardState } = store.recovered
-  const firstRequestId = newRequestId()
-  const readings = takeReadings()
+export const recover = Effect.fnUntraced(function* (
+  { clusterName, config, groupId, membership, nodeId, preferredLeader, prepared, store }: Options,
+  firstRequestId: number,
+  readings: NodeState.Readings
+) {
+  const owner = { clusterName, groupId, nodeId }
   const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
   const initial = NodeState.initial({
-    self: owner.nodeId,
+    ...store.recovered,
+    self: nodeId,
     storeId: stored.storeId,
     config,
-    succession: { groupId: owner.groupId, preferredLeader: options.preferredLeader },
+    succession: { groupId, preferredLeader },
     membership: stored.cluster?.membership ?? membership,
-    hardState,
-    base,
-    blocks,
-    committed: LogIndex.LogIndex.make(Math.max(committed, prepared?.committed ?? 0)),
-    snapshot: prepared?.snapshot ?? store.recovered.snapshot,
+    committed: LogIndex.LogIndex.make(Math.max(store.recovered.committed, prepared.committed)),
+    snapshot: prepared.snapshot ?? store.recovered.snapshot,
     firstRequestId,
     readings,
     hasCluster: false
@@ -121,10 +111,10 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   const creationGuard = initial.snapshot === undefined ? yield* CreationGuard : undefined
   const guard = creationGuard && ((report: (reason: string) => void) => creationGuard(owner, report))
   // A sole member creates its cluster here, unless it has a guard. All others do that later, with their peers.
-  const alone = { self: owner.nodeId, identity: stored, introductions: new Map(), hasMetCluster: false }
+  const alone = { self: nodeId, identity: stored, introductions: new Map(), hasMetCluster: false }
   const created = guard ? undefined : ClusterCreation.next({ ...alone, membership: bootstrapMembers })
   const identity: ClusterIdentity.StoredIdentity = {
-    ...prepared?.identity,
+    ...prepared.identity,
     storeId: stored.storeId,
     cluster: stored.cluster ?? created ?? null
   }
@@ -138,5 +128,5 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   const state = FirstElection.atStart({ ...reconciled, isClusterNew }, readings)
   if (state.hasCluster)
     yield* warnIfMembersDiffer(membership, identity.cluster?.membership ?? membership, state)
-  return { state, actions, identity, bootstrapMembers, guard }
+  return { owner, state, actions, identity, bootstrapMembers, guard }
 })

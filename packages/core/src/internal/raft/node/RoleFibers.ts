@@ -16,20 +16,12 @@ import type { NodeId } from "../model/NodeId.ts"
 import * as SnapshotSender from "../snapshots/SnapshotSender.ts"
 import type { Node } from "./Node.ts"
 
-export interface Roles {
-  /**
-   * Call it after every turn. Replaces the Scope if `state` has another role or term, starts or stops a leader's snapshot
-   * senders when its peers change, and wakes the fibers that have work.
-   */
-  readonly reconcile: (state: NodeState) => Effect.Effect<void>
-}
-
 /** Starts the fibers of the node's current role. They end with the Scope. */
 export const make = Effect.fnUntraced(function* (
   { mailbox, nowMillis, state: currentState, store, supervisor: { fork } }: Node,
   send: RoleContext["send"],
   makeCopy?: SnapshotSender.SendingNode["makeCopy"]
-): Effect.fn.Return<Roles, never, Scope.Scope> {
+) {
   const parent = yield* Effect.scope
   const node = {
     state: currentState,
@@ -68,7 +60,11 @@ export const make = Effect.fnUntraced(function* (
   })
 
   return {
-    reconcile: (state) => {
+    /**
+     * Call it after every turn. Replaces the Scope if `state` has another role or term, starts or stops a leader's snapshot
+     * senders when its peers change, and wakes the fibers that have work.
+     */
+    reconcile: (state: NodeState): Effect.Effect<void> => {
       const hadSamePeers = hasSamePeers(previous, state)
       previous = state
       if (hasReads(state)) readsWait.openUnsafe()

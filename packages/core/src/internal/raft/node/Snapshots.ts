@@ -6,7 +6,7 @@ import { constVoid } from "effect/Function"
 import type { Application } from "../Application.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
-import type { AppliedSnapshots, Applier } from "./Applier.ts"
+import type { Applier } from "./Applier.ts"
 import * as SnapshotReceiver from "../snapshots/SnapshotReceiver.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
@@ -14,10 +14,7 @@ import type { Node } from "./Node.ts"
 import type { Peers } from "./Peers.ts"
 import type { Turn } from "./Turn.ts"
 
-export interface Snapshots extends AppliedSnapshots {
-  /** Passes the chunks of a leader's snapshot to the receiver. */
-  readonly onTurn: (turn: Turn) => void
-}
+export type Snapshots = Effect.Success<ReturnType<typeof start>>
 
 interface Parts {
   readonly node: Node
@@ -49,18 +46,18 @@ export const start = Effect.fnUntraced(function* (parts: Parts, application: Omi
     : constVoid
   yield* supervisor.fork("snapshotReceiver", Effect.scoped(receiver.run))
 
-  const snapshots: Snapshots = {
+  return {
     restorer,
     onApplied,
     onRestored: snapshotter.restored,
-    onTurn: ({ actions }) => {
+    /** Passes the chunks of a leader's snapshot to the receiver. */
+    onTurn: ({ actions }: Turn) => {
       for (const action of actions) {
         if (action._tag === "KeepSnapshotChunk") receiver.keep(action)
         else if (action._tag === "RestoreMachine") snapshotter.startAfter(action.snapshot.lastIndex)
       }
     }
   }
-  return snapshots
 })
 
 /** Asks the application for snapshots. Returns the function to call after each batch of entries. */

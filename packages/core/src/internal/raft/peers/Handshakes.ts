@@ -9,10 +9,10 @@ import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as ClusterIdentity from "../model/ClusterIdentity.ts"
-import type { ClusterId, Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
+import type { Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
 import * as ClusterCreation from "../consensus/ClusterCreation.ts"
-import * as Configurations from "../consensus/Configurations.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
+import { mayBeMember } from "../consensus/MessageCheck.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
@@ -22,40 +22,6 @@ import type { SnapshotMeta } from "../model/Snapshot.ts"
 import { DuplicateNode } from "../errors/Stops.ts"
 import type { LogStore, StorageError } from "../ports/RaftStorage.ts"
 import type { Endpoint, HandshakeRefusal } from "../ports/RaftTransport.ts"
-
-export interface Handshakes {
-  readonly introduce: (peer: NodeId) => string
-  readonly onIntroduced: (
-    peer: NodeId,
-    encoded: string,
-    isAlsoConnected?: boolean
-  ) => HandshakeRefusal | undefined
-  readonly onPeerLost: (peer: NodeId) => void
-  readonly onPeerFound: (peer: NodeId) => void
-  readonly onRefused: (peer: NodeId, detail: string, isSecondProcess?: boolean) => void
-  /**
-   * Whether messages of a peer are accepted: both nodes must belong to the same created cluster. A dropped message can
-   * show that the cluster was created; this node then stores that.
-   */
-  readonly acceptsMessagesFrom: (peer: NodeId) => boolean
-  /** Whether a peer has introduced itself, and its connection was not reported as lost since. */
-  readonly isConnected: (peer: NodeId) => boolean
-  /** Whether a peer has said that its cluster is created. Before that, it drops all messages. */
-  readonly hasCluster: (peer: NodeId) => boolean
-  /** Peers that are not connected because one of the two nodes refuses the other. */
-  readonly refusals: () => Refusals
-  readonly identity: () => StoredIdentity
-  readonly clusterId: () => ClusterId | null
-  /** The bootstrap members without which the cluster cannot be created; empty when it is created. */
-  readonly missingBootstrapMembers: () => ReadonlyArray<NodeId>
-  /** Why a node without a cluster creates none: what the guard has last reported, or that it has met one. */
-  readonly creationObstacle: () => string | null
-  /**
-   * Stores the cluster's identity when it is known, and sends it to the peers. Fails if a peer is connected with another
-   * process that has this node's id.
-   */
-  readonly run: (endpoint: Endpoint) => Effect.Effect<never, StorageError | DuplicateNode>
-}
 
 export interface Options {
   readonly self: NodeId
@@ -103,13 +69,13 @@ const makeRefusals = (state: () => NodeState) => {
   const refused = new Map<NodeId, Refused>()
   const reasonOf = (peer: NodeId): string | undefined => {
     const refusal = refused.get(peer)
-    return refusal?.wasMember === isMember(state(), peer) ? refusal.detail : undefined
+    return refusal?.wasMember === mayBeMember(state(), peer) ? refusal.detail : undefined
   }
   return {
     reasonOf,
     add: (peer: NodeId, detail: string): void => {
       refused.delete(peer)
-      refused.set(peer, { detail, wasMember: isMember(state(), peer) })
+      refused.set(peer, { detail, wasMember: mayBeMember(state(), peer) })
       const [oldest] = refused.keys()
       if (refused.size > maxRefused) refused.delete(oldest!)
     },
@@ -122,205 +88,207 @@ const makeRefusals = (state: () => NodeState) => {
   }
 }
 
-/** What the handshakes have shown so far. */
-interface HandshakeState {
-  identity: StoredIdentity
-  readonly introductions: Map<NodeId, Introduction>
-  /** Peers that have disconnected. */
-  readonly disconnected: Set<NodeId>
-  /** Opened when a peer has introduced itself or reconnected, so that creating the cluster is tried again. */
-  readonly changed: Latch.Latch
-  readonly refusals: ReturnType<typeof makeRefusals>
-  /** Opens when the node meets a created cluster that it may join. */
-  readonly metCluster: Latch.Latch
-  creationObstacle: string | null
-}
+export type Handshakes = ReturnType<typeof make>
 
-export const make = (options: Options): Handshakes => {
-  const { state } = options
-  const known: HandshakeState = {
-    identity: options.identity,
-    introductions: new Map(),
-    disconnected: new Set(),
-    changed: Latch.makeUnsafe(true),
-    refusals: makeRefusals(state),
-    metCluster: Latch.makeUnsafe(false),
-    creationObstacle: null
-  }
+export const make = (options: Options) => {
+  const { membership, self } = options
+  let { identity } = options
+  const introductions = new Map<NodeId, Introduction>()
+  /** Peers that have disconnected. */
+  const disconnected = new Set<NodeId>()
+  /** Opened when a peer has introduced itself or reconnected, so that creating the cluster is tried again. */
+  const changed = Latch.makeUnsafe(true)
+  const refusals = makeRefusals(options.state)
+  /** Opens when the node meets a created cluster that it may join. */
+  const metCluster = Latch.makeUnsafe(false)
+  let creationObstacle: string | null = null
   const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
+
+  const isCreated = () => identity.cluster?.isCreated === true
+
+  /** Whether a peer has introduced itself, and its connection was not reported as lost since. */
+  const isConnected = (peer: NodeId): boolean => introductions.has(peer) && !disconnected.has(peer)
+
+  const introductionTo = (peer: NodeId): Introduction => {
+    const state = options.state()
+    const peerAddress = options.peerAddress(peer)
+    return {
+      storeId: identity.storeId,
+      runId: options.runId,
+      location: options.location,
+      machines: options.machines,
+      cluster: identity.cluster,
+      bootstrapMembers: Membership.sortedVoterIds(membership),
+      restoredFrom: isCreated() ? null : describeOrigin(state.snapshot, options.restoreNote),
+      isPeerMember: mayBeMember(state, peer),
+      ...(peerAddress !== undefined && { peerAddress }),
+      isLeader: state.role._tag === "Leader",
+      address: options.address
+    }
+  }
+
+  const onIntroduced = (
+    peer: NodeId,
+    encoded: string,
+    isAlsoConnected = false
+  ): HandshakeRefusal | undefined => {
+    const received = Option.getOrUndefined(ClusterIdentity.decodeIntroduction(encoded))
+    if (received === undefined)
+      return {
+        detail: `node ${peer} sent no valid introduction: it may run another version of effect-raft`,
+        isTemporary: false
+      }
+    const introduction = newerOf(introductions.get(peer), received)
+    const refusal = ClusterCreation.checkPeer(
+      { nodeId: self, introduction: introductionTo(peer) },
+      { nodeId: peer, introduction }
+    )
+    const connected = isAlsoConnected ? introductions.get(peer) : undefined
+    // The connected process stays a peer, whatever another one with its id introduces itself as.
+    if (connected !== undefined && connected.runId !== introduction.runId)
+      return (
+        refusal ??
+        ClusterCreation.secondProcess(
+          { nodeId: peer, introduction: connected },
+          { nodeId: peer, introduction }
+        )
+      )
+    if (refusal === undefined) {
+      if (introductions.get(peer)?.storeId !== introduction.storeId)
+        options.onStore(peer, introduction.storeId)
+      introductions.set(peer, introduction)
+      disconnected.delete(peer)
+      refusals.delete(peer)
+      if (introduction.address !== null) options.onAddress(peer, introduction.address)
+    } else {
+      introductions.delete(peer)
+      if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
+    }
+    const hasMetCluster = introduction.cluster?.isCreated === true && refusal?.isTemporary !== false
+    if (hasMetCluster && refusal !== undefined) creationObstacle = refusal.detail
+    // These two calls come last, because they can resume fibers that call this function again.
+    if (hasMetCluster) metCluster.openUnsafe()
+    changed.openUnsafe()
+    return refusal
+  }
+
+  /**
+   * Whether messages of a peer are accepted: both nodes must belong to the same created cluster. A dropped message can
+   * show that the cluster was created; this node then stores that.
+   */
+  const acceptsMessagesFrom = (peer: NodeId): boolean => {
+    const { cluster } = identity
+    const introduction = introductions.get(peer)
+    if (cluster === null || introduction?.cluster?.id !== cluster.id) return false
+    if (cluster.isCreated) return true
+    // A peer sends messages only after its cluster was created, so this message proves that it was. This node must first
+    // store that, so it drops the message, and the peer repeats it.
+    if (!introduction.cluster.isCreated) {
+      introductions.set(peer, { ...introduction, cluster: { ...introduction.cluster, isCreated: true } })
+      changed.openUnsafe()
+    }
+    return false
+  }
+
+  /**
+   * The input for the rules of ClusterCreation. Until the cluster has an id, disconnected peers are left out, because
+   * they may return with a new store.
+   */
+  const creation = () => ({
+    self,
+    hasMetCluster: metCluster.isOpen(),
+    identity,
+    membership,
+    introductions:
+      identity.cluster === null
+        ? new Map(Array.from(introductions).filter(([peer]) => !disconnected.has(peer)))
+        : introductions
+  })
+
+  /** The bootstrap members without which the cluster cannot be created; empty when it is created. */
+  const missingBootstrapMembers = (): ReadonlyArray<NodeId> =>
+    isCreated() || metCluster.isOpen() ? [] : ClusterCreation.missingBootstrapMembers(creation())
+
+  const createCluster = Effect.fnUntraced(function* (endpoint: Endpoint) {
+    let { guard } = options
+    while (identity.cluster?.isCreated !== true) {
+      changed.closeUnsafe()
+      const cluster = ClusterCreation.next(creation())
+      if (cluster === undefined) {
+        yield* changed.await
+        continue
+      }
+      const next = { ...identity, cluster }
+      if (guard !== undefined && identity.cluster === null && !ClusterIdentity.hasJoined(next)) {
+        const guarded = guard((reason) => void (creationObstacle = reason))
+        yield* Effect.raceFirst(guarded, metCluster.await)
+        guard = undefined
+        continue
+      }
+      yield* options.store.saveIdentity(next)
+      identity = next
+      if (cluster.isCreated) options.onCreated(cluster)
+      yield* endpoint.reintroduce
+    }
+    yield* Effect.logDebug(`Belongs to cluster ${identity.cluster.id} from now on`)
+  })
+
+  const describeMissing = (missing: ReadonlyArray<NodeId>): string => {
+    const waits = "it creates no cluster. If it waits for a restore, empty this node's directory"
+    const describe = (peer: NodeId) =>
+      `${peer} (${refusals.reasonOf(peer) ?? (isConnected(peer) ? waits : "not connected")})`
+    return `The cluster is created when all bootstrap members have answered; missing: ${missing.map(describe).join(", ")}`
+  }
+
+  const reportMissing = Effect.gen(function* () {
+    let reported = ""
+    while (true) {
+      yield* Effect.sleep(reportMillis)
+      const missing = missingBootstrapMembers()
+      const toJoin = metCluster.isOpen() ? (creationObstacle ?? "") : ""
+      const text = missing.length === 0 ? toJoin : describeMissing(missing)
+      if (text !== reported && text !== "") yield* Effect.logWarning(ErrorText.escape(text))
+      reported = text
+    }
+  })
+
   return {
-    introduce: (peer) => ClusterIdentity.encodeIntroduction(introductionTo(options, known, peer)),
-    onIntroduced: (peer, encoded, isAlsoConnected = false) =>
-      onIntroduced(options, known, peer, encoded, isAlsoConnected),
-    onPeerLost: (peer) => void known.disconnected.add(peer),
-    onPeerFound: (peer) => {
-      if (known.disconnected.delete(peer)) known.changed.openUnsafe()
+    onIntroduced,
+    acceptsMessagesFrom,
+    isConnected,
+    missingBootstrapMembers,
+    introduce: (peer: NodeId) => ClusterIdentity.encodeIntroduction(introductionTo(peer)),
+    onPeerLost: (peer: NodeId) => void disconnected.add(peer),
+    onPeerFound: (peer: NodeId) => {
+      if (disconnected.delete(peer)) changed.openUnsafe()
     },
-    onRefused: (peer, detail, isSecondProcess = false) => {
-      known.refusals.add(peer, detail)
+    onRefused: (peer: NodeId, detail: string, isSecondProcess = false) => {
+      refusals.add(peer, detail)
       // A node that joins knows no members yet.
-      const isJoining = state().membership.voters.length === 0
-      if (isSecondProcess && (isJoining || isMember(state(), peer)))
+      const isJoining = options.state().membership.voters.length === 0
+      if (isSecondProcess && (isJoining || mayBeMember(options.state(), peer)))
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
-    acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
-    isConnected: (peer) => isConnected(known, peer),
-    hasCluster: (peer) => known.introductions.get(peer)?.cluster?.isCreated === true,
-    refusals: known.refusals.all,
-    identity: () => known.identity,
-    clusterId: () => known.identity.cluster?.id ?? null,
-    missingBootstrapMembers: () => missingBootstrapMembers(options, known),
-    creationObstacle: () => (known.identity.cluster?.isCreated === true ? null : known.creationObstacle),
-    run: (endpoint) =>
-      Effect.raceFirst(createCluster(options, known, endpoint), reportMissing(options, known)).pipe(
-        Effect.when(Effect.sync(() => known.identity.cluster?.isCreated !== true)),
+    /** Whether a peer has said that its cluster is created. Before that, it drops all messages. */
+    hasCluster: (peer: NodeId) => introductions.get(peer)?.cluster?.isCreated === true,
+    /** Peers that are not connected because one of the two nodes refuses the other. */
+    refusals: refusals.all,
+    identity: (): StoredIdentity => identity,
+    clusterId: () => identity.cluster?.id ?? null,
+    /** Why a node without a cluster creates none: what the guard has last reported, or that it has met one. */
+    creationObstacle: () => (isCreated() ? null : creationObstacle),
+    /**
+     * Stores the cluster's identity when it is known, and sends it to the peers. Fails if a peer is connected with another
+     * process that has this node's id.
+     */
+    run: (endpoint: Endpoint): Effect.Effect<never, StorageError | DuplicateNode> =>
+      Effect.raceFirst(createCluster(endpoint), reportMissing).pipe(
+        Effect.when(Effect.sync(() => !isCreated())),
         Effect.andThen(Effect.never),
         Effect.raceFirst(Deferred.await(duplicate))
       )
   }
 }
-
-const introductionTo = (options: Options, { identity }: HandshakeState, peer: NodeId): Introduction => {
-  const state = options.state()
-  const peerAddress = options.peerAddress(peer)
-  return {
-    storeId: identity.storeId,
-    runId: options.runId,
-    location: options.location,
-    machines: options.machines,
-    cluster: identity.cluster,
-    bootstrapMembers: ClusterCreation.bootstrapIds(options.membership),
-    restoredFrom:
-      identity.cluster?.isCreated === true ? null : describeOrigin(state.snapshot, options.restoreNote),
-    isPeerMember: isMember(state, peer),
-    ...(peerAddress !== undefined && { peerAddress }),
-    isLeader: state.role._tag === "Leader",
-    address: options.address
-  }
-}
-
-const onIntroduced = (
-  options: Options,
-  known: HandshakeState,
-  peer: NodeId,
-  encoded: string,
-  isAlsoConnected: boolean
-): HandshakeRefusal | undefined => {
-  const { introductions, refusals } = known
-  const received = Option.getOrUndefined(ClusterIdentity.decodeIntroduction(encoded))
-  if (received === undefined)
-    return {
-      detail: `node ${peer} sent no valid introduction: it may run another version of effect-raft`,
-      isTemporary: false
-    }
-  const introduction = newerOf(introductions.get(peer), received)
-  const refusal = ClusterCreation.checkPeer(
-    { nodeId: options.self, introduction: introductionTo(options, known, peer) },
-    { nodeId: peer, introduction }
-  )
-  const connected = isAlsoConnected ? introductions.get(peer) : undefined
-  // The connected process stays a peer, whatever another one with its id introduces itself as.
-  if (connected !== undefined && connected.runId !== introduction.runId)
-    return (
-      refusal ??
-      ClusterCreation.secondProcess({ nodeId: peer, introduction: connected }, { nodeId: peer, introduction })
-    )
-  if (refusal === undefined) {
-    if (introductions.get(peer)?.storeId !== introduction.storeId) options.onStore(peer, introduction.storeId)
-    introductions.set(peer, introduction)
-    known.disconnected.delete(peer)
-    refusals.delete(peer)
-    if (introduction.address !== null) options.onAddress(peer, introduction.address)
-  } else {
-    introductions.delete(peer)
-    if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
-  }
-  const hasMetCluster = introduction.cluster?.isCreated === true && refusal?.isTemporary !== false
-  if (hasMetCluster && refusal !== undefined) known.creationObstacle = refusal.detail
-  // These two calls come last, because they can resume fibers that call this function again.
-  if (hasMetCluster) known.metCluster.openUnsafe()
-  known.changed.openUnsafe()
-  return refusal
-}
-
-const acceptsMessagesFrom = (
-  { changed, identity: { cluster }, introductions }: HandshakeState,
-  peer: NodeId
-): boolean => {
-  const introduction = introductions.get(peer)
-  if (cluster === null || introduction?.cluster?.id !== cluster.id) return false
-  if (cluster.isCreated) return true
-  // A peer sends messages only after its cluster was created, so this message proves that it was. This node must first
-  // store that, so it drops the message, and the peer repeats it.
-  if (!introduction.cluster.isCreated) {
-    introductions.set(peer, { ...introduction, cluster: { ...introduction.cluster, isCreated: true } })
-    changed.openUnsafe()
-  }
-  return false
-}
-
-/**
- * The input for the rules of ClusterCreation. Until the cluster has an id, disconnected peers are left out, because
- * they may return with a new store.
- */
-const creationOf = (
-  { membership, self }: Options,
-  { disconnected, identity, introductions, metCluster }: HandshakeState
-) => ({
-  self,
-  hasMetCluster: metCluster.isOpen(),
-  identity,
-  membership,
-  introductions:
-    identity.cluster === null
-      ? new Map(Array.from(introductions).filter(([peer]) => !disconnected.has(peer)))
-      : introductions
-})
-
-const missingBootstrapMembers = (options: Options, known: HandshakeState): ReadonlyArray<NodeId> =>
-  known.identity.cluster?.isCreated === true || known.metCluster.isOpen()
-    ? []
-    : ClusterCreation.missingBootstrapMembers(creationOf(options, known))
-
-const createCluster = Effect.fnUntraced(function* (
-  options: Options,
-  known: HandshakeState,
-  endpoint: Endpoint
-) {
-  let { guard } = options
-  while (known.identity.cluster?.isCreated !== true) {
-    known.changed.closeUnsafe()
-    const cluster = ClusterCreation.next(creationOf(options, known))
-    if (cluster === undefined) {
-      yield* known.changed.await
-      continue
-    }
-    const identity = { ...known.identity, cluster }
-    if (guard !== undefined && known.identity.cluster === null && !ClusterIdentity.hasJoined(identity)) {
-      const guarded = guard((reason) => void (known.creationObstacle = reason))
-      yield* Effect.raceFirst(guarded, known.metCluster.await)
-      guard = undefined
-      continue
-    }
-    yield* options.store.saveIdentity(identity)
-    known.identity = identity
-    if (cluster.isCreated) options.onCreated(cluster)
-    yield* endpoint.reintroduce
-  }
-  yield* Effect.logDebug(`Belongs to cluster ${known.identity.cluster.id} from now on`)
-})
-
-const reportMissing = Effect.fnUntraced(function* (options: Options, known: HandshakeState) {
-  let reported = ""
-  while (true) {
-    yield* Effect.sleep(reportMillis)
-    const missing = missingBootstrapMembers(options, known)
-    const toJoin = known.metCluster.isOpen() ? (known.creationObstacle ?? "") : ""
-    const text = missing.length === 0 ? toJoin : describeMissing(missing, known)
-    if (text !== reported && text !== "") yield* Effect.logWarning(ErrorText.escape(text))
-    reported = text
-  }
-})
 
 /**
  * Of two introductions by one run of a peer, the one that is further in the creation of its cluster was sent later. They can arrive in the other order if both
@@ -331,22 +299,6 @@ const newerOf = (known: Introduction | undefined, received: Introduction): Intro
 
 const creationStepOf = ({ cluster }: Introduction): number =>
   cluster === null ? 0 : cluster.isCreated ? 2 : 1
-
-/** A peer counts as a member while any configuration that may stay in effect contains it. */
-const isMember = ({ commitIndex, configurations }: NodeState, peer: NodeId): boolean =>
-  Configurations.lastCommittedAndLater(configurations, commitIndex).some(({ membership }) =>
-    Membership.isMember(membership, peer)
-  )
-
-const describeMissing = (missing: ReadonlyArray<NodeId>, known: HandshakeState): string => {
-  const waits = "it creates no cluster. If it waits for a restore, empty this node's directory"
-  const describe = (peer: NodeId) =>
-    `${peer} (${known.refusals.reasonOf(peer) ?? (isConnected(known, peer) ? waits : "not connected")})`
-  return `The cluster is created when all bootstrap members have answered; missing: ${missing.map(describe).join(", ")}`
-}
-
-const isConnected = ({ disconnected, introductions }: HandshakeState, peer: NodeId): boolean =>
-  introductions.has(peer) && !disconnected.has(peer)
 
 /** Names the backup that a node was restored from, with the index: one backup can be restored to different indexes. */
 const describeOrigin = (snapshot: SnapshotMeta | undefined, note = ""): string | null =>

@@ -14,18 +14,8 @@ import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
-export interface PeerDirectory {
-  /** Call it after every turn. It is cheap if the membership has not changed. */
-  readonly onTurn: (before: NodeState, after: NodeState) => void
-  /** A peer has introduced itself with this address. */
-  readonly onAddress: (peer: NodeId, address: PeerAddress) => void
-  /** The current peers and their addresses. */
-  readonly peers: () => ReadonlyMap<NodeId, PeerAddress>
-  readonly run: (endpoint: Endpoint) => Effect.Effect<never>
-}
-
 /** `configured`: the addresses from this node's options. They and those of introductions are newer than the log's. */
-export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>): PeerDirectory => {
+export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>) => {
   const introduced = new Map<NodeId, PeerAddress>()
   const changed = Latch.makeUnsafe(true)
   const loggedAtStart = peers(state())
@@ -37,21 +27,28 @@ export const make = (state: () => NodeState, configured: ReadonlyMap<string, Pee
   const update = (endpoint: Endpoint) =>
     Effect.suspend(() => {
       changed.closeUnsafe()
-      return endpoint.setPeers(keepValidAddresses(current(), endpoint))
+      // Leaves out addresses that this node's transport cannot parse, so that the other peers stay connected.
+      const valid = Array.from(current()).filter(
+        ([, address]) => endpoint.validateAddress(address) === undefined
+      )
+      return endpoint.setPeers(new Map(valid))
     }).pipe(
       Effect.catch((error) => Effect.logError(`The transport keeps its previous peers: ${error.message}`))
     )
   return {
-    onTurn: (before, after) => {
+    /** Call it after every turn. It is cheap if the membership has not changed. */
+    onTurn: (before: NodeState, after: NodeState) => {
       if (mayHaveChanged(before, after)) changed.openUnsafe()
     },
-    onAddress: (peer, address) => {
+    /** A peer has introduced itself with this address. */
+    onAddress: (peer: NodeId, address: PeerAddress) => {
       if (introduced.get(peer) === address) return
       introduced.set(peer, address)
       changed.openUnsafe()
     },
+    /** The current peers and their addresses. */
     peers: current,
-    run: (endpoint) =>
+    run: (endpoint: Endpoint) =>
       Effect.forever(Effect.andThen(Latch.await(changed), update(endpoint)), { disableYield: true })
   }
 }
@@ -78,10 +75,3 @@ export const peers = (state: NodeState): ReadonlyMap<NodeId, PeerAddress> => {
   )
   return new Map(members.filter(({ id }) => wanted.has(id)).map(({ address, id }) => [id, address]))
 }
-
-/** Leaves out addresses that this node's transport cannot parse, so that the other peers stay connected. */
-const keepValidAddresses = (
-  addresses: ReadonlyMap<NodeId, PeerAddress>,
-  endpoint: Endpoint
-): ReadonlyMap<NodeId, PeerAddress> =>
-  new Map(Array.from(addresses).filter(([, address]) => endpoint.validateAddress(address) === undefined))

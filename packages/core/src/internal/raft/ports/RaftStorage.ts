@@ -371,7 +371,7 @@ export const isUsed = ({
   base,
   blocks,
   hardState
-}: Pick<StoredState, "base" | "hardState"> & { readonly blocks: ReadonlyArray<EntryBlock> }): boolean =>
+}: Pick<RecoveredState, "base" | "blocks" | "hardState">): boolean =>
   hardState.currentTerm > 0 || base.index > 0 || blocks.length > 0
 
 /** What has written the data of a store: a node with state machines, or one of the `Raft` service. `undefined` without data. */
@@ -509,11 +509,7 @@ export const applyBatch = (state: StoredState, batch: WriteBatch): void => {
 
 const beginAfter = (state: StoredState, base: EntryId): void => {
   state.base = base
-  const kept = state.blocks.filter((block) => LogEntry.lastIndex(block) > base.index)
-  const [first] = kept
-  if (first !== undefined && first.firstIndex <= base.index) {
-    kept[0] = LogEntry.slice(first, LogIndex.plus(base.index, 1), LogEntry.lastIndex(first))
-  }
+  const kept = LogEntry.dropBefore(state.blocks, LogIndex.plus(base.index, 1))
   // Not `push(...kept)`: a call cannot take that many arguments.
   state.blocks.length = 0
   for (const block of kept) state.blocks.push(block)

@@ -13,33 +13,24 @@ const initialBackoffMillis = 10_000
 
 const maxBackoffMillis = 300_000
 
-export interface FailedSnapshots {
-  /** Counts and logs a failure. Ends when the next attempt may begin. */
-  readonly onFailure: (error: Error) => Effect.Effect<void>
-  /** A snapshot was written, so that the next pause is short again. */
-  readonly onSuccess: () => void
-}
-
 /** "Send" is the copy of a state on disk for a peer. */
 type Purpose = SnapshotPurpose | "Send"
 
-export const make = (purpose: Purpose): FailedSnapshots => {
+export const make = (purpose: Purpose) => {
   const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
   let backoffMillis = initialBackoffMillis
   return {
-    onFailure: (error) =>
-      Effect.suspend(() => {
-        const thisMillis = backoffMillis
-        backoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
-        return Metric.update(failed, 1).pipe(
-          Effect.andThen(
-            Effect.logWarning(
-              `${consequence[purpose]}: ${error.message}. The node continues and tries again in ${thisMillis / 1000} s`
-            )
-          ),
-          Effect.andThen(Effect.sleep(thisMillis))
-        )
-      }),
+    /** Counts and logs a failure. Ends when the next attempt may begin. */
+    onFailure: Effect.fnUntraced(function* (error: Error) {
+      const thisMillis = backoffMillis
+      backoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
+      yield* Metric.update(failed, 1)
+      yield* Effect.logWarning(
+        `${consequence[purpose]}: ${error.message}. The node continues and tries again in ${thisMillis / 1000} s`
+      )
+      yield* Effect.sleep(thisMillis)
+    }),
+    /** A snapshot was written, so that the next pause is short again. */
     onSuccess: () => {
       backoffMillis = initialBackoffMillis
     }

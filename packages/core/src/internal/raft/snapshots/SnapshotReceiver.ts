@@ -23,11 +23,6 @@ const maxWaitingChunks = 32
 /** Chunks that are kept until the ones before them arrive. A leader has at most this many in flight. */
 const maxHeldChunks = 16
 
-export interface SnapshotReceiver {
-  readonly keep: (chunk: KeepSnapshotChunk) => void
-  readonly run: Effect.Effect<never, never, Scope.Scope>
-}
-
 interface Transfer {
   /** As in the first chunk, and so on disk. A later chunk with the same id cannot change it. */
   readonly snapshot: Chunk["snapshot"]
@@ -47,7 +42,7 @@ export const make = (options: {
   readonly onArrival: (chunk: ReceivedChunk) => Effect.Effect<void>
   /** Sends the next offset to the leader. */
   readonly onProgress: (leader: NodeId, snapshotId: string, offset: number) => void
-}): Effect.Effect<SnapshotReceiver> =>
+}) =>
   Effect.gen(function* () {
     const inbox = yield* Queue.dropping<KeepSnapshotChunk>(maxWaitingChunks)
     const failures = FailedSnapshots.make("Receive")
@@ -110,7 +105,7 @@ export const make = (options: {
     })
 
     return {
-      keep: (chunk) => {
+      keep: (chunk: KeepSnapshotChunk) => {
         if (!isPausing) Queue.offerUnsafe(inbox, chunk)
       },
       run: Effect.forever(

@@ -22,23 +22,6 @@ export interface ReceivedChunk {
   readonly data: Uint8Array
 }
 
-export interface SnapshotRestorer {
-  /** Adds a chunk of a leader's snapshot, which may never be completed. */
-  readonly addChunk: (arrival: ReceivedChunk) => void
-  /** Decodes what `addChunk` has only queued, and lets other fibers run in between. */
-  readonly decodeAdded: Effect.Effect<void>
-  /**
-   * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
-   * the same step, so no other fiber sees the new state with the previous index.
-   */
-  readonly restore: (
-    index: LogIndex.LogIndex,
-    onReplaced: (restored: Restored) => void
-  ) => Effect.Effect<void, Failure>
-  /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
-  readonly forget: (index: LogIndex.LogIndex) => void
-}
-
 /** The optional members are for a state machine that copies the end of a snapshot into files of its own. */
 export interface SnapshotRestoration extends Restoration {
   /** How many bytes of the snapshot `add` needs, as far as that is known from the chunks so far. Default: all. */
@@ -68,10 +51,12 @@ interface Prepared {
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024
 
+export type SnapshotRestorer = ReturnType<typeof make>
+
 export const make = (
   begin: (meta: SnapshotMeta) => SnapshotRestoration,
   snapshots: Pick<SnapshotStore, "reader">
-): SnapshotRestorer => {
+) => {
   let arriving: Prepared | undefined
 
   const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: begin(meta), bytes: 0 })
@@ -96,11 +81,17 @@ export const make = (
     return prepared
   })
 
+  /**
+   * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
+   * the same step, so no other fiber sees the new state with the previous index.
+   */
   const restore = Effect.fnUntraced(function* (
     index: LogIndex.LogIndex,
     onReplaced: (restored: Restored) => void
   ) {
-    const reader = yield* openCovering(snapshots, index)
+    const reader = yield* snapshots.reader
+    if (reader === undefined || reader.meta.lastIndex < index)
+      return yield* new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
     const { meta, sizeBytes } = reader
     const hasArrived = arriving?.meta.id === meta.id && arriving.bytes === sizeBytes
     const arrived = hasArrived ? arriving : undefined
@@ -122,6 +113,7 @@ export const make = (
     }
   }
 
+  /** Decodes what `addChunk` has only queued, and lets other fibers run in between. */
   const decodeAdded: Effect.Effect<void> = Effect.suspend(() =>
     orForget(() => arriving && step(arriving)) === true
       ? Effect.andThen(Effect.yieldNow, decodeAdded)
@@ -129,23 +121,18 @@ export const make = (
   )
 
   return {
-    addChunk: (arrival) => {
+    /** Adds a chunk of a leader's snapshot, which may never be completed. */
+    addChunk: (arrival: ReceivedChunk) => {
       arriving = orForget(() => take(arrival))
     },
     decodeAdded,
     restore,
-    forget: (index) => {
+    /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
+    forget: (index: LogIndex.LogIndex) => {
       if (arriving !== undefined && arriving.meta.lastIndex <= index) arriving = undefined
     }
   }
 }
-
-const openCovering = (snapshots: Pick<SnapshotStore, "reader">, index: LogIndex.LogIndex) =>
-  Effect.filterOrFail(
-    snapshots.reader,
-    (reader): reader is SnapshotReader => reader !== undefined && reader.meta.lastIndex >= index,
-    () => new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
-  )
 
 const add = (prepared: Prepared, chunk: Uint8Array): void => {
   prepared.restoration.add(chunk)

@@ -32,6 +32,11 @@ export interface SendingNode {
   readonly openSnapshot: Effect.Effect<SnapshotReader | undefined, StorageError, Scope.Scope>
   /** Instead of that, for a state on disk. A copy is costly, so it exists only while its peer responds. */
   readonly makeCopy?: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
+  /** Starts a fiber in the current Scope, and stops the node if the fiber fails. */
+  readonly fork: (
+    name: string,
+    effect: Effect.Effect<never, StorageError>
+  ) => Effect.Effect<Fiber.Fiber<unknown, unknown>, never, Scope.Scope>
 }
 
 /** A copy is given up when its peer has not responded for this many election timeouts. */
@@ -41,22 +46,7 @@ const copyTimeoutFactor = 60
 const readChunks = 4
 
 /** The fibers that send snapshots to a leader's peers during one term. */
-export interface SnapshotSenders {
-  /** Starts and stops fibers so that there is one for each of `peers`. */
-  readonly reconcile: (peers: ReadonlyArray<NodeId>) => Effect.Effect<void>
-  /** Runs after every turn: wakes the fibers whose peers need a snapshot or have answered. */
-  readonly onTurn: () => void
-}
-
-/** `fork` starts a fiber in the current Scope, and stops the node if the fiber fails. */
-export const makeAll = (
-  node: SendingNode & {
-    readonly fork: (
-      name: string,
-      effect: Effect.Effect<never, StorageError>
-    ) => Effect.Effect<Fiber.Fiber<unknown, unknown>, never, Scope.Scope>
-  }
-): Effect.Effect<SnapshotSenders, never, Scope.Scope> =>
+export const makeAll = (node: SendingNode) =>
   Effect.gen(function* () {
     const scope = yield* Effect.scope
     const fibers = yield* FiberMap.make<NodeId>()
@@ -83,11 +73,13 @@ export const makeAll = (
     }
 
     return {
-      reconcile: (peers) =>
+      /** Starts and stops fibers so that there is one for each of `peers`. */
+      reconcile: (peers: ReadonlyArray<NodeId>) =>
         Effect.gen(function* () {
           for (const peer of latchesOf.keys()) if (!peers.includes(peer)) yield* stop(peer)
           for (const peer of peers) if (!latchesOf.has(peer)) yield* start(peer)
         }),
+      /** Runs after every turn: wakes the fibers whose peers need a snapshot or have answered. */
       onTurn: () => latchesOf.forEach(wake)
     }
   })

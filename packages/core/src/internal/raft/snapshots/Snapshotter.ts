@@ -64,26 +64,7 @@ export interface SnapshotSource extends SnapshotHints {
   readonly snapshot: () => CapturedSnapshot
 }
 
-export interface Snapshotter {
-  /** Takes a snapshot of this state if one is due and none is being written. */
-  readonly consider: (state: SnapshotSource) => void
-  /** Like `consider`, with the lower threshold for a state that has not changed for a while. */
-  readonly considerIdle: (state: SnapshotSource) => void
-  /**
-   * Writes a snapshot that the application has handed in, and repeats that until it succeeds, because Raft cannot ask for another. It
-   * replaces one that still waits.
-   */
-  readonly save: (snapshot: MachineSnapshot) => void
-  /** Whether a snapshot is being written, or the pause after a failed one has not ended. */
-  readonly isBusy: () => boolean
-  /** A leader's snapshot was installed, so the next own snapshot is counted from its end. */
-  readonly startAfter: (index: LogIndex.LogIndex) => void
-  /** The state was restored from a snapshot of this size. */
-  readonly restored: (snapshotBytes: number) => void
-  /** The size of the newest snapshot. */
-  readonly sizeBytes: () => number
-  readonly run: Effect.Effect<never>
-}
+export type Snapshotter = Effect.Success<ReturnType<typeof make>>
 
 export const make = (options: {
   readonly config: ResolvedConfig
@@ -92,7 +73,7 @@ export const make = (options: {
   /** The last index of the newest snapshot on disk. */
   readonly lastIndex: LogIndex.LogIndex
   readonly onTaken: (event: SnapshotTaken) => void
-}): Effect.Effect<Snapshotter> =>
+}) =>
   Effect.gen(function* () {
     const { config, store } = options
     const inbox = yield* Queue.sliding<CapturedSnapshot & { readonly isHandedIn?: boolean }>(1)
@@ -158,16 +139,27 @@ export const make = (options: {
     )
 
     return {
-      consider: (state) => consider(state, bytesUntilDue(config, stateBytes(state))),
-      considerIdle: (state) => consider(state, bytesUntilDueWhenIdle(config, stateBytes(state))),
-      save: (snapshot) => void Queue.offerUnsafe(inbox, { ...snapshot, isHandedIn: true }),
+      /** Takes a snapshot of this state if one is due and none is being written. */
+      consider: (state: SnapshotSource) => consider(state, bytesUntilDue(config, stateBytes(state))),
+      /** Like `consider`, with the lower threshold for a state that has not changed for a while. */
+      considerIdle: (state: SnapshotSource) =>
+        consider(state, bytesUntilDueWhenIdle(config, stateBytes(state))),
+      /**
+       * Writes a snapshot that the application has handed in, and repeats that until it succeeds, because Raft cannot ask for another. It
+       * replaces one that still waits.
+       */
+      save: (snapshot: MachineSnapshot) => void Queue.offerUnsafe(inbox, { ...snapshot, isHandedIn: true }),
+      /** Whether a snapshot is being written, or the pause after a failed one has not ended. */
       isBusy: () => isBusy,
-      startAfter: (index) => {
+      /** A leader's snapshot was installed, so the next own snapshot is counted from its end. */
+      startAfter: (index: LogIndex.LogIndex) => {
         lastIndex = LogIndex.max(lastIndex, index)
       },
-      restored: (bytes) => {
+      /** The state was restored from a snapshot of this size. */
+      restored: (bytes: number) => {
         snapshotBytes = bytes
       },
+      /** The size of the newest snapshot. */
       sizeBytes: () => snapshotBytes,
       run: Effect.forever(takeNext, { disableYield: true })
     }

@@ -42,173 +42,163 @@ export type Report = (health: Health) => { readonly state: string; readonly text
 
 const reportOfRaft: Report = (health) => ({ state: health.state, text: describeHealth(health) })
 
-export class HealthMonitor {
-  private readonly node: Sources
-  private readonly limitMillis: number
+export type HealthMonitor = ReturnType<typeof make>
+
+export const make = (node: Sources) => {
+  const { commitIndex, config, durability, startMillis } = node.state()
+  const { electionTimeoutMillis } = config
+  const limitMillis = limitInElectionTimeouts * electionTimeoutMillis
+  const resolutionMillis = electionTimeoutMillis / 10
   /** Entries that a leader has reported as committed. */
-  private readonly unapplied: Backlog
+  const unapplied = new Backlog(resolutionMillis, node.readableIndex)
+  unapplied.add(commitIndex, Number.NEGATIVE_INFINITY)
   /** Writes to the log, by ticket. */
-  private readonly unflushed: Backlog
+  const unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableTicket)
+  unflushed.add(durability.lastTicket, startMillis)
   /** The last contact with a quorum in an earlier term as the leader, which the state does not keep. */
-  private quorumContactMillis = Number.NEGATIVE_INFINITY
-  private wasOutdated = false
-  private outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
+  let quorumContactMillis = Number.NEGATIVE_INFINITY
+  let wasOutdated = false
+  let outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
   /** The duration of the last write to the log, with its fsync. */
-  private fsyncMillis = 0
+  let fsyncMillis = 0
   /** The duration of the slowest write since the last check. */
-  private slowestWriteMillis = 0
+  let slowestWriteMillis = 0
   /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
-  hasDiverged = false
-  readonly isDiverged = (): boolean => this.hasDiverged
+  let isDiverged = false
   /** Whether the node may be ready although it is not checked yet. The start check sets it. */
-  isCheckHeldUp = (): boolean => false
+  let isCheckHeldUp = (): boolean => false
 
-  constructor(node: Sources) {
-    const { commitIndex, config, durability, startMillis } = node.state()
-    this.node = node
-    this.limitMillis = limitInElectionTimeouts * config.electionTimeoutMillis
-    const resolutionMillis = config.electionTimeoutMillis / 10
-    this.unapplied = new Backlog(resolutionMillis, node.readableIndex)
-    this.unapplied.add(commitIndex, Number.NEGATIVE_INFINITY)
-    this.unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableTicket)
-    this.unflushed.add(durability.lastTicket, startMillis)
+  const ranSince = (sinceMillis: number, nowMillis: number): number =>
+    nowMillis - sinceMillis - node.pauses.pausedSince(sinceMillis, nowMillis)
+
+  const contactMillis = (state: NodeState, nowMillis: number): number =>
+    Math.max(quorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
+
+  /** This node has applied everything that was committed at that time. */
+  const upToDateMillis = (nowMillis: number): number =>
+    unapplied.sinceMillis() ?? contactMillis(node.state(), nowMillis)
+
+  const hasContact = (): boolean => {
+    const nowMillis = node.nowMillis()
+    return ranSince(contactMillis(node.state(), nowMillis), nowMillis) <= limitMillis
   }
 
-  onTurn({ after, before, events, nowMillis }: Turn): void {
-    if (before.role._tag === "Leader" && after.role._tag !== "Leader")
-      this.quorumContactMillis = this.contactMillis(before, nowMillis)
-    let committed: number = after.commitIndex
-    if (after.role._tag === "Follower")
-      for (const event of events) committed = Math.max(committed, leaderCommitIn(event, after))
-    // These entries may have been committed at any time since the previous contact.
-    if (committed > this.unapplied.end) this.unapplied.add(committed, this.contactMillis(before, nowMillis))
-    const { lastTicket } = after.durability
-    if (lastTicket > this.unflushed.end) this.unflushed.add(lastTicket, nowMillis)
-  }
-
-  /** A write to the log took `writeMillis`, not counting the `pausedMillis` in which this process did not run. */
-  onWritten(writeMillis: number, pausedMillis: number): void {
-    this.fsyncMillis = writeMillis
-    // Up to a tick of each pause goes unnoticed, which may be five times the noticed part. That must not blame the disk.
-    if (writeMillis > 10 * pausedMillis)
-      this.slowestWriteMillis = Math.max(this.slowestWriteMillis, writeMillis)
+  const lagProblem = (): NoLeader | Lagging | undefined => {
+    const nowMillis = node.nowMillis()
+    const ageMillis = ranSince(upToDateMillis(nowMillis), nowMillis)
+    // Hysteresis: otherwise a node whose lag is near the limit would take streams and end them again and again.
+    wasOutdated = ageMillis > (wasOutdated ? limitMillis / 2 : limitMillis)
+    if (!wasOutdated) return undefined
+    return unapplied.sinceMillis() === undefined || !hasContact()
+      ? new NoLeader({ waitedMillis: limitMillis })
+      : new Lagging({ appliedIndex: node.appliedIndex(), commitIndex: unapplied.end })
   }
 
   /** The sum of the pauses of this process that its disk has not caused. */
-  readonly pausedMillis = (): number => this.node.pauses.ownTotalAt(this.node.nowMillis())
-
-  /** The time that this node's own pauses and its slow disk may have cost a call that began at `sinceMillis`. */
-  readonly slownessSince = (sinceMillis: number, nowMillis: number): number => {
-    const state = this.node.state()
-    const diskMillis = SlowDisk.stallTimeoutMillis(state, nowMillis) - state.config.electionTimeoutMillis
-    return this.node.pauses.pausedSince(sinceMillis, nowMillis) + diskMillis
-  }
-
-  /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
-  readonly leaderCommitIndex = (): number => this.unapplied.end
+  const pausedMillis = (): number => node.pauses.ownTotalAt(node.nowMillis())
 
   /** The age of the applied state; infinite if the node has not been up to date since it started. */
-  readonly lagMillis = (): number => {
-    const nowMillis = this.node.nowMillis()
-    return nowMillis - this.upToDateMillis(nowMillis)
+  const lagMillis = (): number => {
+    const nowMillis = node.nowMillis()
+    return nowMillis - upToDateMillis(nowMillis)
   }
 
   /** Why the node must not serve streams now. A node that has just started gets the time of the limit to catch up. */
-  readonly whyOutdated = (): NoLeader | Lagging | undefined =>
-    this.node.nowMillis() - this.node.state().startMillis > this.limitMillis ? this.lagProblem() : undefined
+  const whyOutdated = (): NoLeader | Lagging | undefined =>
+    node.nowMillis() - startMillis > limitMillis ? lagProblem() : undefined
 
-  /** Fails when {@link whyOutdated} has a reason, at most an election timeout late. */
-  readonly untilOutdated: Effect.Effect<never, NoLeader | Lagging> = Effect.suspend(() => {
-    const reason = this.whyOutdated()
-    return reason === undefined ? Deferred.await(this.outdated) : Effect.fail(reason)
-  })
-
-  readonly current = (): Health => {
-    const nowMillis = this.node.nowMillis()
-    const lagMillis = this.lagMillis()
-    const unflushedMillis = this.ranSince(this.unflushed.sinceMillis() ?? nowMillis, nowMillis)
-    const isChecking = !this.node.isChecked() && !this.isCheckHeldUp()
-    const state = this.node.state()
+  const current = (): Health => {
+    const nowMillis = node.nowMillis()
+    const ageMillis = lagMillis()
+    const unflushedMillis = ranSince(unflushed.sinceMillis() ?? nowMillis, nowMillis)
+    const isChecking = !node.isChecked() && !isCheckHeldUp()
+    const state = node.state()
     const hasWrongStore = isVoter(state.membership, state.self) && !countsAsVoter(state, state.self)
     const ready = hasWrongStore ? "WrongStore" : "Healthy"
-    const upToDate = this.hasDiverged ? "Diverged" : isChecking ? "Checking" : ready
-    const wallMillis = this.node.wallMillis()
+    const upToDate = isDiverged ? "Diverged" : isChecking ? "Checking" : ready
+    const wallMillis = node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
-    const isStalled =
-      unflushedMillis > Math.max(this.limitMillis, SlowDisk.stallTimeoutMillis(state, nowMillis))
+    const isStalled = unflushedMillis > Math.max(limitMillis, SlowDisk.stallTimeoutMillis(state, nowMillis))
     return {
       // A stalled disk is reported first, because it causes the other problems.
-      state: isStalled ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
-      lagMillis: Number.isFinite(lagMillis) ? Math.round(lagMillis) : null,
+      state: isStalled ? "DiskStalled" : (lagProblem()?._tag ?? upToDate),
+      lagMillis: Number.isFinite(ageMillis) ? Math.round(ageMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
-      fsyncMillis: Math.round(this.fsyncMillis * 1000) / 1000,
+      fsyncMillis: Math.round(fsyncMillis * 1000) / 1000,
       clockSkewSeconds: state.clockSkewSeconds,
       logAheadSeconds: Math.max(0, Math.floor(aheadOfOwnClockMillis / 1000) + state.clockSkewSeconds)
     }
   }
 
   /** Ends the waits of {@link untilOutdated}, and logs when the node falls behind or its disk stalls, and when that ends. */
-  readonly run = Effect.fnUntraced({ self: this }, function* (report: Report = reportOfRaft) {
-    const { electionTimeoutMillis } = this.node.state().config
-    const warnOfClock = makeClockWarning(this.node.nowMillis)
+  const run = Effect.fnUntraced(function* (report: Report = reportOfRaft) {
+    const warnOfClock = makeClockWarning(node.nowMillis)
     let logged = "Healthy"
-    yield* Effect.sleep(this.limitMillis)
-    const warnOfSlowness = Slowness.makeWarnings(
-      electionTimeoutMillis,
-      this.node.nowMillis,
-      this.pausedMillis
-    )
+    yield* Effect.sleep(limitMillis)
+    const warnOfSlowness = Slowness.makeWarnings(electionTimeoutMillis, node.nowMillis, pausedMillis)
     while (true) {
       yield* Effect.sleep(electionTimeoutMillis)
-      const reason = this.whyOutdated()
+      const reason = whyOutdated()
       if (reason !== undefined) {
-        const waiting = this.outdated
-        this.outdated = Deferred.makeUnsafe()
+        const waiting = outdated
+        outdated = Deferred.makeUnsafe()
         yield* Deferred.fail(waiting, reason)
       }
-      const health = this.current()
+      const health = current()
       yield* warnOfClock(health)
-      const { slowestWriteMillis } = this
-      this.slowestWriteMillis = 0
-      yield* warnOfSlowness(slowestWriteMillis)
+      const warning = warnOfSlowness(slowestWriteMillis)
+      slowestWriteMillis = 0
+      yield* warning
       const reported = report(health)
       // Lost connections and elections have their own log lines.
       if (reported === undefined || reported.state === logged || health.state === "NoLeader") continue
       logged = reported.state
-      const indexes = `applied index ${this.node.appliedIndex()}, the leader's commit index ${this.unapplied.end}`
+      const indexes = `applied index ${node.appliedIndex()}, the leader's commit index ${unapplied.end}`
       yield* reported.state === "Healthy"
         ? Effect.logInfo(`This node is healthy again (${indexes})`)
         : logProblem(health, `${reported.text} (${indexes})`)
     }
   })
 
-  private lagProblem(): NoLeader | Lagging | undefined {
-    const nowMillis = this.node.nowMillis()
-    const lagMillis = this.ranSince(this.upToDateMillis(nowMillis), nowMillis)
-    // Hysteresis: otherwise a node whose lag is near the limit would take streams and end them again and again.
-    this.wasOutdated = lagMillis > (this.wasOutdated ? this.limitMillis / 2 : this.limitMillis)
-    if (!this.wasOutdated) return undefined
-    return this.unapplied.sinceMillis() === undefined || !this.hasContact()
-      ? new NoLeader({ waitedMillis: this.limitMillis })
-      : new Lagging({ appliedIndex: this.node.appliedIndex(), commitIndex: this.unapplied.end })
-  }
-
-  private hasContact(): boolean {
-    const nowMillis = this.node.nowMillis()
-    return this.ranSince(this.contactMillis(this.node.state(), nowMillis), nowMillis) <= this.limitMillis
-  }
-
-  /** This node has applied everything that was committed at that time. */
-  private upToDateMillis(nowMillis: number): number {
-    return this.unapplied.sinceMillis() ?? this.contactMillis(this.node.state(), nowMillis)
-  }
-
-  private ranSince(sinceMillis: number, nowMillis: number): number {
-    return nowMillis - sinceMillis - this.node.pauses.pausedSince(sinceMillis, nowMillis)
-  }
-
-  private contactMillis(state: NodeState, nowMillis: number): number {
-    return Math.max(this.quorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
+  return {
+    onTurn: ({ after, before, events, nowMillis }: Turn): void => {
+      if (before.role._tag === "Leader" && after.role._tag !== "Leader")
+        quorumContactMillis = contactMillis(before, nowMillis)
+      let committed: number = after.commitIndex
+      if (after.role._tag === "Follower")
+        for (const event of events) committed = Math.max(committed, leaderCommitIn(event, after))
+      // These entries may have been committed at any time since the previous contact.
+      if (committed > unapplied.end) unapplied.add(committed, contactMillis(before, nowMillis))
+      const { lastTicket } = after.durability
+      if (lastTicket > unflushed.end) unflushed.add(lastTicket, nowMillis)
+    },
+    /** A write to the log took `writeMillis`, not counting the `pausedMillis` in which this process did not run. */
+    onWritten: (writeMillis: number, pausedMillis: number): void => {
+      fsyncMillis = writeMillis
+      // Up to a tick of each pause goes unnoticed, which may be five times the noticed part. That must not blame the disk.
+      if (writeMillis > 10 * pausedMillis) slowestWriteMillis = Math.max(slowestWriteMillis, writeMillis)
+    },
+    /** The time that this node's own pauses and its slow disk may have cost a call that began at `sinceMillis`. */
+    slownessSince: (sinceMillis: number, nowMillis: number): number => {
+      const state = node.state()
+      const diskMillis = SlowDisk.stallTimeoutMillis(state, nowMillis) - electionTimeoutMillis
+      return node.pauses.pausedSince(sinceMillis, nowMillis) + diskMillis
+    },
+    /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
+    leaderCommitIndex: (): number => unapplied.end,
+    /** Fails when {@link whyOutdated} has a reason, at most an election timeout late. */
+    untilOutdated: Effect.suspend((): Effect.Effect<never, NoLeader | Lagging> => {
+      const reason = whyOutdated()
+      return reason === undefined ? Deferred.await(outdated) : Effect.fail(reason)
+    }),
+    isDiverged: () => isDiverged,
+    setDiverged: (given: boolean) => void (isDiverged = given),
+    setCheckHeldUp: (given: () => boolean) => void (isCheckHeldUp = given),
+    current,
+    lagMillis,
+    pausedMillis,
+    whyOutdated,
+    run
   }
 }
 

@@ -52,40 +52,6 @@ export interface RaftTracer {
 
 export const silent: RaftTracer = {}
 
-/** Combines several tracers, which are called in this order. */
-export const all = (tracers: ReadonlyArray<RaftTracer>): RaftTracer => ({
-  onStart: callAllWithTwo(tracers.map((tracer) => tracer.onStart)),
-  onEvent: callAll(tracers.map((tracer) => tracer.onEvent)),
-  onStep: callAll(tracers.map((tracer) => tracer.onStep)),
-  onTurn: callAll(tracers.map((tracer) => tracer.onTurn)),
-  onSend: callAllWithTwo(tracers.map((tracer) => tracer.onSend)),
-  onRestored: callAll(tracers.map((tracer) => tracer.onRestored)),
-  onApplied: callAllWithTwo(tracers.map((tracer) => tracer.onApplied)),
-  onStop: callAll(tracers.map((tracer) => tracer.onStop))
-})
-
-/** Combines functions into one; `undefined` if there are none. */
-const callAll = <A>(
-  calls: ReadonlyArray<((value: A) => void) | undefined>
-): ((value: A) => void) | undefined => {
-  const given = calls.filter((call) => call !== undefined)
-  if (given.length <= 1) return given[0]
-  return (value) => {
-    for (const call of given) call(value)
-  }
-}
-
-/** Combines callbacks with two arguments into one. A rest parameter would allocate an array for each call. */
-const callAllWithTwo = <A, B>(
-  calls: ReadonlyArray<((first: A, second: B) => void) | undefined>
-): ((first: A, second: B) => void) | undefined => {
-  const given = calls.filter((call) => call !== undefined)
-  if (given.length <= 1) return given[0]
-  return (first, second) => {
-    for (const call of given) call(first, second)
-  }
-}
-
 /** Creates the tracer of a node. */
 export const RaftTrace = Context.Reference<(nodeId: NodeId) => RaftTracer>("@effect-raft/core/RaftTrace", {
   defaultValue: () => () => silent

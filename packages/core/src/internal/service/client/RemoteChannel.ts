@@ -11,6 +11,7 @@
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as MutableRef from "effect/MutableRef"
+import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { RaftClientTransport } from "../ports/RaftClientTransport.ts"
@@ -33,19 +34,22 @@ type Durations = "timeout" | "connectTimeout" | "stallTimeout" | "initialBackoff
 export interface Options
   extends Omit<ClientOptions, Durations | "exactlyOnce">, Partial<Record<`${Durations}Millis`, number>> {}
 
-export const defaultTimeoutMillis = 10_000
+/** The options that are whole numbers above 0, with their defaults. */
+export const defaults = {
+  timeoutMillis: 10_000,
+  connectTimeoutMillis: 1000,
+  stallTimeoutMillis: 50,
+  initialBackoffMillis: 4,
+  maxBackoffMillis: 250,
+  maxCalls: 16_384
+}
 
 export const optionNames: ReadonlyArray<keyof Options> = [
   "endpoints",
   "clusterName",
   "clusterId",
   "groupId",
-  "timeoutMillis",
-  "connectTimeoutMillis",
-  "stallTimeoutMillis",
-  "initialBackoffMillis",
-  "maxBackoffMillis",
-  "maxCalls",
+  ...Record.keys(defaults),
   "queryAt"
 ]
 
@@ -98,14 +102,7 @@ const check = Effect.fnUntraced(function* (options: Options, transport: RaftClie
     const problem = transport.validateAddress(endpoint)
     if (problem !== undefined) return yield* invalid("endpoints", `invalid address "${endpoint}": ${problem}`)
   }
-  const settings = {
-    timeoutMillis: options.timeoutMillis ?? defaultTimeoutMillis,
-    connectTimeoutMillis: options.connectTimeoutMillis ?? 1000,
-    stallTimeoutMillis: options.stallTimeoutMillis ?? 50,
-    initialBackoffMillis: options.initialBackoffMillis ?? 4,
-    maxBackoffMillis: options.maxBackoffMillis ?? 250,
-    maxCalls: options.maxCalls ?? 16_384
-  }
+  const settings = Record.map(defaults, (byDefault, option) => options[option] ?? byDefault)
   for (const [option, value] of Object.entries(settings)) {
     if (!Number.isInteger(value) || value <= 0)
       return yield* invalid(

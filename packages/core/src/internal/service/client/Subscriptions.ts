@@ -65,7 +65,7 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
           orElse: () => Effect.fail(new Unserved({ hasServed: false }))
         })
         return (yield* open(request(), isQuery, onOpen)).pipe(
-          misses.failOnMiss(() => new Unserved({ hasServed: true })),
+          misses.failOnMiss,
           // After a miss, the other subscriptions stay on their connection.
           Stream.tapError(({ _tag }) => (_tag === "Unserved" ? invalidate : Effect.void))
         )
@@ -233,19 +233,17 @@ const makeMisses = (endpoints: number, isMiss: ((item: Uint8Array) => boolean) |
   let failures = 0
   return {
     /** Ends an attempt at a miss, with an error after which the subscription continues at the next node. */
-    failOnMiss:
-      <Retry>(retry: () => Retry) =>
-      <E>(items: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8Array, E | Retry> =>
-        isMiss === undefined
-          ? items
-          : items.pipe(
-              Stream.takeWhile((item) => {
-                miss = isMiss(item) ? item : undefined
-                if (miss === undefined) failures = 0
-                return miss === undefined
-              }),
-              Stream.onEnd(Effect.failSync(retry))
-            ),
+    failOnMiss: <E>(items: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8Array, E | Unserved> =>
+      isMiss === undefined
+        ? items
+        : items.pipe(
+            Stream.takeWhile((item) => {
+              miss = isMiss(item) ? item : undefined
+              if (miss === undefined) failures = 0
+              return miss === undefined
+            }),
+            Stream.onEnd(Effect.failSync(() => new Unserved({ hasServed: true })))
+          ),
     /** Replaces the failure of an attempt by the miss, once each endpoint has had its turn. */
     orLastMiss: <E>(attempt: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8Array, E> =>
       Stream.catch(attempt, (error) =>

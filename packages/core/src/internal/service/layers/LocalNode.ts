@@ -2,27 +2,16 @@
  * Starts a node in this process.
  */
 import * as Effect from "effect/Effect"
-import {
-  type ClientListener,
-  RaftClientListener,
-  type RaftClientService
-} from "../ports/RaftClientTransport.ts"
+import { RaftClientListener } from "../ports/RaftClientTransport.ts"
 import * as LocalChannel from "../server/LocalChannel.ts"
 import * as RaftOptions from "./RaftOptions.ts"
 import * as Wiring from "../node/Wiring.ts"
-import type { RunningNode } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
 import * as ClientStreams from "../server/ClientStreams.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
 
 /** A node that this process has started, with its entry points for local and remote callers. */
-export interface LocalNode {
-  readonly running: RunningNode
-  /** The channel to each state machine, by its name. */
-  readonly channels: ReadonlyMap<string, LocalChannel.LocalChannel>
-  readonly listener: ClientListener
-  readonly clientService: RaftClientService["Service"]
-}
+export type LocalNode = Effect.Success<ReturnType<typeof start>>
 
 /**
  * Starts a node on the `RaftTransport` and `RaftStorage` of the context. If that also has a listener for remote clients,
@@ -34,29 +23,26 @@ export const start = Effect.fnUntraced(function* (
 ) {
   const listener = yield* RaftClientListener
   yield* RaftOptions.checkMachines(machines)
-  const checked = ClientService.withAddress(
-    yield* RaftOptions.check(
-      options,
-      machines.some(({ onDisk }) => onDisk !== undefined)
-    ),
-    listener.address
-  )
-  const running = yield* Wiring.make({ machines, ...checked })
+  const isOnDisk = machines.some(({ onDisk }) => onDisk !== undefined)
+  const checked = yield* RaftOptions.check(options, isOnDisk)
+  // The peers redirect clients to this address, unless the attributes name another.
+  const address = listener.address !== null && { [ClientService.clientAttribute]: listener.address }
+  const running = yield* Wiring.make({
+    machines,
+    ...checked,
+    attributes: { ...address, ...checked.attributes }
+  })
   const streams = yield* ClientStreams.make(running, checked.config)
   const clientService = ClientService.make(running, streams)
   yield* listener.serve(clientService)
   // Finalizers run in reverse order, so here the node still works and its clients are still connected.
   yield* Effect.addFinalizer(running.transferOnShutdown)
-  const node: LocalNode = {
-    running,
-    channels: new Map(
-      running.replicas.listed.map((replica) => [
-        replica.machine.name,
-        LocalChannel.make(running, replica, streams)
-      ])
-    ),
-    listener,
-    clientService
-  }
-  return node
+  /** The channel to each state machine, by its name. */
+  const channels: ReadonlyMap<string, LocalChannel.LocalChannel> = new Map(
+    running.replicas.listed.map((replica) => [
+      replica.machine.name,
+      LocalChannel.make(running, replica, streams)
+    ])
+  )
+  return { running, channels, listener, clientService }
 })

@@ -124,7 +124,7 @@ export const layerClient = (machines: unknown, { exactlyOnce, ...options }: Clie
         endpoints: [],
         ...(yield* toNumbers(options, RemoteChannel.optionNames))
       }
-      const { timeoutMillis = RemoteChannel.defaultTimeoutMillis } = settings
+      const { timeoutMillis = RemoteChannel.defaults.timeoutMillis } = settings
       let context = Context.empty()
       for (const each of yield* toList(machines)) {
         const { machine, makeMethods } = each.internals

@@ -100,6 +100,7 @@ const start = Effect.fnUntraced(function* (
   }
   const running: RunningNode = {
     ...node,
+    ...node.supervisor,
     ...calls,
     ...reads,
     ...makeSubscriptions(node, () => running),
@@ -134,12 +135,7 @@ const start = Effect.fnUntraced(function* (
           : Effect.raceFirst(applier.appliedBeyond(index), untilOutdated)
       ),
     restoredIndex: applier.restoredIndex,
-    tookEffect: machines.applier.tookEffect,
-    fork,
-    runFork: supervisor.runFork,
-    stopped: node.supervisor.stopped,
-    ended: node.supervisor.ended,
-    failure: node.supervisor.failure
+    tookEffect: machines.applier.tookEffect
   }
   for (const { machine, view } of replicas.listed) {
     const applied = view()
@@ -201,7 +197,7 @@ const makeReads = Effect.fnUntraced(function* (node: Host, { gate, makeSlowQueri
     countRefusals: node.calls.countRefusals
   })
   const makeReadApplied =
-    (inSlice: ReadQueue.ReadQueue["run"]): RunningNode["readApplied"] =>
+    (inSlice: typeof readQueue.run): RunningNode["readApplied"] =>
     (read, check) =>
       Effect.flatten(
         inSlice(() => {

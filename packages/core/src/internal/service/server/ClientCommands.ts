@@ -6,7 +6,7 @@
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import type { AcceptOptions, ProposalRequest } from "../ports/RaftClientTransport.ts"
+import type { ProposalRequest } from "../ports/RaftClientTransport.ts"
 import type { Caller } from "../../../Caller.ts"
 import { InvalidCommand, OutcomeUnknown, type SpecificReason, ShuttingDown } from "../../../RaftError.ts"
 import type { Applied, Outcome, Proposal } from "../../raft/calls/Proposals.ts"
@@ -22,7 +22,7 @@ import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
 import type * as AwaitLeader from "./AwaitLeader.ts"
 import { awaitVersion } from "./AwaitVersion.ts"
 import * as ClientGuard from "./ClientGuard.ts"
-import type { PendingRequests, ServedClient } from "./PendingRequests.ts"
+import type { ServedClient } from "./PendingRequests.ts"
 import { Kind } from "../../machines/model/EntryKinds.ts"
 
 /** What the commands of all connections of a node share. */
@@ -38,102 +38,78 @@ export interface CheckedRequest {
   readonly proposal: Proposal
 }
 
-export class ClientCommands {
-  private readonly node: RunningNode
-  private readonly replica: Replica
-  private readonly client: AcceptOptions
-  private readonly identity: Caller
-  private readonly caller: Caller | undefined
-  private readonly sender: Caller | undefined
-  private readonly pending: PendingRequests
-  private readonly shared: SharedByCommands
-
-  constructor(served: ServedClient, shared: SharedByCommands) {
-    this.node = served.node
-    this.replica = served.replica
-    this.client = served.client
-    this.identity = served.identity
-    this.caller = served.caller
-    this.sender = served.sender
-    this.pending = served.pending
-    this.shared = shared
-  }
+export const make = (served: ServedClient, shared: SharedByCommands) => {
+  const { caller, client, identity, node, pending, replica, sender } = served
 
   /** Adds a valid request to `batch`, unless it needs a fiber of its own: for its span, to fail fast, or to confirm a denial. */
-  admit(request: ProposalRequest, batch: Array<CheckedRequest>): void {
-    const { node } = this
+  const admit = (request: ProposalRequest, batch: Array<CheckedRequest>): void => {
     const { failFast, id, traceParent } = request
-    const signed = this.sender === undefined ? request : ClientGuard.withCaller(request, this.sender)
-    const onWait = (abandon: () => void) => void this.pending.waiting.set(id, abandon)
-    const proposal = this.pending.batchRefusal ?? toProposal(signed, node, this.replica, this.sender, onWait)
+    const signed = sender === undefined ? request : ClientGuard.withCaller(request, sender)
+    const onWait = (abandon: () => void) => void pending.waiting.set(id, abandon)
+    const proposal = pending.batchRefusal ?? toProposal(signed, node, replica, sender, onWait)
     if ("_tag" in proposal)
       return proposal._tag === "VersionNotActive"
-        ? this.admitAfterSwitch(request, proposal)
-        : this.pending.failed(id, proposal)
+        ? admitAfterSwitch(request, proposal)
+        : pending.failed(id, proposal)
     const needsCheck =
-      this.caller !== undefined ||
-      (ClientGuard.parseCommand(request)?.caller !== undefined && Sender.isChecked(this.identity))
-    const authorized = needsCheck
-      ? ClientGuard.checkProposal(node, this.replica, this.identity, request)
-      : undefined
+      caller !== undefined ||
+      (ClientGuard.parseCommand(request)?.caller !== undefined && Sender.isChecked(identity))
+    const authorized = needsCheck ? ClientGuard.checkProposal(node, replica, identity, request) : undefined
     if (authorized === undefined && traceParent === undefined && failFast !== true)
       return void batch.push({ id, proposal })
 
     // Earlier commands first, so that the log has them in the order of their arrival.
-    this.proposeAll(batch.splice(0))
+    proposeAll(batch.splice(0))
     const proposed = node.propose(proposal, Spans.fromTraceParent(traceParent))
-    this.awaitOne(
+    awaitOne(
       { id, proposal },
       authorized === undefined ? proposed : Effect.andThen(authorized, proposed),
       failFast
     )
   }
 
-  private admitAfterSwitch(request: ProposalRequest, refusal: SpecificReason): void {
-    const { node, shared } = this
+  const admitAfterSwitch = (request: ProposalRequest, refusal: SpecificReason): void => {
     const bytes = sizeOf(request)
     if (shared.bytesAwaitingSwitch + bytes > node.config.maxUncommittedBytes)
-      return this.pending.failed(request.id, refusal)
+      return pending.failed(request.id, refusal)
     shared.bytesAwaitingSwitch += bytes
     const switched = Effect.ensuring(
-      awaitVersion(node, this.replica, refusal),
+      awaitVersion(node, replica, refusal),
       Effect.sync(() => (shared.bytesAwaitingSwitch -= bytes))
     )
-    this.pending.fork(
+    pending.fork(
       Effect.match(request.failFast === true ? node.reachability.failFast(switched) : switched, {
         onSuccess: () => {
           const batch: Array<CheckedRequest> = []
-          this.admit(request, batch)
-          this.proposeAll(batch)
+          admit(request, batch)
+          proposeAll(batch)
         },
-        onFailure: (reason) => this.pending.failed(request.id, reason)
+        onFailure: (reason) => pending.failed(request.id, reason)
       })
     )
   }
 
-  private awaitOne(
+  const awaitOne = (
     command: CheckedRequest,
     proposed: Effect.Effect<Applied<Reply>, SpecificReason>,
     failFast = false
-  ): void {
-    const { node, shared } = this
+  ): void => {
     const bytes = command.proposal.payload.byteLength
     const answered = failFast
       ? node.reachability.failFast(shared.awaitLeader(afterTransfer(node, proposed), bytes))
       : shared.awaitLeader(proposed, bytes)
-    this.pending.fork(
+    pending.fork(
       Effect.match(answered, {
-        onSuccess: (applied) => this.reply(command, applied),
-        onFailure: (reason) => this.pending.failed(command.id, reason)
+        onSuccess: (applied) => reply(command, applied),
+        onFailure: (reason) => pending.failed(command.id, reason)
       })
     )
   }
 
   /** Proposes commands in one fiber. Those that fail with `NotLeader` are not in the log, and may wait for a leader. */
-  proposeAll(commands: ReadonlyArray<CheckedRequest>): void {
-    const { node } = this
+  const proposeAll = (commands: ReadonlyArray<CheckedRequest>): void => {
     if (commands.length === 0) return
-    if (commands.length === 1) return this.awaitOne(commands[0]!, node.propose(commands[0]!.proposal))
+    if (commands.length === 1) return awaitOne(commands[0]!, node.propose(commands[0]!.proposal))
     let unanswered = commands
     const attempt = Effect.suspend(() => {
       const proposed = unanswered
@@ -141,9 +117,9 @@ export class ClientCommands {
       let notLeader: Effect.Effect<void, SpecificReason> = Effect.void
       const report = (position: number, outcome: Outcome<Reply>): void => {
         const command = proposed[position]!
-        if (Exit.isSuccess(outcome)) return this.reply(command, outcome.value)
+        if (Exit.isSuccess(outcome)) return reply(command, outcome.value)
         const reason = Cause.squash(outcome.cause) as SpecificReason
-        if (reason._tag !== "NotLeader") return this.pending.failed(command.id, reason)
+        if (reason._tag !== "NotLeader") return pending.failed(command.id, reason)
         rejected.push(command)
         notLeader = Effect.fail(reason)
       }
@@ -154,25 +130,26 @@ export class ClientCommands {
     const bytes = commands.reduce((sum, { proposal }) => sum + proposal.payload.byteLength, 0)
     const failUnanswered = (reason: SpecificReason) =>
       Effect.sync(() => {
-        for (const { id } of unanswered) this.pending.failed(id, reason)
+        for (const { id } of unanswered) pending.failed(id, reason)
         unanswered = []
       })
-    this.pending.fork(
-      this.shared.awaitLeader(attempt, bytes).pipe(
+    pending.fork(
+      shared.awaitLeader(attempt, bytes).pipe(
         Effect.catch(failUnanswered),
         Effect.onInterrupt(() => failUnanswered(node.stopped() ?? new ShuttingDown()))
       )
     )
   }
 
-  private reply({ id }: CheckedRequest, applied: Applied<Reply>): void {
-    if (this.client.admitReply?.(0) === false) return this.pending.failed(id, replyDropped(applied))
-    const bytes = encodeApplied(this.replica.machine, applied)
-    if (!(bytes instanceof Uint8Array)) this.pending.failed(id, bytes)
-    else if (this.client.admitReply?.(bytes.byteLength) === false)
-      this.pending.failed(id, replyDropped(applied))
-    else this.pending.done(id, bytes, true)
+  const reply = ({ id }: CheckedRequest, applied: Applied<Reply>): void => {
+    if (client.admitReply?.(0) === false) return pending.failed(id, replyDropped(applied))
+    const bytes = encodeApplied(replica.machine, applied)
+    if (!(bytes instanceof Uint8Array)) pending.failed(id, bytes)
+    else if (client.admitReply?.(bytes.byteLength) === false) pending.failed(id, replyDropped(applied))
+    else pending.done(id, bytes, true)
   }
+
+  return { admit, proposeAll }
 }
 
 const sizeOf = (request: ProposalRequest): number =>

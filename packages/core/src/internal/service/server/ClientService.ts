@@ -31,31 +31,22 @@ import type { Replica } from "../../machines/replica/Replica.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as AwaitLeader from "./AwaitLeader.ts"
 import * as ClientGuard from "./ClientGuard.ts"
-import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
-import * as DefectLog from "./DefectLog.ts"
-import { type CheckedRequest, ClientCommands, type SharedByCommands } from "./ClientCommands.ts"
-import { ClientQueries, type SharedByQueries } from "./ClientQueries.ts"
+import type { ClientStreams } from "./ClientStreams.ts"
+import * as ClientCommands from "./ClientCommands.ts"
+import * as ClientQueries from "./ClientQueries.ts"
 import { PendingRequests, type ServedClient } from "./PendingRequests.ts"
+import * as BoundedLog from "../../util/BoundedLog.ts"
 
 /** The attribute by which a node tells its peers the address at which its clients connect. */
 export const clientAttribute = "client"
-
-/** Adds the address for clients to the attributes of a node, unless they contain one. */
-export const withAddress = <Options extends { readonly attributes: Readonly<Record<string, string>> }>(
-  options: Options,
-  address: string | null
-): Options =>
-  address === null
-    ? options
-    : { ...options, attributes: { [clientAttribute]: address, ...options.attributes } }
 
 /** Pending queries for the leader on one connection. All of them are checked whenever the node's state changes. */
 const maxLeaderQueries = 16
 
 /** What the connections of a node share. */
-interface Shared extends SharedByCommands, SharedByQueries {
+interface Shared extends ClientCommands.SharedByCommands, ClientQueries.SharedByQueries {
   readonly streams: ClientStreams
-  readonly logDefect: DefectLog.DefectLog
+  readonly warn: BoundedLog.BoundedLog
 }
 
 /** The current leader and its address for clients. */
@@ -79,21 +70,20 @@ const knownLeader = (node: RunningNode): KnownLeader | undefined => {
 export const make = (node: RunningNode, streams: ClientStreams): RaftClientService["Service"] => {
   const machineNames = node.replicas.listed.map(({ machine }) => machine.name)
   const { config, owner } = node
-  const { clusterName, groupId, nodeId } = owner
   const shared: Shared = {
     awaitLeader: AwaitLeader.make(node),
     streams,
-    logDefect: DefectLog.make(node),
+    warn: BoundedLog.make("Warn"),
     queryBytes: 0,
     bytesAwaitingSwitch: 0
   }
   return {
     handshake: () => ({
-      clusterName,
+      clusterName: owner.clusterName,
       clusterId: node.clusterId(),
-      groupId,
+      groupId: owner.groupId,
       machineNames,
-      nodeId,
+      nodeId: owner.nodeId,
       maxClientRequests: config.maxClientRequests,
       maxCommandBytes: config.maxCommandBytes,
       leaderAt: knownLeader(node)?.at ?? null
@@ -104,7 +94,7 @@ export const make = (node: RunningNode, streams: ClientStreams): RaftClientServi
         throw new Error(
           `this node has no state machine ${client.machineName}; check the client's hello with checkHello first`
         )
-      return new ServedConnection(node, replica, client, shared)
+      return serve(node, replica, client, shared)
     }
   }
 }
@@ -113,52 +103,39 @@ export const make = (node: RunningNode, streams: ClientStreams): RaftClientServi
 const toCaller = ({ caller = anonymous, role }: AcceptOptions): Caller =>
   caller.role !== undefined || role === undefined || role === "node" ? caller : { ...caller, role }
 
-class ServedConnection implements AcceptedConnection {
-  private readonly node: RunningNode
-  private readonly replica: Replica
-  private readonly client: AcceptOptions
-  private readonly identity: Caller
-  private readonly pending: PendingRequests
-  private readonly commands: ClientCommands
-  private readonly queries: ClientQueries
-  private readonly streams: ConnectionStreams
-  private leaderQueries = 0
+const serve = (
+  node: RunningNode,
+  replica: Replica,
+  client: AcceptOptions,
+  shared: Shared
+): AcceptedConnection => {
+  const { hasGuard, needsCaller } = replica.machine
+  const identity = toCaller(client)
+  const isNamed = identity.id !== null || identity.kind === "web"
+  const caller = (hasGuard || isNamed) && Sender.isChecked(identity) ? identity : undefined
+  const sender = needsCaller || isNamed ? caller : undefined
+  const pending = new PendingRequests(node, client, shared.warn, () => knownLeader(node)?.at ?? null)
+  const served: ServedClient = { node, replica, client, identity, caller, sender, pending }
+  const commands = ClientCommands.make(served, shared)
+  const queries = ClientQueries.make(served, shared)
+  const streams = shared.streams.accept(client, node.subscribeTo(replica), (reason) =>
+    pending.onFailure(reason)
+  )
+  let leaderQueries = 0
 
-  constructor(node: RunningNode, replica: Replica, client: AcceptOptions, shared: Shared) {
-    const { hasGuard, needsCaller } = replica.machine
-    const identity = toCaller(client)
-    const isNamed = identity.id !== null || identity.kind === "web"
-    const caller = (hasGuard || isNamed) && Sender.isChecked(identity) ? identity : undefined
-    const sender = needsCaller || isNamed ? caller : undefined
-    const pending = new PendingRequests(node, client, shared.logDefect, () => knownLeader(node)?.at ?? null)
-    const served: ServedClient = { node, replica, client, identity, caller, sender, pending }
-    this.node = node
-    this.replica = replica
-    this.client = client
-    this.identity = identity
-    this.pending = pending
-    this.commands = new ClientCommands(served, shared)
-    this.queries = new ClientQueries(served, shared)
-    this.streams = shared.streams.accept(client, node.subscribeTo(replica), (reason) =>
-      pending.onFailure(reason)
-    )
-  }
-
-  take(requests: ReadonlyArray<ClientRequest>): void {
-    const { maxClientRequests } = this.node.config
-    const { role } = this.client
-    const queries: Record<QueryConsistency, Array<QueryRequest>> = { stale: [], linearizable: [] }
-    const commands: Array<CheckedRequest> = []
+  const take = (requests: ReadonlyArray<ClientRequest>): void => {
+    const { maxClientRequests } = node.config
+    const { role } = client
+    const reads: Record<QueryConsistency, Array<QueryRequest>> = { stale: [], linearizable: [] }
+    const checked: Array<ClientCommands.CheckedRequest> = []
     const abandoned: Array<number> = []
-    this.pending.firstMalformedMillis = undefined
-    this.pending.batchRefusal = undefined
+    pending.firstMalformedMillis = undefined
+    pending.batchRefusal = undefined
     for (const request of requests) {
       if (isStreamRequest(request)) {
-        const gate = this.node.migrationGate
-        const signed = Sender.isChecked(this.identity)
-          ? ClientGuard.withCaller(request, this.identity)
-          : request
-        this.streams.take(signed, gate.pending === this.replica ? gate.refusal() : this.pending.batchRefusal)
+        const gate = node.migrationGate
+        const signed = Sender.isChecked(identity) ? ClientGuard.withCaller(request, identity) : request
+        streams.take(signed, gate.pending === replica ? gate.refusal() : pending.batchRefusal)
         continue
       }
       if (request._tag === "Abandon") {
@@ -166,53 +143,51 @@ class ServedConnection implements AcceptedConnection {
         abandoned.push(request.id)
         continue
       }
-      this.pending.inFlight += 1
-      if (this.pending.inFlight > maxClientRequests) {
-        this.pending.refuse(
-          request.id,
-          new Overloaded({ bound: "maxClientRequests", limit: maxClientRequests })
-        )
+      pending.inFlight += 1
+      if (pending.inFlight > maxClientRequests) {
+        pending.refuse(request.id, new Overloaded({ bound: "maxClientRequests", limit: maxClientRequests }))
       } else if (role !== undefined && !CertificateRole.includes(role, neededRoles[request._tag])) {
-        this.pending.failed(request.id, new Forbidden({ role, needed: neededRoles[request._tag] }))
+        pending.failed(request.id, new Forbidden({ role, needed: neededRoles[request._tag] }))
       } else if (request._tag === "AwaitLeader") {
-        this.awaitLeader(request)
+        awaitLeader(request)
       } else if (request._tag !== "Query") {
-        this.commands.admit(request, commands)
+        commands.admit(request, checked)
       } else {
-        queries[request.consistency].push(request)
+        reads[request.consistency].push(request)
       }
     }
-    this.commands.proposeAll(commands)
-    this.queries.take(queries.stale)
-    this.queries.take(queries.linearizable)
-    for (const id of abandoned) this.pending.waiting.get(id)?.()
+    commands.proposeAll(checked)
+    queries.take(reads.stale)
+    queries.take(reads.linearizable)
+    for (const id of abandoned) pending.waiting.get(id)?.()
   }
 
-  end(): void {
-    this.pending.end()
-    this.streams.closeAll()
-  }
-
-  resume(): void {
-    this.streams.resume()
-    this.queries.writable.openUnsafe()
-  }
-
-  private awaitLeader({ id, otherThan }: AwaitLeaderRequest): void {
-    if (this.leaderQueries >= maxLeaderQueries)
-      return this.pending.failed(id, new Overloaded({ bound: "maxLeaderQueries", limit: maxLeaderQueries }))
-    const { node } = this
+  const awaitLeader = ({ id, otherThan }: AwaitLeaderRequest): void => {
+    if (leaderQueries >= maxLeaderQueries)
+      return pending.failed(id, new Overloaded({ bound: "maxLeaderQueries", limit: maxLeaderQueries }))
     const isAnswered = () =>
       node.stopped() !== undefined || (knownLeader(node)?.leader ?? otherThan) !== otherThan
-    this.leaderQueries += 1
-    return this.pending.fork(
+    leaderQueries += 1
+    return pending.fork(
       Effect.map(until(node.status, isAnswered), () => {
-        this.leaderQueries -= 1
+        leaderQueries -= 1
         const stopped = node.stopped()
-        if (stopped === undefined) this.pending.done(id, utf8.encode(knownLeader(node)?.at ?? ""))
-        else this.pending.failed(id, stopped)
+        if (stopped === undefined) pending.done(id, utf8.encode(knownLeader(node)?.at ?? ""))
+        else pending.failed(id, stopped)
       })
     )
+  }
+
+  return {
+    take,
+    resume: () => {
+      streams.resume()
+      queries.writable.openUnsafe()
+    },
+    end: () => {
+      pending.end()
+      streams.closeAll()
+    }
   }
 }
 

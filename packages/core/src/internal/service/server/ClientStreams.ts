@@ -176,8 +176,13 @@ export class ConnectionStreams {
   private subscribe(request: SubscribeRequest): void {
     const { id } = request
     const stream = new ServedStream(id, request.creditBytes, (ready) => this.enqueue(ready))
-    const refusal = this.checkCapacity(id) ?? this.open(stream, request.request)
+    const refusal = this.checkCapacity(id)
     if (refusal !== undefined) return this.sendEnd(id, refusal)
+    try {
+      stream.subscription = this.openSubscription(request.request, stream.onReady, this.client.maxAnswerBytes)
+    } catch (cause) {
+      return this.sendEnd(id, toQueryFailure(cause))
+    }
     this.streams.set(id, stream)
     this.owner.onOpened(this)
     stream.onReady()
@@ -189,15 +194,6 @@ export class ConnectionStreams {
     return this.streams.size + this.queriesInSets < maxClientStreams
       ? this.owner.refusal()
       : new Overloaded({ bound: "maxClientStreams", limit: maxClientStreams })
-  }
-
-  private open(stream: ServedStream, request: Uint8Array): SpecificReason | undefined {
-    try {
-      stream.subscription = this.openSubscription(request, stream.onReady, this.client.maxAnswerBytes)
-      return undefined
-    } catch (cause) {
-      return toQueryFailure(cause)
-    }
   }
 
   private close(stream: ServedStream): void {

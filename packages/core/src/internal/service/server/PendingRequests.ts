@@ -10,7 +10,7 @@ import type { Caller } from "../../../Caller.ts"
 import { Overloaded, type SpecificReason } from "../../../RaftError.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
-import type * as DefectLog from "./DefectLog.ts"
+import type { BoundedLog } from "../../util/BoundedLog.ts"
 
 /**
  * How long a batch may go on with malformed requests. Its further commands and subscriptions then fail with `Overloaded`.
@@ -29,22 +29,22 @@ export class PendingRequests {
   firstMalformedMillis: number | undefined
   private readonly node: RunningNode
   private readonly client: AcceptOptions
-  private readonly logDefect: DefectLog.DefectLog
+  private readonly warn: BoundedLog
   private readonly leaderAddress: () => string | null
   /** The fibers of the pending requests end with it. */
   private readonly scope = Scope.makeUnsafe()
   private hasEnded = false
 
-  /** `leaderAddress` tells where to redirect the client, if that is known. */
+  /** All connections of a node share `warn`. `leaderAddress` tells where to redirect the client, if that is known. */
   constructor(
     node: RunningNode,
     client: AcceptOptions,
-    logDefect: DefectLog.DefectLog,
+    warn: BoundedLog,
     leaderAddress: () => string | null
   ) {
     this.node = node
     this.client = client
-    this.logDefect = logDefect
+    this.warn = warn
     this.leaderAddress = leaderAddress
   }
 
@@ -70,7 +70,10 @@ export class PendingRequests {
 
   /** Logs a defect, and limits the time that a batch spends on malformed requests. The client's streams also report here. */
   onFailure(reason: SpecificReason): void {
-    this.logDefect(this.client.machineName, reason)
+    if (isDefect(reason)) {
+      const message = `A client's call to ${this.client.machineName} has failed: ${reason.message}`
+      this.node.runFork(this.warn(this.client.machineName, message, reason.cause))
+    }
     if (reason._tag !== "InvalidCommand" && reason._tag !== "InvalidQuery" && reason._tag !== "ApiMismatch")
       return
     const nowMillis = this.node.nowMillis()
@@ -94,6 +97,15 @@ export class PendingRequests {
     this.client.answer({ _tag: "Failed", id, reason, leaderAt })
   }
 }
+
+/**
+ * Whether an exception of a query, a stream or `allow` has caused the failure. Clients get no stack trace, so the
+ * node's log is the only place that can show file and line. The applier logs the exceptions of commands.
+ */
+const isDefect = (reason: SpecificReason): boolean =>
+  reason._tag === "AccessDenied"
+    ? reason.isDefect === true
+    : reason._tag === "InvalidQuery" && reason.cause !== undefined
 
 /** What the commands and the queries of a connection share. */
 export interface ServedClient {

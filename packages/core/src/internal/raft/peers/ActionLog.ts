@@ -1,0 +1,172 @@
+/**
+ * What operators are told about the actions of the rules: the messages that were dropped, how this follower catches up, why
+ * this leader has stepped down, and what is wrong with a peer.
+ */
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as LogThrottle from "../../util/LogThrottle.ts"
+import type {
+  Action,
+  CandidateClockAhead,
+  DropReason,
+  MessageDropped,
+  PeerLostEntries,
+  SteppedDown
+} from "../consensus/Action.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import { formatSkew } from "../model/NodeStatus.ts"
+import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
+import * as RaftMetrics from "../trace/RaftMetrics.ts"
+import type { Step } from "../trace/RaftTrace.ts"
+
+/** At most one dropped message per reason is logged in this time, because a sender may repeat its messages. */
+const dropIntervalMillis = 60_000
+
+/** Rejected appends, installed snapshots and a full follower are each logged at most once in this time. */
+const catchUpIntervalMillis = 10_000
+
+export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
+  const context = yield* Effect.context()
+  const throttleDrops = LogThrottle.make(dropIntervalMillis)
+  const throttle = LogThrottle.make(catchUpIntervalMillis)
+
+  const countDrop = (reason: DropReason | "QueueFull") =>
+    Metric.withAttributes(RaftMetrics.messagesDropped, { reason }).updateUnsafe(1, context)
+
+  /** Counts a message that failed a check (see `consensus/MessageCheck`). Returns the log message, if it is to be logged. */
+  const onDropped = (dropped: MessageDropped): Effect.Effect<void> | undefined => {
+    const { reason } = dropped
+    countDrop(reason)
+    if (reason === "ReplyFromNonMember" || throttleDrops(reason, nowMillis()) === undefined) return undefined
+    return Effect.logWarning(describeDrop(dropped))
+  }
+
+  /** Rejected appends and installed snapshots are normal after a restart or an election, so they are not warnings. */
+  const makeReporter = (topic: string, counter: Metric.Counter<number>) => (line: string) => {
+    const count = Metric.update(counter, 1)
+    const omitted = throttle(topic, nowMillis())
+    if (omitted === undefined) return count
+    const more = omitted === 0 ? "" : ` (and ${omitted} more since the previous line)`
+    return Effect.andThen(count, Effect.logInfo(line + more))
+  }
+  const onRejected = makeReporter("rejected", RaftMetrics.appendsRejected)
+  const onInstalled = makeReporter("installed", RaftMetrics.snapshotsInstalled)
+
+  /** Returns the report of an action, if it needs one. The state is that after the action's turn. */
+  const report = (action: Action, { config, currentTerm }: NodeState): Effect.Effect<void> | undefined => {
+    switch (action._tag) {
+      case "SendNow":
+      case "SendWhenDurable": {
+        const { message, to } = action
+        if (message._tag === "AppendEntriesRejected") return onRejected(describeRejection(to, message))
+        const isFull = message._tag === "AppendEntriesAccepted" && message.isFull
+        return isFull && throttle("full", nowMillis()) !== undefined
+          ? Effect.logWarning(describeFull(to, config.maxUncommittedBytes))
+          : undefined
+      }
+      case "RestoreMachine": {
+        const { lastIndex, lastTerm } = action.snapshot
+        return onInstalled(
+          `Installed the leader's snapshot up to index ${lastIndex}, term ${lastTerm}, in term ${currentTerm}`
+        )
+      }
+      case "MessageDropped":
+        return onDropped(action)
+      case "SteppedDown":
+        return logStepDown(action)
+      case "PeerLostEntries":
+        return Effect.logError(describeLostLog(action))
+      case "CandidateClockAhead":
+        return Effect.logWarning(describeCandidateClock(action))
+      default:
+        return undefined
+    }
+  }
+
+  return {
+    onDropped,
+    /** Counts a message for which the mailbox had no room. */
+    onQueueFull: () => countDrop("QueueFull"),
+    onTurn: ({ actions, after }: Step): Effect.Effect<void> => {
+      let logs: Effect.Effect<void> = Effect.void
+      for (const action of actions) {
+        const log = report(action, after)
+        if (log !== undefined) logs = Effect.andThen(logs, log)
+      }
+      return logs
+    }
+  }
+})
+
+const describeDrop = ({ reason, from, message }: MessageDropped): string => {
+  const dropped = `A ${message} from ${from} was dropped`
+  switch (reason) {
+    case "NotAMember":
+      return (
+        `${dropped}: ${from} is not a member of this cluster. If it was removed, stop it. To add it as a new member, ` +
+        "start it with an empty data directory and add it"
+      )
+    case "TermTooFarAhead":
+      return `${dropped}: its term is too far ahead to be valid. Stop ${from}, and rebuild it on an empty directory`
+    case "Impossible":
+      if (message === "PreVote" || message === "RequestVote")
+        return `${dropped}: it contradicts itself. The data of ${from} is damaged: rebuild it on an empty directory`
+      return (
+        `${dropped}: it contradicts the state of this node. The data of ${from} or of this node is damaged, or belongs to ` +
+        "another cluster: compare the two before you empty one of them"
+      )
+    case "ReplyFromNonMember":
+      return `${dropped}: it does not belong to a request of this node`
+  }
+}
+
+const describeFull = (leader: NodeId, limitBytes: number): string =>
+  `This node has asked ${leader} to send no more entries for now, because the committed entries that it has not applied have ` +
+  `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with one long entry ` +
+  "or a snapshot, or its service does not read applyCh. If a majority needs this node, commands wait for it. If this lasts, check its CPU and its disk"
+
+/** To Raft this is a rejected append, but that word would make an operator look for a fault. */
+const describeRejection = (
+  leader: NodeId,
+  { conflictIndex, conflictTerm, prevLogIndex, term }: AppendEntriesRejected
+): string =>
+  `Catching up with the leader ${leader} in term ${term}: ` +
+  (conflictTerm === 0
+    ? `this node has the log up to index ${conflictIndex - 1}, and the leader at least up to ${prevLogIndex}`
+    : `this node's entry at index ${prevLogIndex}, from term ${conflictTerm}, was never committed, and the leader's replaces it`)
+
+/** The leader's log message about a peer that has lost acknowledged entries. */
+const describeLostLog = ({ acknowledged, peer }: PeerLostEntries): string =>
+  `${peer} has lost entries that it had acknowledged, up to index ${acknowledged}: its directory was replaced by ` +
+  "an old copy. The leader sends them again. Do not stop another node before this one has caught up"
+
+/** A voter's log message about a candidate whose clock is far ahead. */
+const describeCandidateClock = ({ aheadMillis, candidate, granted }: CandidateClockAhead): string =>
+  `The clock of ${candidate} is ${formatSkew(aheadMillis / 1000)} ahead of this node's clock and log. ` +
+  (granted
+    ? "This node votes for it anyway, because no other leader was elected. If that clock is wrong, timers fire early"
+    : "This node refuses to vote for it. Check both clocks")
+
+/** Logs why a leader has stepped down: as a warning if it has noticed a fault. */
+const logStepDown = ({ reason, term }: SteppedDown): Effect.Effect<void> => {
+  const because = `This node steps down as the leader of term ${term}, because`
+  switch (reason._tag) {
+    case "NoQuorum":
+      return Effect.logWarning(
+        `${because} no majority has answered for ${Math.round(reason.forMillis)} ms. Check the other nodes and the network`
+      )
+    case "DiskStalled":
+      return Effect.logWarning(
+        `${because} its disk has completed no write for ${Math.round(reason.forMillis)} ms, while another voter has stored its entries. Check the disk`
+      )
+    case "HigherTerm":
+      return Effect.logInfo(`${because} ${reason.from} is in term ${reason.term}: there was another election`)
+    case "Transferred":
+      return Effect.logInfo(`${because} it has transferred its leadership, and term ${reason.term} has begun`)
+    case "NotAVoter":
+      return Effect.logInfo(`${because} it is no longer a voter`)
+    case "SnapshotConflict":
+      return Effect.logWarning(`${because} a peer's snapshot contradicts its log. Report the bug`)
+  }
+}
