@@ -23,19 +23,19 @@ const web = WebFailures.make(() => Effect.void)
 const describeEtcd = ({ code, message }: EtcdError): string =>
   message.startsWith("etcdserver: ") ? `${code} ${message.slice("etcdserver: ".length)}` : `${code}`
 
+const describeBody = (body: { readonly error: string; readonly reason?: string }): string =>
+  body.reason === undefined ? body.error : `${body.error} ${body.reason}`
+
 const columns: Record<string, (error: RaftError) => unknown> = {
   outcome: (error) => error.outcome,
   isRetryable: (error) => error.isRetryable,
   route: (error) => JsonCall.toStatus(error),
   web: (error) =>
     Effect.runSync(Effect.provide(Effect.flip(web.failPublicly("Hold", error)), Logger.layer([]))).status,
-  "node's port": (error) => {
-    const body = NodeHttp.toFailure(error)
-    return "reason" in body ? `${body.error} ${body.reason}` : body.error
-  },
+  "node's port": (error) => describeBody(NodeHttp.toFailure(error)),
   "store's read": (error) => KvErrors.ofRead(error).reason._tag,
   "store's write": (error) => KvErrors.ofWrite(error).reason._tag,
-  "store's HTTP": (error) => KvHttp.ofWrite(KvErrors.ofWrite(error)).error,
+  "store's HTTP": (error) => describeBody(KvHttp.ofWrite(KvErrors.ofWrite(error))),
   "etcd's write": (error) => describeEtcd(Backend.ofKv(KvErrors.ofWrite(error))),
   "etcd's other calls": (error) => describeEtcd(Backend.ofRaft(error)),
   "command exits": (error) => commandFailed(KvErrors.ofWrite(error)).exitCode,

@@ -1,7 +1,8 @@
 /** Raft carries the machines' messages, snapshot sections and identity fields unread, so the machines must validate them. */
 import * as Build from "@effect-raft/scripted/Build"
-import { assert } from "@effect/vitest"
+import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as MessageCodec from "../../../src/internal/raft/wire/MessageCodec.ts"
 import * as PeerMessage from "../../../src/internal/machines/model/PeerMessage.ts"
 import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
 
@@ -17,6 +18,25 @@ clusterTest("a member's message that the machines cannot decode is dropped", { s
     assert.isUndefined(cluster.local(leader).running.stopped())
   })
 )
+
+it("a snapshot with a field that could not be stored is a malformed message", () => {
+  const decodeWith = (json: string) => {
+    const snapshot = { ...Build.snapshot({ index: 10, term: 1 }), field: "abc" }
+    const message = {
+      _tag: "InstallSnapshot",
+      term: snapshot.lastTerm,
+      snapshot,
+      sizeBytes: 1,
+      offset: 0,
+      data: new Uint8Array(1)
+    } as const
+    const bytes = Buffer.alloc(MessageCodec.encodedBytes(message))
+    MessageCodec.encode(message, bytes, 0)
+    bytes.write(json, bytes.indexOf('"abc"'))
+    return MessageCodec.decode(bytes)._tag
+  }
+  assert.deepStrictEqual(["1e100", "1e999"].map(decodeWith), ["InstallSnapshot", "MalformedMessage"])
+})
 
 const section = { name: "test/Journal", version: 0, sessionBytes: 0, scheduleBytes: 0 }
 

@@ -1,7 +1,7 @@
 /**
  * The error responses of the HTTP API.
  */
-import type { Forbidden } from "@effect-raft/core/RaftError"
+import { type Forbidden, specificOf } from "@effect-raft/core/RaftError"
 import { type Denial, toDenial } from "@effect-raft/node/NodeHttp"
 import type * as KvError from "../../KvError.ts"
 import type * as ApiError from "./ApiError.ts"
@@ -112,5 +112,6 @@ export const unavailable = ({ message, reason }: KvError.KvError): typeof ApiErr
   // Without the prefix "Unavailable", which the client adds again.
   message: reason._tag === "Unavailable" ? reason.detail : message,
   outcome: "none",
-  reason: reason._tag === "Unavailable" ? (reason.raft?._tag ?? "Unavailable") : reason._tag
+  reason:
+    reason._tag === "Unavailable" && reason.raft !== undefined ? specificOf(reason.raft)._tag : reason._tag
 })

@@ -14,7 +14,8 @@ export const migrationOf = (reason: Reason): Maintenance | undefined => {
 export function withMigration<R extends Reason>(reason: R, maintenance: Maintenance | undefined): R
 export function withMigration(reason: Reason, maintenance: Maintenance | undefined): Reason {
   if (maintenance === undefined) return reason
-  if (reason instanceof Overloaded)
+  // A caller's quota has nothing to do with the migration, and keeps its own status.
+  if (reason instanceof Overloaded && reason.kind !== "CallerQuota")
     return new Overloaded({ kind: "Maintenance", bound: reason.bound, limit: reason.limit, maintenance })
   if (!(reason instanceof OutcomeUnknown)) return reason
   const { detail, index, term } = reason
