@@ -63,7 +63,7 @@ const causeAdvice: { readonly [G in Group as G["_tag"]]: Advice<G["cause"]> } = 
 }
 
 const otherAdvice: Advice<Exclude<RaftError.AnyReason, RaftError.RaftErrorReason>> = {
-  MembershipRejected: "See `rejection`.",
+  MembershipRejected: "`message` says why, and `rejection._tag` names the case.",
   TransferFailed: "Check the status; retry.",
   Compacted: "Read the current state."
 }

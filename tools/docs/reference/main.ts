@@ -72,13 +72,18 @@ With state machines, maintenance is a SQL migration. Over HTTP, \`CallerQuota\` 
 ### The reasons of other methods
 
 Each of these reasons is only in the type of one method: \`changeMembership\`, \`transferLeadership\` and \`committed\`, in this order.
-A function that should accept their errors too takes an \`AnyRaftError\`.
+A function that should accept their errors too takes an \`AnyRaftError\`. One that operates either kind of node takes a \`RaftNode.Administration\`.
 
 ${otherErrors()}
 
 The methods of [the \`Raft\` service](../tutorials/build-a-service-on-raft.md) have fewer reasons. \`start\` fails with \`NotLeader\`,
 \`Overloaded\`, \`InvalidInput\` or \`NodeStopped\`, and \`readIndex\` with \`NoLeader\`, \`Overloaded\` or \`NodeStopped\`. Such a node stops only for
-the first five causes of \`NodeStopped\`.
+the first five causes of \`NodeStopped\`, and \`Raft.NodeStopped\` is that narrower type.
+
+### Sending an error
+
+\`RaftError.RaftErrorSchema\` is the Schema of a method's error, for example for an RPC. Its encoded form has the specific reason, and decoding
+puts that into its group again. It doesn't cover the three reasons of other methods: send their \`message\`.
 
 ## KvError
 

@@ -116,7 +116,7 @@ const isReason = (value: unknown): value is RaftErrorReason =>
 
 export const RaftErrorReason = SpecificReason.pipe(
   Schema.decodeTo(
-    Schema.declare(isReason),
+    Schema.declare(isReason, { expected: "a reason of a state machine's method" }),
     SchemaTransformation.transform({
       decode: (reason) => toGroup(reason) as RaftErrorReason,
       encode: (reason): SpecificReason => specificOf(reason)

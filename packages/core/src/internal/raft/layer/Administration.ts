@@ -26,7 +26,7 @@ import { validate } from "./Arguments.ts"
 type Refusal = ReasonGroup<InvalidArgument> | NotLeader | Overloaded
 
 /**
- * The status of a node, and what operators do with it. `Raft` and `RaftNode` have it in common.
+ * The status of a node, and what operators do with it. For code that takes either kind of node, use `RaftNode.Administration`.
  *
  * @category models
  * @since 0.1.0

@@ -28,12 +28,32 @@ import * as NodeMetrics from "./NodeMetrics.ts"
 import * as NodeOptions from "./NodeOptions.ts"
 import * as TransferOnShutdown from "./TransferOnShutdown.ts"
 
+/**
+ * Why the method `start` has not appended a command.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export type StartReason =
   | NotLeader
   | Overloaded
   | ReasonGroup<InvalidArgument | CommandTooLarge>
   | NodeStopped
+
+/**
+ * Why `snapshot` has not taken a snapshot.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export type SnapshotReason = ReasonGroup<InvalidArgument> | NodeStopped
+
+/**
+ * Why `readIndex` has no index.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export type ReadIndexReason = NoLeader | Overloaded | NodeStopped
 
 /** Starts a node, which runs until the Scope closes or the node fails. */
