@@ -139,4 +139,4 @@ export type AnyRaftError = RaftError<AnyReason>
  */
 export const fromReason = <Reason extends SpecificReason | OtherReason>(
   reason: Reason
-): RaftError<RaftErrorReason | Extract<Reason, OtherReason>> => Generic.fromReason(reason)
+): Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>> => Generic.fromReason(reason)

@@ -56,7 +56,7 @@ ${methodErrors()}
 
 Four of those reasons stand for several situations. Their \`cause\` says which one it is, and has the details. Catch the group, as in
 \`Effect.catchReason("RaftError", "NodeStopped", ({ cause }) => …)\`. \`RaftError.specificOf(error.reason)\` returns the cause of a group,
-and any other reason itself. Logs, the \`reason\` in a node's HTTP responses and the other pages of these docs name the cause.
+and any other reason itself. Logs and the \`reason\` in a node's HTTP responses name the cause.
 
 ${causes()}
 

@@ -178,7 +178,7 @@ const ofVerdict = ({ stateFiles, verdict }: InspectionReport): string => {
     case "TornTail":
       return `intact, except for an incomplete write, on which no acknowledged write depends: a node would remove ${verdict.bytes} bytes at byte ${verdict.offset} of ${verdict.file}`
     case "Damaged":
-      return `damaged: ${verdict.file} at byte ${verdict.offset}: ${verdict.detail}. ${verdict.advice}`
+      return `damaged: ${verdict.file} at byte ${verdict.offset}: ${verdict.detail}. ${verdict.advice}, with "effect-raft member add"`
     case "UnsupportedFormat":
       return `${verdict.file} has format version ${verdict.found}, but this binary reads only version ${verdict.supported}. Use the binary that wrote it`
   }

@@ -1,5 +1,5 @@
 /** What operators and callers are told while a migration runs. The files are simulated, and the test decides when it ends. */
-import { RaftClientTransport, type RaftError } from "@effect-raft/core"
+import { RaftClientTransport, RaftError } from "@effect-raft/core"
 import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
 import * as Session from "@effect-raft/core/internal/machines/sessions/Session"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
@@ -94,8 +94,8 @@ const readGauges = (node: string) =>
   )
 
 const expectCause = (error: Error, outcome: RaftError.Outcome) => {
-  expect(error.outcome).toBe(outcome)
-  expect(migrationOf(specificOf(error.reason))).toMatchObject(running)
+  expect(error).toMatchObject({ outcome })
+  expect(error instanceof RaftError.RaftError && migrationOf(specificOf(error.reason))).toMatchObject(running)
   expect(error.message).toMatch(
     /Writes wait for migration 2 \(by_text\) of test\/Notes, which has been running for \d/
   )

@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import type { RaftNode } from "../../../src/RaftNode.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import type { LogEntry } from "../../../src/internal/raft/model/LogEntry.ts"
-import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
+import { MachineConfig } from "../../../src/internal/machines/model/MachineConfig.ts"
 import * as UpgradeEntry from "../../../src/internal/machines/model/UpgradeEntry.ts"
 import * as ProposalCheck from "../../../src/internal/machines/replica/ProposalCheck.ts"
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
@@ -210,7 +210,7 @@ describe("after the switch", () => {
     const { machine } = V1.internals
     const payload = V0.internals.machine.command.encode({ _tag: "Clear" })
     const replicas = new Replicas([machine])
-    const check = ProposalCheck.make("n1", ResolvedConfig.make({}), replicas)
+    const check = ProposalCheck.make("n1", MachineConfig.make({}), replicas)
     const proposal = { kind: "Command", machine: machine.id, payload } as const
     assert.propertyVal(check(proposal), "kind", "Command")
     replicas.all[0]!.upgrade(replicas.clock, 1)

@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as MessageCodec from "../../../src/internal/raft/wire/MessageCodec.ts"
 import * as PeerMessage from "../../../src/internal/machines/model/PeerMessage.ts"
 import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
+import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 
 clusterTest("a member's message that the machines cannot decode is dropped", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
@@ -46,7 +47,7 @@ for (const [what, fields] of Object.entries({
   "tables that are larger than the snapshot": { machines: [{ ...section, sessionBytes: 1000 }] },
   "an upgrade after its last entry": { machines: [{ ...section, upgradeIndex: 1001 }] },
   "a removal after its last entry": { removed: [{ name: "test/Old", index: 1001 }] },
-  "obsolete entries after its last one": { obsoleteIndex: 1001 }
+  "obsolete entries after its last one": { obsoleteIndex: LogIndex.make(1001) }
 }))
   clusterTest(`a leader's snapshot with ${what} is not installed`, { size: 3 }, (cluster) =>
     Effect.gen(function* () {

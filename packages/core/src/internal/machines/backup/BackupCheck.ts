@@ -36,7 +36,7 @@ export const load = Effect.fnUntraced(function* <E>(
     tryLoad(() => {
       bytes += chunk.byteLength
       restoration.add(chunk)
-      while (restoration.step?.() === true);
+      while (restoration.step());
     })
   )
   yield* tryLoad(restoration.finish)

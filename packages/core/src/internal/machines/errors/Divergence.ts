@@ -47,7 +47,7 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
         `${finding}, a majority, so it is damaged or was written differently by its version of SQLite`,
         "Leave the other nodes running",
         "Check this node's disk, and give it their version of Node.js. If one of them has just been copied from the other, the damage may be theirs: keep this node's files",
-        ...replaceNodeSteps,
+        ...replaceNodeSteps('with "effect-raft member add"'),
         'Search the logs of the other nodes for "check its rows": those commands may have had a different effect than their callers were told'
       )
     if (this.database !== undefined)

@@ -93,7 +93,7 @@ export class InvariantBroken extends Stop<InvariantBroken>()("InvariantBroken", 
       `The node stopped because an invariant was broken: ${this.detail}`,
       "Leave the other nodes running. Keep this node's log and a copy of its directory, and report the bug",
       "Start the node again. Continue with the next steps only if it stops again while a majority runs without it",
-      ...replaceNodeSteps
+      ...replaceNodeSteps()
     )
   }
 

@@ -236,7 +236,7 @@ export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignSto
  */
 export const damageAdvice = listSteps(
   "If it is the only node, restore a backup and skip the other steps. Never put an older copy of the directory in its place: the copy lacks votes and entries that the node has acknowledged",
-  ...replaceNodeSteps
+  ...replaceNodeSteps()
 )
 
 /**
