@@ -19,7 +19,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
     claim,
     file: "machines/schedule/ScheduleRules.ts",
     find: "if (entry.onFailure !== undefined)",
-    replace: "if (entry.onFailure === null)",
+    replace: "if (entry.onFailure !== undefined && meta.timestampMillis < 0)",
     machine: "Agenda"
   },
   {

@@ -111,7 +111,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     file: "raft/calls/Forwarding.ts",
     find: "sentMillis <= sinceMillis).forEach(failOverdue)",
     replace:
-      "sentMillis <= sinceMillis).forEach(({ outcome }) => Deferred.doneUnsafe(outcome, Effect.succeed(notAccepted)))",
+      "sentMillis <= sinceMillis).forEach(({ outcome }) => Deferred.doneUnsafe(outcome, Effect.fail(notAccepted)))",
     aim: Aims.all(Aims.usurped, Aims.busy, Aims.patient)
   },
   {

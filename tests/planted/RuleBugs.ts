@@ -295,8 +295,8 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     find: '{ _tag: "StaleTerm", term: state.currentTerm } as const',
     replace:
       '_tag === "AppendEntries"\n' +
-      '    ? { _tag: "AppendEntriesRejected", term: state.currentTerm, prevLogIndex: message.prevLogIndex, round: message.round, conflictTerm: message.prevLogTerm, conflictIndex: message.prevLogIndex }\n' +
-      '    : { _tag: "StaleTerm", term: state.currentTerm }',
+      '    ? { _tag: "AppendEntriesRejected" as const, term: state.currentTerm, prevLogIndex: message.prevLogIndex, round: message.round, conflictTerm: message.prevLogTerm, conflictIndex: message.prevLogIndex }\n' +
+      '    : { _tag: "StaleTerm" as const, term: state.currentTerm }',
     unseen: "a leader drops answers to rounds that it has not asked"
   },
   {
