@@ -1,4 +1,5 @@
 /** Plain HTTP requests to a node, as `curl` sends them. */
+import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import { until } from "./Command.ts"
@@ -78,6 +79,23 @@ export const put = (url: string, key: string, value: string): Effect.Effect<numb
 /** Waits until a new learner can be promoted: the leader sends it a further write only after its first acknowledgement. */
 export const awaitReplicating = (url: string): Effect.Effect<void, Error> =>
   Effect.asVoid(Effect.andThen(put(url, "replicated", ""), requestKey("GET", url, "replicated")))
+
+/**
+ * Waits until the leader at `url` would promote this learner. That the learner is ready and has the log is not enough: the leader
+ * learns only from a later reply that the learner has passed the check of its state.
+ */
+export const awaitPromotable = (url: string, learner: string): Effect.Effect<void, Error> =>
+  request("GET", `${url}/status`).pipe(
+    Effect.map(({ text }) => JSON.parse(text) as Admin.Status),
+    Effect.repeat({
+      until: ({ lastIndex, peers }) =>
+        peers.some(
+          (peer) => peer.nodeId === learner && peer.matchIndex === lastIndex && peer.appliedIndex > 0
+        ),
+      schedule: Schedule.spaced(50)
+    }),
+    Effect.asVoid
+  )
 
 /**
  * Only for tests that have killed, stalled or cut off a node, which may have been the leader: sends the write again

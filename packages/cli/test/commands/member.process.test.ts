@@ -58,7 +58,7 @@ describe("effect-raft member", () => {
           2,
           expect.stringContaining("n3 is a learner")
         ])
-        yield* Http.awaitReplicating(places[2]!.url)
+        yield* Http.awaitPromotable(first!.url, "n3")
         const promoted = yield* cli("member", "promote", "n3")
         expect([promoted.code, promoted.errorLines]).toEqual([0, []])
 

@@ -54,12 +54,9 @@ scenario("status, transfer and every member subcommand operate a service through
     expect((yield* Http.request("GET", `${url(4)}/health`)).text).toContain("not a member")
     yield* print(2, "member", "add", `n4=${address(4)}`, "--learner")
     yield* Http.awaitReady(url(4))
-    const learner = Effect.map(
-      print(2, "member", "list", "--json"),
-      (json) => (JSON.parse(json) as Admin.Status).members[3]
-    )
-    yield* until(Effect.map(learner, (member) => member?.missingBytes === 0))
-    expect(yield* learner).toMatchObject({ id: "n4", membership: "learner", http: url(4) })
+    yield* Http.awaitPromotable(url(1), "n4")
+    const { members } = JSON.parse(yield* print(2, "member", "list", "--json")) as Admin.Status
+    expect(members[3]).toMatchObject({ id: "n4", membership: "learner", http: url(4), missingBytes: 0 })
     expect(yield* print(2, "member", "promote", "n4")).toMatch(/n4 +voter/)
     expect(yield* print(2, "member", "demote", "n4")).toMatch(/n4 +learner/)
     const moved = address(4).replace("127.0.0.1", "localhost")
