@@ -46,16 +46,16 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a page shows a new stream before it has answered all queries",
     package: "web",
     file: "page/View.ts",
-    find: "next === undefined || all.some((each) => each.isOfState && !each.isCurrent && !each.refusal)",
-    replace: "next === undefined"
+    find: "nextIndex === undefined || all.some((each) => each.isOfState && !each.isCurrent && !each.refusal)",
+    replace: "nextIndex === undefined"
   },
   {
     ...oneState,
     name: "pages: a page changes its queries one after the other",
     package: "web",
     file: "page/View.ts",
-    find: "batch(() => all.forEach((query) => query.onChange(render(query))))",
-    replace: "all.forEach((query) => batch(() => query.onChange(render(query))))"
+    find: "batch(() => all.forEach((answer) => answer.onChange(render(answer))))",
+    replace: "all.forEach((answer) => batch(() => answer.onChange(render(answer))))"
   },
   {
     ...neverBack,
@@ -76,12 +76,12 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a page without a stream shows the answer before the latest again",
     package: "web",
     file: "page/View.ts",
-    find: "Object.assign(query, { shown: query.next!.result, isOfState: query.next!.isOfState, next: undefined })",
+    find: "Object.assign(query, { shown: result, isOfState, isStale: false, next: undefined })",
     replace: [
-      "{ let [previous, latest] = [query.shown, query.next!.result]",
-      "Object.assign(query, { isOfState: query.next!.isOfState, next: undefined })",
+      "{ let [previous, latest] = [query.shown, result]",
+      "Object.assign(query, { isOfState, isStale: false, next: undefined })",
       "const get = () => (query.isCurrent ? latest : previous)",
-      'Object.defineProperty(query, "shown", { get, set: (result: Result) => (previous = latest = result) }) }'
+      'Object.defineProperty(query, "shown", { get, set: (other: Result) => (previous = latest = other) }) }'
     ].join("\n")
   },
   {
@@ -102,23 +102,23 @@ export const pageBugs: ReadonlyArray<Bug> = [
     ...included,
     name: "pages: a remote client does not hold back transitions until the node knows the key",
     file: "machines/live/RemoteQuerySet.ts",
-    find: "if (awaitedKey !== undefined) return undefined",
-    replace: "void awaitedKey"
+    find: "if (awaitedKeys.size > 0) return undefined",
+    replace: "void awaitedKeys"
   },
   {
     ...included,
     name: "pages: a command resolves with its reply, without waiting for the live queries",
     package: "web",
     file: "page/Commands.ts",
-    find: "return Effect.raceFirst(command.included.await, moveUntilIncluded)",
-    replace: "return Effect.sync(() => view.dropCommand(command))"
+    find: "return Effect.raceFirst(shown.included.await, moveUntilIncluded)",
+    replace: "return Effect.sync(() => view.dropCommand(shown))"
   },
   {
     ...included,
     name: "pages: a command with a declared error resolves without waiting for the live queries",
     package: "web",
     file: "page/Commands.ts",
-    find: "if (hasRun(error)) return void (reply = Effect.fail(error))",
-    replace: "void hasRun"
+    find: "if (Rpcs.hasRun(error)) return void (yield* Deferred.succeed(reply, Exit.fail(error)))",
+    replace: "void Rpcs.hasRun"
   }
 ]

@@ -171,7 +171,7 @@ describe.each(["node", "layerClient"])("through %s", (via) => {
 
   it.live("all the live queries that Eve may have leave room for Ann's", () =>
     Effect.gen(function* () {
-      const { connect } = yield* start(via, { callsPerSocket: 2000 })
+      const { connect } = yield* start(via)
       const eve = yield* connect("eve")
       const ids = Array.from({ length: 1024 }, () => eve.startQuery("Mine"))
       for (const id of ids) expect(yield* eve.next(id)).toMatchObject({ value: "own" })

@@ -113,7 +113,7 @@ it.effect.each(["messages", "control frames"])(
     })
 )
 
-it.effect.each([Rpcs.whoAmI, "Unknown"])(
+it.effect.each([Rpcs.hello, "Unknown"])(
   "a client that asks for %s and reads no replies is not read either, until it does",
   (tag) =>
     Effect.gen(function* () {

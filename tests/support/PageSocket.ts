@@ -1,5 +1,6 @@
 /** The protocol of a page's WebSocket (`packages/web/src/internal/Rpcs.ts`), for clients that send whatever they are told to. */
 import * as Fragments from "@effect-raft/web/internal/Fragments"
+import * as Patches from "@effect-raft/web/internal/Patches"
 import * as Rpcs from "@effect-raft/web/internal/Rpcs"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -37,11 +38,19 @@ export const connect = Effect.fnUntraced(function* (url: string, headers: Record
   const socket = new WebSocket(url, { headers })
   yield* Effect.addFinalizer(() => Effect.sync(() => socket.terminate()))
 
+  const answers = new Map<number, unknown>()
+  const applyPatch = (result: Rpcs.State["results"][number]) => {
+    if ("error" in result) return result
+    const value = Patches.apply(answers.get(result.id), "patch" in result ? result.patch : result)
+    answers.set(result.id, value)
+    return { id: result.id, value }
+  }
+
   const receive = (message: Received) => {
     if (message.values === undefined) unread.push(message)
     else {
       states.push(...message.values)
-      unread.push(...message.values.flatMap(({ results }) => results))
+      unread.push(...message.values.flatMap(({ results }) => results.map(applyPatch)))
       socket.send(JSON.stringify({ _tag: "Ack", requestId: message.requestId }))
     }
     arrived.openUnsafe()

@@ -10,7 +10,7 @@
 export { describeMigration } from "./internal/machines/definition/MigrationList.ts"
 export { type Channel, invalidCommand, apisDifferKey } from "./internal/machines/sessions/Channel.ts"
 export * as Answers from "./internal/machines/live/Answers.ts"
-export type * as QuerySet from "./internal/machines/model/QuerySet.ts"
+export * as QuerySet from "./internal/machines/model/QuerySet.ts"
 export { keyPattern } from "./internal/machines/model/IdempotencyKey.ts"
 export * as Starvation from "./internal/machines/model/Starvation.ts"
 export type { Action } from "./internal/raft/consensus/Action.ts"

@@ -5,25 +5,18 @@
  * @since 0.1.0
  */
 import type { Contract, Failure, Input, Methods, Success } from "@effect-raft/core/Contract"
-import * as Cause from "effect/Cause"
-import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
-import * as Latch from "effect/Latch"
-import * as SchemaIssue from "effect/SchemaIssue"
+import type * as Exit from "effect/Exit"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
 import * as Atom from "effect/reactivity/Atom"
 import type { ApiError } from "./ApiError.ts"
-import * as Commands from "./internal/page/Commands.ts"
-import * as Connection from "./internal/page/Connection.ts"
-import * as LiveQueries from "./internal/page/LiveQueries.ts"
-import type { Group } from "./internal/page/OpenSocket.ts"
-import * as View from "./internal/page/View.ts"
-import * as Rpcs from "./internal/Rpcs.ts"
+import * as Atoms from "./internal/page/Atoms.ts"
 
 /**
  * Changes the answer of a live query until the page's state includes the command, if the page shows that query. `apply` runs again
  * on each newer state, and must not modify its argument. It does not run while the query has no answer, as after a declared error.
  * If it throws, the query shows that defect for as long as the update lasts.
+ *
+ * For a list, give the payload without `after`, `through` and `limit`. `apply` then gets the rows of all loaded pages as one array.
  *
  * `read` returns the answer of another live query in the same state, without optimistic updates, or `undefined` if the page has none.
  *
@@ -46,7 +39,49 @@ export type Update<Queries> = <Name extends keyof Queries>(
 ) => void
 
 /**
- * The atoms of the commands `C` and the queries `Q`. Each registry opens one socket, when it first needs it.
+ * The second argument of `list`.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ListOptions<Row, Cursor> {
+  /** The place of a row in the list, such as its id. No two rows may have the same cursor. */
+  readonly cursor: (row: Row) => Cursor
+  /** How many rows are loaded at a time. Default: 50. */
+  readonly pageSize?: number | undefined
+}
+
+/**
+ * What a list shows.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface List<Row> {
+  /** The rows from the beginning of the list, without gaps, in the order of the query. */
+  readonly items: ReadonlyArray<Row>
+  /** Whether `items` reaches to the end of the list. */
+  readonly done: boolean
+}
+
+type Bounds = "after" | "through" | "limit"
+type RowOf<Query> = Success<Query> extends ReadonlyArray<infer Row> ? Row : never
+type CursorOf<Query> = Input<Query> extends { readonly after?: infer Cursor } ? NonNullable<Cursor> : never
+
+/** The queries that answer with an array, and take the bounds of a page. */
+type ListName<Q> = {
+  [Name in keyof Q]: Bounds extends keyof Input<Q[Name]>
+    ? Success<Q[Name]> extends ReadonlyArray<unknown>
+      ? Name
+      : never
+    : never
+}[keyof Q]
+
+/**
+ * The atoms of the commands `C` and the queries `Q`. Each registry opens one socket when it first needs it, and closes it ten seconds
+ * after the last of these atoms was in use. While React renders on a server, the queries have no answer and open no socket.
+ *
+ * A payload is copied when it is passed, so it may be modified afterwards. An optional field may be `undefined`.
  *
  * @category models
  * @since 0.1.0
@@ -60,16 +95,48 @@ export interface MachineAtoms<C, Q> {
    * the page moves to another server. A declared error, 401 or 403 is a part of it, and ends as soon as its cause does. While a query
    * is denied, the page also checks for a new login, at least every 30 seconds. After a limit or an exception, the query is asked
    * again with backoff, at least once a minute.
+   *
+   * An answer, and each row of an array in it, stays the same object for as long as it does not change. A query that is no longer
+   * used stays live for ten seconds, so it has its answer at once if it is used again. That holds for the latest 256 such queries.
    */
   readonly live: <Name extends keyof Q>(
     name: Name,
     payload: Input<Q[Name]>
   ) => Atom.Atom<AsyncResult.AsyncResult<Success<Q[Name]>, Failure<Q[Name]> | ApiError>>
   /**
+   * A live list that grows page by page. Call this once, outside of components. The result gives the atom for a payload, and setting
+   * that atom loads the next page: `const [result, loadMore] = useAtom(messages({ channel }))`. It is `waiting` meanwhile.
+   *
+   * The query answers with an array, and its payload has three optional fields. It must return all rows that come `after` one cursor
+   * in its order, up to and including the cursor `through`, and at most `limit` of them. An absent field does not restrict the rows.
+   *
+   * Everything that holds for `live` holds for the whole list. A row that was loaded stays until it is deleted or moves beyond the
+   * last page, and all rows that are inserted before that end appear. Each page is one live query, and grows with the rows that are
+   * inserted into it. If one fails, the list shows its error, and setting the atom then begins anew with the first page.
+   */
+  readonly list: <Name extends ListName<Q>>(
+    name: Name,
+    options: ListOptions<RowOf<Q[Name]>, CursorOf<Q[Name]>>
+  ) => (
+    payload: Omit<Input<Q[Name]>, Bounds>
+  ) => Atom.Writable<AsyncResult.AsyncResult<List<RowOf<Q[Name]>>, Failure<Q[Name]> | ApiError>, void>
+  /**
+   * The answer of a query that is asked once, when the atom comes into use; equal arguments give the same atom. Refresh the atom to
+   * ask again. Use it for a search or a report: no write makes it run again, and slow SQL runs outside of the node's event loop.
+   *
+   * The answer is linearizable, but no part of the state of the live queries, and optimistic updates do not change it. A 503 or 504 is
+   * retried for two minutes. When the login changes, the atom forgets its answer and asks again.
+   */
+  readonly once: <Name extends keyof Q>(
+    name: Name,
+    payload: Input<Q[Name]>
+  ) => Atom.Atom<AsyncResult.AsyncResult<Success<Q[Name]>, Failure<Q[Name]> | ApiError>>
+  /**
    * A function that sends a command. Create the atom once, outside of components.
    *
-   * Commands are sent one at a time and in order; at most 1,000 wait. Each is retried with the same idempotency key until two
-   * minutes after the call, and takes effect at most once. The `outcome` of an `ApiError` covers all attempts.
+   * Commands take effect in the order of their calls. Up to 100 are sent without waiting for a reply, and at most 1,000 may be
+   * pending. Each is retried with the same idempotency key until two minutes after the call, and takes effect at most once. The
+   * `outcome` of an `ApiError` covers all attempts.
    *
    * A command belongs to the caller of the page's latest socket, and fails with 401 if the login changes before it has run. On a page
    * that has tried all its `urls` and never had a socket, it fails with 503.
@@ -86,6 +153,8 @@ export interface MachineAtoms<C, Q> {
   >
   /** Whether the socket is open and no live query has lost its server. A frozen server is noticed within 7 seconds. */
   readonly isConnected: Atom.Atom<boolean>
+  /** How many commands have not resolved yet. They may be lost if the tab closes, so warn the user while there are any. */
+  readonly pendingCommands: Atom.Atom<number>
   /**
    * For a login or logout: `reconnect(() => fetch("/logout", { method: "POST" }))`. Closes the socket, forgets all answers, and
    * fails the pending commands with 401, without waiting for a server. Then it runs `changeUser`, and connects again,
@@ -103,68 +172,18 @@ export interface MachineAtoms<C, Q> {
 export interface Options {
   /** The sockets of the servers, which are tried in turn: "wss://example.com/board", or "/board" at the page's own origin. */
   readonly urls: ReadonlyArray<string>
-}
-
-const toSocketUrl = (url: string): string => {
-  const base = globalThis.location?.href
-  const resolved = URL.canParse(url, base) ? new URL(url, base).href.replace(/^http/, "ws") : ""
-  if (/^wss?:[^#]*$/.test(resolved)) return resolved
-  throw new Error(`MachineAtoms.make: "${url}" is invalid; expected a URL such as "wss://example.com/board"`)
-}
-
-/** A listener that throws must not end the fiber that has changed its atom, because that fiber serves all the others too. */
-const runBatch = (changes: () => void) => {
-  try {
-    Atom.batch(changes)
-  } catch (error) {
-    Effect.runFork(Effect.logError("A listener of a live query has thrown", error))
-  }
-}
-
-const showsDenial = ({ shown }: View.Query) =>
-  AsyncResult.isFailure(shown) && Connection.isDenial(Cause.squash(shown.cause))
-
-type Apply = (answer: unknown, read: (query: string, payload: unknown) => unknown) => unknown
-
-interface Target {
-  readonly group: Group
-  readonly decoders: ReturnType<typeof LiveQueries.makeDecoders>
-  readonly urls: ReadonlyArray<string>
-}
-
-/** The socket, answers and pending commands, which `reconnect` discards. It connects when `ready` opens. */
-const openSession = ({ decoders, group, urls }: Target, ready: Latch.Latch) => {
-  const statusListeners = new Set<() => void>()
-  const closed = Latch.makeUnsafe()
-  const reportStatus = () => statusListeners.forEach((listener) => listener())
-  const isDenied = () => Array.from(view.queries.values()).some(showsDenial)
-  const view: View.View = View.make((changes) => {
-    if (Latch.isOpen(closed)) return
-    runBatch(() => {
-      changes()
-      reportStatus()
-    })
-    if (isDenied()) connection.checkLogin()
-  })
-  const connection = Connection.make(group, urls, {
-    onChange: () => runBatch(reportStatus),
-    onCallerChange: view.reset,
-    isDenied
-  })
-  const { send, sentKey } = Commands.makeSender(connection, view, closed)
-  const queries = LiveQueries.make(connection, view, decoders, sentKey)
-  const fiber = Effect.runFork(ready.whenOpen(connection.run))
-  return {
-    statusListeners,
-    addQuery: queries.add,
-    send,
-    isConnected: () => connection.isOpen() && !view.isStale(),
-    close: () => {
-      closed.openUnsafe()
-      queries.close()
-      fiber.interruptUnsafe()
-    }
-  }
+  /**
+   * For a login without a cookie: returns the user's current token, or nothing if nobody is logged in. It is called for each new
+   * socket, so at least every five minutes. The server's `caller` finds the token in the header `authorization`; it is never in a URL.
+   *
+   * If the server takes a token for anonymous, the function is called once more, with `forceRefresh`. A new token of the same user
+   * changes nothing on the page. If the function throws, or takes more than ten seconds, the page behaves as in an outage.
+   */
+  readonly token?:
+    | ((options: {
+        readonly forceRefresh: boolean
+      }) => string | null | undefined | Promise<string | null | undefined>)
+    | undefined
 }
 
 /**
@@ -193,94 +212,44 @@ const openSession = ({ decoders, group, urls }: Target, ready: Latch.Latch) => {
  */
 export const make = <C extends Contract>(
   contract: C,
-  options: Options
-): MachineAtoms<Methods<C, "commands">, Methods<C, "queries">> => {
-  const urls = options.urls.map(toSocketUrl)
-  if (urls.length === 0) throw new Error("MachineAtoms.make: urls is empty; name at least one server")
-  const group = Rpcs.make(contract)
-  const decoders = LiveQueries.makeDecoders(contract)
+  { token, urls }: Options
+): MachineAtoms<Methods<C, "commands">, Methods<C, "queries">> =>
+  // The atoms work with Schemas and do not know their types.
+  Atoms.make(contract, { token, urls }) as never
 
-  /** Also adds nested constructor defaults, which RpcClient would compute anew for each attempt. */
-  const validate = (kind: "commands" | "queries", name: string, payload: unknown) => {
-    if (contract[kind]?.[name] === undefined) throw new Error(`${name} is not among the contract's ${kind}`)
-    const { fields } = group.requests.get(name)!.payloadSchema as ReturnType<typeof Rpcs.toQuery>
-    const made: Effect.Effect<unknown, SchemaIssue.Issue> = fields.input.makeEffect(payload)
-    return Effect.runSyncExit(
-      Effect.mapError(made, (issue) =>
-        Connection.makeError(400, "none", SchemaIssue.makeFormatterDefault()(issue))
-      )
-    )
+/**
+ * Lets a component keep its previous answer while a different payload loads, instead of flashing a spinner. Each component needs
+ * its own `keep`, and passes it the atom of its current payload:
+ *
+ * ```text
+ * const [keep] = useState(MachineAtoms.keepPrevious)
+ * const found = useAtomValue(keep(chat.once("Search", { text })))
+ * ```
+ *
+ * While that atom has no result, the returned one shows the last atom that had an answer, as `waiting`. That atom stays in use
+ * meanwhile, so a live answer still belongs to the page's state, and no answer outlasts a logout.
+ *
+ * @category combinators
+ * @since 0.1.0
+ */
+export const keepPrevious = (): (<A extends Atom.Atom<AsyncResult.AsyncResult<unknown, unknown>>>(
+  atom: A
+) => A) => {
+  type Answer = Atom.Atom<AsyncResult.AsyncResult<unknown, unknown>>
+  let current: { readonly atom: Answer; readonly kept: Answer } | undefined
+  let answered: Answer | undefined
+
+  const read = (get: Atom.AtomContext, atom: Answer) => {
+    const result = get(atom)
+    if (AsyncResult.isInitial(result))
+      return answered === undefined ? result : AsyncResult.waiting(get(answered))
+    if (atom === current?.atom) answered = AsyncResult.isSuccess(result) ? atom : undefined
+    return result
   }
 
-  // Setting this atom replaces the session. `Atom.make` would add the code for Effects and Streams to the page.
-  const ready = Atom.writable(
-    () => Latch.makeUnsafe(true),
-    (context, latch: Latch.Latch) => context.setSelf(latch)
-  ).pipe(Atom.keepAlive)
-
-  const otherTabs = Atom.readable((get) => {
-    const channel = new BroadcastChannel(`effect-raft ${urls.toSorted().join(" ")}`)
-    channel.addEventListener("message", () => get.refresh(session))
-    get.addFinalizer(() => channel.close())
-    return channel
-  }).pipe(Atom.keepAlive)
-
-  const session: Atom.Atom<ReturnType<typeof openSession>> = Atom.readable((get) => {
-    get(otherTabs)
-    const opened = openSession({ group, decoders, urls }, get(ready))
-    get.addFinalizer(opened.close)
-    return opened
-  }).pipe(Atom.keepAlive)
-
-  const answers = Atom.family(([name, payload]: readonly [string, unknown]) => {
-    const atom: Atom.Atom<unknown> = Atom.readable((get) => {
-      const input = validate("queries", name, payload)
-      if (Exit.isFailure(input)) return AsyncResult.failure(input.cause)
-      get.addFinalizer(get(session).addQuery(atom, name, input.value, (result) => get.setSelf(result)))
-      return AsyncResult.initial(true)
-    })
-    return atom
-  })
-
-  // Not an `Atom.fn`, whose calls interrupt each other or share a result.
-  const command = (name: string, optimistic?: (payload: unknown, update: unknown) => void) =>
-    Atom.readable(({ registry }) => async (input: unknown) => {
-      const valid = validate("commands", name, input)
-      if (Exit.isFailure(valid)) return valid
-      const { send } = registry.get(session)
-      // Collected first, so that an exception in `optimistic` leaves no update behind.
-      const updates: Array<View.Update> = []
-      optimistic?.(input, (query: string, payload: unknown, apply: Apply) => {
-        updates.push({
-          atom: answers([query, payload]),
-          apply: (answer, read) => apply(answer, (other, ofOther) => read(answers([other, ofOther])))
-        })
-      })
-      return await Effect.runPromiseExit(send(name, { key: Commands.makeKey(), input: valid.value }, updates))
-    })
-
-  const isConnected = Atom.readable((get) => {
-    const current = get(session)
-    const listener = () => get.setSelf(current.isConnected())
-    current.statusListeners.add(listener)
-    get.addFinalizer(() => current.statusListeners.delete(listener))
-    return current.isConnected()
-  })
-
-  const reconnect = Atom.readable(({ registry }) => async (changeUser?: () => Promise<unknown>) => {
-    const [previous, changed] = [registry.get(ready), Latch.makeUnsafe()]
-    registry.set(ready, changed)
-    try {
-      await Effect.runPromise(previous.await)
-      return await changeUser?.()
-    } finally {
-      changed.openUnsafe()
-      // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a BroadcastChannel has no such argument
-      registry.get(otherTabs).postMessage("reconnect")
-    }
-  })
-
-  const live = (name: string, payload: unknown) => answers([name, payload])
-  // The code above works with schemas and does not know their types.
-  return { live, command, isConnected, reconnect } as never
+  return (atom) => {
+    if (atom !== current?.atom)
+      current = { atom, kept: Atom.withServerValueInitial(Atom.transform(atom as Answer, read)) }
+    return current.kept as typeof atom
+  }
 }

@@ -62,8 +62,6 @@ export interface Limits {
   readonly uploadBytes?: number
   /** At least the size of your largest command. Default: 16 MiB. */
   readonly uploadBytesPerCaller?: number
-  /** Commands and live queries. Default: 256. */
-  readonly callsPerSocket?: number
 }
 
 /**
@@ -78,6 +76,8 @@ export interface Options<R = never> {
    * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused. Never make an id of an
    * unverified token: whoever can invent ids escapes all limits for a caller.
    *
+   * The `token` of a page is in the header `authorization`, as "Bearer <token>", if the server is a `WebServer`.
+   *
    * It may query the machine. At most 256 run at a time. After a `RaftError` or 5 seconds, the request gets a 503.
    */
   readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller.Caller, ApiError | RaftError, R>
@@ -87,7 +87,7 @@ export interface Options<R = never> {
    */
   readonly origins?: ReadonlyArray<string> | undefined
   /**
-   * A socket or live query ends within this time, so that a logout takes effect; a page reconnects by itself. Default and
+   * A socket or live query ends within this time, so that a logout takes effect; a page renews its socket unnoticed. Default and
    * maximum: 5 minutes, because a request must not wait in a socket until its idempotency key is forgotten.
    */
   readonly maxConnectionAge?: Duration.Input | undefined

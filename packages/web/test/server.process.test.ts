@@ -48,7 +48,7 @@ it.effect.each(["node", "client"] as const)(
 it.effect("a socket names its caller, and refuses a command that was made under any other", () =>
   Effect.gen(function* () {
     const { request } = yield* (yield* serve()).connect(bob)
-    expect(yield* request(Rpcs.whoAmI, {})).toMatchObject({ exit: { value: "bob" } })
+    expect(yield* request(Rpcs.hello, {})).toMatchObject({ exit: { value: { caller: "bob" } } })
     const add = (caller: string | null) => request("Add", { key, caller, input: { text: "a" } })
     for (const caller of ["ann", null]) expect(yield* add(caller)).toMatchObject(failure(401))
     expect(yield* add("bob")).toMatchObject({ exit: { value: 1 } })
@@ -137,25 +137,22 @@ it.effect("invalid input fails alone, but an oversized frame closes the socket",
   })
 )
 
-it.effect(
-  "sockets and live queries are limited for each socket, each caller and in all, over both transports",
-  () =>
-    Effect.gen(function* () {
-      const limits = { sockets: 3, socketsPerCaller: 2, subscriptionsPerCaller: 2, callsPerSocket: 1 }
-      const { connect, get } = yield* serve({ limits })
-      const [first, second] = [yield* connect(ann), yield* connect(ann)]
-      expect(yield* Effect.flip(connect(ann))).toBe(429)
-      yield* connect(bob)
-      expect(yield* Effect.flip(connect(bob))).toBe(503)
+it.effect("sockets and live queries are limited for each caller and in all, over both transports", () =>
+  Effect.gen(function* () {
+    const limits = { sockets: 3, socketsPerCaller: 2, subscriptionsPerCaller: 2 }
+    const { connect, get } = yield* serve({ limits })
+    const [first, second] = [yield* connect(ann), yield* connect(ann)]
+    expect(yield* Effect.flip(connect(ann))).toBe(429)
+    yield* connect(bob)
+    expect(yield* Effect.flip(connect(bob))).toBe(503)
 
-      yield* first.subscribe("Mine")
-      expect(yield* first.subscribe("Mine")).toMatchObject(failure(429))
-      const events = yield* get("/notes/Mine/changes", ann)
-      expect(yield* second.subscribe("Mine")).toMatchObject(failure(429))
-      yield* first.interrupt(0)
-      expect(yield* second.subscribe("Mine")).toMatchObject({ value: [] })
-      expect(events.status).toBe(200)
-    })
+    yield* first.subscribe("Mine")
+    const events = yield* get("/notes/Mine/changes", ann)
+    expect(yield* second.subscribe("Mine")).toMatchObject(failure(429))
+    yield* first.interrupt(0)
+    expect(yield* second.subscribe("Mine")).toMatchObject({ value: [] })
+    expect(events.status).toBe(200)
+  })
 )
 
 it.effect("a client that asks and never reads is disconnected", () =>

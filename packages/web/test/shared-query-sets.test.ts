@@ -9,6 +9,7 @@ import * as Stream from "effect/Stream"
 import * as Caller from "@effect-raft/core/Caller"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
+import { QuerySet } from "@effect-raft/core/unstable"
 import * as SharedQuerySets from "../src/internal/SharedQuerySets.ts"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
@@ -38,17 +39,17 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
     const { changes } = (via === "remote" ? cluster.remote(Counter, follower) : cluster.at(follower)).Times
     const set = SharedQuerySets.make({ Times: { changes: changes as never, render: String } })<number>()
     const mayContinue = yield* Latch.make(true)
-    /** The results of each state, and then its key. */
+    /** The results of each state, and then its keys. */
     const seen: Array<string> = []
     const record = Effect.fnUntraced(function* ({
-      includedKey,
+      includedKeys,
       results
     }: SharedQuerySets.State<number, string>) {
       const answers = yield* Effect.forEach(
         results.toSorted((a, b) => a.label - b.label),
         ({ answer }) => answer
       )
-      seen.push([...answers, includedKey ?? ""].join(" ").trim())
+      seen.push([...answers, ...includedKeys].join(" ").trim())
       yield* mayContinue.await
     })
     for (const factor of [1, 10]) yield* set.add("Times", { factor }, factor)
@@ -96,6 +97,22 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
       yield* cluster.advance(100)
       assert.deepEqual(seen, ["1 10", "3 30 b"])
     })
+  )
+
+  it.effect(
+    "each of several pending commands is reported once, and keys that are never used do not pile up",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, mayContinue, seen, send, set } = yield* start()
+        set.watchKey("displaced")
+        for (let refused = 3; refused < QuerySet.maxWatchedKeys; refused++) set.watchKey(`${refused}`)
+        for (const key of ["a", "b", "c"]) set.watchKey(key)
+        yield* mayContinue.close
+        for (const key of ["a", "b", "displaced", "c"]) yield* send("Add", key)
+        yield* mayContinue.open
+        yield* cluster.advance(100)
+        assert.deepEqual(seen, ["1 10 a", "4 40 b c"])
+      })
   )
 
   it.effect("a query that comes and goes does not repeat the answers of the others", () =>

@@ -61,7 +61,7 @@ describe.each(["node", "client"] as const)("through a %s", (via) => {
       yield* heldBack.released.open
       expect(yield* next(command)).toMatchObject({ exit: { value: 2 } })
       expect(yield* next(0)).toEqual({ id: 0, value: ["other", heldBack.text] })
-      expect(states.map(({ includedKey }) => includedKey)).toEqual([undefined, undefined, "slow"])
+      expect(states.map(({ includedKeys }) => includedKeys)).toEqual([undefined, undefined, ["slow"]])
     })
   )
 })
@@ -69,7 +69,7 @@ describe.each(["node", "client"] as const)("through a %s", (via) => {
 it.effect("an invalid payload of a query or of the stream is a 400, and the socket serves on", () =>
   Effect.gen(function* () {
     const { request, subscribe } = yield* (yield* serve()).connect(ann)
-    for (const payload of [null, {}, { after: -1 }, { after: 0.5 }, { after: "0" }, { after: 0, key: 1 }])
+    for (const payload of [null, {}, { after: -1 }, { after: 0.5 }, { after: "0" }, { after: 0, keys: [1] }])
       expect(yield* request(Rpcs.states, payload)).toMatchObject(failure(400))
     for (const payload of [
       null,
@@ -82,5 +82,22 @@ it.effect("an invalid payload of a query or of the stream is a 400, and the sock
       expect(yield* request("Mine", payload)).toMatchObject(failure(400))
     expect(yield* subscribe("Mine", null)).toMatchObject(failure(400))
     expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
+  })
+)
+
+it.effect("a socket gets only the new rows of an answer, but all of them in a new stream", () =>
+  Effect.gen(function* () {
+    const { add, connect } = yield* serve()
+    const { frames, interrupt, next, socket, subscribe } = yield* connect(ann)
+    const notes = ["a", "b", "c"].map((letter) => letter.repeat(1_000))
+    for (const note of notes.slice(0, 2)) yield* add(note, ann)
+    yield* subscribe("Mine")
+    yield* add(notes[2]!, ann)
+    expect(yield* next(0)).toEqual({ id: 0, value: notes })
+    expect(frames.at(-1)!.length).toBeLessThan(1_200)
+    yield* interrupt(PageSocket.statesId)
+    socket.send(PageSocket.openStates)
+    expect(yield* next(0)).toEqual({ id: 0, value: notes })
+    expect(frames.at(-1)!.length).toBeGreaterThan(3_000)
   })
 )

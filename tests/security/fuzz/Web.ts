@@ -4,6 +4,7 @@ import { payloadOf } from "@effect-raft/web/internal/Endpoints"
 import * as Rpcs from "@effect-raft/web/internal/Rpcs"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
 import type { Scope } from "effect/Scope"
 import { createConnection } from "node:net"
 import * as PageSocket from "../../support/PageSocket.ts"
@@ -88,7 +89,14 @@ export const derive = (
     toJson({ _tag: "Request", id: requestId, tag, payload })
   const toMessage = ({ input, tag }: (typeof calls)[number], key: string | number) =>
     toCall(tag, tag in commands ? { key: `${key}`, input } : { id: 1, input })
-  const messages = [...calls.map(toMessage), ...oddTexts.map((key) => toMessage(calls[0]!, key))]
+  const askedOnce = calls.flatMap(({ input, tag }) =>
+    tag in queries ? [toCall(Rpcs.toOnce(tag), { input })] : []
+  )
+  const messages = [
+    ...calls.map(toMessage),
+    ...askedOnce,
+    ...oddTexts.map((key) => toMessage(calls[0]!, key))
+  ]
   const frames = messages.map((message) => toFrame(message))
   const openStates = toFrame(PageSocket.openStates)
   const controls = ["Ack", "Interrupt", "Ping", "Eof"].flatMap((_tag) =>
@@ -103,9 +111,17 @@ export const derive = (
     .map((payload) => toFrame(toCall(Rpcs.states, payload, 2)))
   // These have their own request id, so that they can repeat the id of another query.
   const oddQueries = Object.entries(queries).flatMap(([tag, method]) =>
-    values.derive(Rpcs.toQuery(payloadOf(method))).map((payload) => toFrame(toCall(tag, payload, 3)))
+    values
+      .derive(Schema.Struct({ ...Rpcs.Query.fields, input: payloadOf(method) }))
+      .map((payload) => toFrame(toCall(tag, payload, 3)))
   )
+  // Each follows a valid command with the key "0".
+  const oddCommands = values
+    .derive(Schema.Struct({ ...Rpcs.Command.fields, input: Schema.Null }))
+    .concat(calls.map(({ input }) => ({ key: "1", follows: "0", input })))
+    .map((payload) => toFrame(toCall(calls[0]!.tag, payload, 2)))
   const sockets = [
+    oddCommands.map((frame) => toSocket(frames[0]!, frame)),
     frames.map((frame) => toSocket(openStates, frame)),
     oddStates.map((frame) => toSocket(frame, anyQuery())),
     oddQueries.map((frame) => toSocket(frame, openStates))

@@ -57,8 +57,7 @@ export const defaultLimits = {
   subscriptions: 50_000,
   subscriptionsPerCaller: 1024,
   uploadBytes: 256 * 1024 * 1024,
-  uploadBytesPerCaller: 16 * 1024 * 1024,
-  callsPerSocket: 256
+  uploadBytesPerCaller: 16 * 1024 * 1024
 }
 
 /**
@@ -211,7 +210,8 @@ export const make = (settings: Settings) => {
     awaitTurn,
     awaitBodyTurn,
     maxAgeMillis,
-    callsPerSocket: limits.callsPerSocket,
+    /** When a page should replace its socket, which is before it has `expired`. */
+    drawRenewalMillis: Effect.map(Random.nextBetween(0.7, 0.85), (share) => Math.round(share * maxAgeMillis)),
     /** Completes when a socket or stream must end. The jitter spreads the pages that have connected together. */
     expired: Effect.raceFirst(
       Effect.flatMap(Random.nextBetween(0.9, 1), (share) => Effect.sleep(share * maxAgeMillis)),

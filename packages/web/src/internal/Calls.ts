@@ -151,5 +151,5 @@ export const make = (
       Stream.catchDefect((defect) => Stream.fromEffect(hideDefect(name, defect)))
     )
 
-  return { call, subscribe, validate, fail, toJson, changes: method.changes }
+  return { call, subscribe, validate, fail, changes: method.changes }
 }

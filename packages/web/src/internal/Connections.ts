@@ -7,6 +7,7 @@ import type { IncomingMessage, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
 import * as Fragments from "./Fragments.ts"
 import type * as Refusals from "./Refusals.ts"
+import * as Tokens from "./Tokens.ts"
 
 const maxUnsentBytes = 16 * 1024 * 1024
 const checkMillis = 250
@@ -115,6 +116,9 @@ export const make = Effect.fnUntraced(function* (
     // Behind an unfinished response, Node could neither answer the request nor time the connection out.
     if (connections.get(request.socket)?.isBusy() === true) request.socket.destroy()
     setBusy(request, constTrue)
+    // Middleware and the option `caller` then find a page's token where they find that of any other request.
+    const token = Tokens.fromProtocols(request.headers["sec-websocket-protocol"])
+    if (token !== undefined) request.headers.authorization = `Bearer ${token}`
   }
 
   const checkBuffers = Effect.gen(function* () {

@@ -1,10 +1,10 @@
 /**
  * The subscriber's end of query sets, for a web server: one set for each page, at the node of this process or at a cluster.
- * It remembers the queries and the key, so that a set can be opened again after its node has failed. All sets share the
+ * It remembers the queries and the keys, so that a set can be opened again after its node has failed. All sets share the
  * decoding and rendering of equal answers.
  */
 import { fromReason, type RaftError } from "@effect-raft/core/RaftError"
-import { Answers, keyPattern, type QuerySet } from "@effect-raft/core/unstable"
+import { Answers, keyPattern, QuerySet } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
@@ -33,6 +33,8 @@ export interface SharedQuerySet<Label, A> {
   readonly add: (name: string, payload: object, label: Label) => Effect.Effect<void, RaftError, Scope.Scope>
   /** Call it before the command with this key is sent. Then no state includes that command without saying so. */
   readonly watchKey: (key: string) => void
+  /** Ends the watch of all keys. Call it only while the set is not open. */
+  readonly forgetKeys: () => void
   /** Opens the set for `Caller.Current`. Only one such stream may run at a time. A slow consumer skips states. */
   readonly states: (after: number) => Stream.Stream<State<Label, A>, RaftError>
 }
@@ -78,7 +80,8 @@ export const make = <A>(
   return <Label>(): SharedQuerySet<Label, A> => {
     const queries = new Map<number, Query<Label, A>>()
     let lastId = 0
-    let watchedKey: string | undefined
+    /** The keys that no state has reported yet, oldest first. */
+    const watchedKeys = new Set<string>()
     /** Changes the set at its node, while it is open. */
     let change: ((change: QuerySet.SetChange) => void) | undefined
 
@@ -104,8 +107,9 @@ export const make = <A>(
 
     const watchKey = (key: string): void => {
       // A command with an invalid key is refused.
-      if (key === watchedKey || !keyPattern.test(key)) return
-      watchedKey = key
+      if (watchedKeys.has(key) || !keyPattern.test(key)) return
+      if (watchedKeys.size >= QuerySet.maxWatchedKeys) watchedKeys.delete(watchedKeys.values().next().value!)
+      watchedKeys.add(key)
       change?.({ _tag: "WatchKey", key })
     }
 
@@ -114,16 +118,17 @@ export const make = <A>(
       const onOpen: QuerySet.OpenOptions["onOpen"] = (changeOpened) => {
         isFirst = true
         change = changeOpened
-        if (watchedKey !== undefined) change({ _tag: "WatchKey", key: watchedKey })
+        for (const key of watchedKeys) change({ _tag: "WatchKey", key })
         for (const [id, { query }] of queries) change({ _tag: "Add", id, query })
       }
-      const toState = ({ includedKey, index, ...transition }: QuerySet.Transition): State<Label, A> => {
+      const toState = ({ includedKeys, index, ...transition }: QuerySet.Transition): State<Label, A> => {
         const results: Array<Result<Label, A>> = []
         for (const [id, result] of transition.results) {
           const query = queries.get(id)
           if (query !== undefined) results.push(toResult(query, result))
         }
-        const state = { index, includedKey, isFirst, results }
+        for (const key of includedKeys) watchedKeys.delete(key)
+        const state = { index, includedKeys, isFirst, results }
         isFirst = false
         return state
       }
@@ -133,6 +138,6 @@ export const make = <A>(
       )
     }
 
-    return { add, watchKey, states }
+    return { add, watchKey, forgetKeys: () => watchedKeys.clear(), states }
   }
 }

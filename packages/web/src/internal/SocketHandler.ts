@@ -6,6 +6,7 @@ import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -22,6 +23,7 @@ import * as Errors from "./Errors.ts"
 import * as Rpcs from "./Rpcs.ts"
 import * as SocketProtocol from "./SocketProtocol.ts"
 import * as SocketQueries from "./SocketQueries.ts"
+import * as SocketQueue from "./SocketQueue.ts"
 
 class Connection extends Context.Service<
   Connection,
@@ -37,15 +39,28 @@ class Connection extends Context.Service<
 /** What Node allows for a URL. A live query keeps its input in memory. */
 const maxQueryBytes = 16 * 1024
 
-const Command = Rpcs.toCommand(Schema.Unknown)
-const Query = Rpcs.toQuery(Schema.Unknown)
-
 /** The inputs are validated later, because that may take long. */
 const payloads = {
-  command: { isValid: Schema.is(Command), expected: "a command must be { key, caller, input }" },
-  query: { isValid: Schema.is(Query), expected: "a query must be { id, input }" },
-  states: { isValid: Schema.is(Rpcs.StatesRequest), expected: `${Rpcs.states} must be { after, key }` }
+  command: {
+    isValid: Schema.is(Rpcs.Command),
+    expected: "a command must be { key, caller, follows, input }"
+  },
+  query: { isValid: Schema.is(Rpcs.Query), expected: "a query must be { id, input }" },
+  once: { isValid: Schema.is(Rpcs.Once), expected: "a one-time query must be { input }" },
+  states: { isValid: Schema.is(Rpcs.StatesRequest), expected: `${Rpcs.states} must be { after, keys }` },
+  hello: { isValid: Predicate.isObject, expected: `${Rpcs.hello} must be {}` }
 }
+
+type Kind = keyof typeof payloads
+
+const listMethods = ({ commands = {}, queries = {} }: Contract) =>
+  new Map<string, Kind>([
+    [Rpcs.hello, "hello"],
+    [Rpcs.states, "states"],
+    ...Object.keys(commands).map((name) => [name, "command"] as const),
+    ...Object.keys(queries).map((name) => [name, "query"] as const),
+    ...Object.keys(queries).map((name) => [Rpcs.toOnce(name), "once"] as const)
+  ])
 
 const otherCaller = Errors.make(401, "The login has changed since this command was made, so it was refused.")
 
@@ -59,17 +74,16 @@ interface Metadata {
   readonly headers: Readonly<Record<string, string>>
 }
 
-const makeRouter = ({ commands = {}, queries = {} }: Contract, service: object, maxCommandBytes: number) => {
+const makeRouter = (methods: ReadonlyMap<string, Kind>, service: object, maxCommandBytes: number) => {
   const findRefusal = (name: string, payload: unknown, bytes: number) => {
-    const isCommand = Object.hasOwn(commands, name)
-    const isQuery = Object.hasOwn(queries, name)
-    if (!isCommand && !isQuery && name !== Rpcs.states && name !== Rpcs.whoAmI)
+    const kind = methods.get(name)
+    if (kind === undefined)
       return Calls.apisDiffer(service)
         ? Calls.deployInProgress
         : Errors.make(400, `This server has no method ${name.slice(0, 100)}; reload the page`)
-    const { expected, isValid } = payloads[isCommand ? "command" : isQuery ? "query" : "states"]
-    if (name !== Rpcs.whoAmI && !isValid(payload)) return Errors.make(400, `The payload of ${expected}`)
-    const maxBytes = isCommand ? maxCommandBytes : maxQueryBytes
+    const { expected, isValid } = payloads[kind]
+    if (!isValid(payload)) return Errors.make(400, `The payload of ${expected}`)
+    const maxBytes = kind === "command" ? maxCommandBytes : maxQueryBytes
     return bytes > maxBytes
       ? Errors.make(413, `The input is too large; at most ${maxBytes} bytes are allowed`)
       : undefined
@@ -96,11 +110,11 @@ export const make = Effect.fnUntraced(function* (
   const refuseExcess = Effect.as(
     admission.report(
       "callsPerSocket",
-      `has refused a request, because its socket has ${admission.callsPerSocket} calls and live queries (limits.callsPerSocket)`
+      `has refused a request, because its socket has ${SocketQueue.maxCalls} calls`
     ),
     Errors.make(
       429,
-      `A socket may have at most ${admission.callsPerSocket} calls and live queries; end one first`
+      `A socket may have at most ${SocketQueue.maxCalls} commands, and as many one-time queries; end one first`
     )
   )
 
@@ -111,22 +125,21 @@ export const make = Effect.fnUntraced(function* (
       yield* connection.close
       return yield* Effect.fail(Errors.make(503, "The socket has expired; connect again"))
     }
-    const calls = yield* Effect.acquireRelease(
-      Effect.sync(() => ++connection.calls),
+    yield* Effect.acquireRelease(
+      Effect.sync(() => connection.calls++),
       () => Effect.sync(() => connection.calls--)
     )
-    if (calls > admission.callsPerSocket) return yield* Effect.flatMap(refuseExcess, Effect.fail)
     return connection
   })
 
   const makeQueries = SocketQueries.make(contract, service, admission)
-  const group = Rpcs.make(contract, () => Schema.Any, Schema.String).add(
+  const group = Rpcs.make(contract, Schema.String).add(
     Rpc.make(refuse, { payload: ApiError, error: ApiError })
   )
   const handlers = yield* group.toHandlers({
     ...Record.map(commands, (method, name) => {
       const { call } = Calls.make(service, name, method, admission.failures)
-      return ({ caller: madeBy, input, key }: typeof Command.Type, { headers }: Metadata) =>
+      return ({ caller: madeBy, input, key }: typeof Rpcs.Command.Type, { headers }: Metadata) =>
         Effect.flatMap(admit, ({ caller, queries: live }) => {
           if (madeBy !== undefined && madeBy !== caller.id) return Effect.fail(otherCaller)
           // Only an admitted command is watched, because in a separate web process each new key holds states back briefly.
@@ -140,7 +153,7 @@ export const make = Effect.fnUntraced(function* (
     ...Record.map(
       queries,
       (_, name) =>
-        ({ id, input }: typeof Query.Type, { headers }: Metadata) =>
+        ({ id, input }: typeof Rpcs.Query.Type, { headers }: Metadata) =>
           admit.pipe(
             Effect.tap(({ caller }) => admission.countSubscription(caller, Number(headers[sizeHeader]))),
             Effect.tap(admission.awaitTurn),
@@ -148,16 +161,33 @@ export const make = Effect.fnUntraced(function* (
             Effect.andThen(Effect.never)
           )
     ),
+    ...Record.mapEntries(queries, (method, name) => {
+      const { call } = Calls.make(service, name, method, admission.failures)
+      const ask = ({ input }: typeof Rpcs.Once.Type, { headers }: Metadata) =>
+        Effect.flatMap(admit, ({ caller }) =>
+          admission.runQuery(caller, Number(headers[sizeHeader]), call(caller, input))
+        )
+      return [Rpcs.toOnce(name), ask]
+    }),
     [Rpcs.states]: (request: typeof Rpcs.StatesRequest.Type) =>
       Stream.unwrap(Connection.useSync((connection) => connection.queries.states(request))),
-    [Rpcs.whoAmI]: () => Connection.useSync(({ caller }) => caller.id),
+    [Rpcs.hello]: () =>
+      Connection.use(({ caller }) =>
+        Effect.map(admission.drawRenewalMillis, (renewAfterMillis) => ({
+          caller: caller.id,
+          renewAfterMillis
+        }))
+      ),
     [refuse]: (refusal: ApiError) => Effect.fail(refusal)
   } as never) as Effect.Effect<Context.Context<unknown>>
 
+  const methods = listMethods(contract)
   const { protocol, serve } = yield* SocketProtocol.make({
-    route: makeRouter(contract, service, yield* maxBodyBytes),
-    isCommand: (name) => Object.hasOwn(commands, name),
-    maxCommands: admission.callsPerSocket,
+    route: makeRouter(methods, service, yield* maxBodyBytes),
+    kindOf: (name) => {
+      const kind = methods.get(name)
+      return kind === "command" ? "writes" : kind === "once" ? "reads" : undefined
+    },
     refuseExcess
   })
   // By default, one defect would end all calls of its socket.

@@ -10,14 +10,14 @@ import * as Predicate from "effect/Predicate"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
-import type { FromClientEncoded, FromServerEncoded, RequestEncoded } from "effect/rpc/RpcMessage"
+import type { ExitEncoded, FromClientEncoded, FromServerEncoded, RequestEncoded } from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as RpcServer from "effect/rpc/RpcServer"
 import type * as Socket from "effect/socket/Socket"
 import type { ApiError } from "../ApiError.ts"
 import { Server } from "./Admission.ts"
-import * as Errors from "./Errors.ts"
 import * as Fragments from "./Fragments.ts"
+import * as Rpcs from "./Rpcs.ts"
 import * as SocketQueue from "./SocketQueue.ts"
 
 export class BadFrame extends Data.TaggedError("BadFrame") {}
@@ -43,12 +43,15 @@ const encode = (message: FromServerEncoded): string =>
     ? `{"_tag":"Chunk","requestId":${JSON.stringify(message.requestId)},"values":[${message.values.join(",")}]}`
     : JSON.stringify(message)
 
+const hasRun = (exit: ExitEncoded<unknown, unknown>) =>
+  exit._tag === "Success" || exit.cause.some((reason) => reason._tag === "Fail" && Rpcs.hasRun(reason.error))
+
 /** The reader of the socket fails too, and ends it. */
 const logWriteError = (error: Socket.SocketError) => Effect.logDebug("A write to a socket has failed", error)
 
 /**
  * A write to a client that does not read waits, and keeps its whole request in memory. No limit of calls counts a request that
- * is refused, or `whoAmI`. So the server stops reading a socket while this many of its writes wait.
+ * is refused, or `hello`. So the server stops reading a socket while this many of its writes wait.
  */
 const maxWaitingWrites = 16
 
@@ -71,10 +74,9 @@ const makeSender = (writer: Socket.Writer) => {
 export interface Options {
   /** Gets each request with the size of its frame, and returns the request that the `RpcServer` is to run. */
   readonly route: (request: Request, bytes: number) => RequestEncoded
-  /** Only commands wait in the port's queue. Live queries open in time slices of their own. */
-  readonly isCommand: (name: string) => boolean
-  /** How many commands of one socket may wait, and the error for a further one. */
-  readonly maxCommands: number
+  /** In which of the port's queues a method waits. Live queries have none, because they open in time slices of their own. */
+  readonly kindOf: (name: string) => SocketQueue.Call["kind"] | undefined
+  /** The error for a call beyond `SocketQueue.maxCalls`. */
   readonly refuseExcess: Effect.Effect<ApiError>
 }
 
@@ -85,7 +87,7 @@ interface Client extends ReturnType<typeof makeSender> {
   readonly runFork: (effect: Effect.Effect<void>) => void
 }
 
-export const make = Effect.fnUntraced(function* ({ isCommand, maxCommands, refuseExcess, route }: Options) {
+export const make = Effect.fnUntraced(function* ({ kindOf, refuseExcess, route }: Options) {
   const clients = new Map<number, Client>()
   const disconnects = yield* Queue.make<number>()
   let nextClientId = 0
@@ -94,7 +96,7 @@ export const make = Effect.fnUntraced(function* ({ isCommand, maxCommands, refus
   const send = (clientId: number, message: FromServerEncoded) =>
     Effect.suspend(() => {
       const client = clients.get(clientId)
-      if (message._tag === "Exit") client?.queue.end(message.requestId, "answered")
+      if (message._tag === "Exit") client?.queue.end(message.requestId, "answered", hasRun(message.exit))
       return client?.send(message) ?? Effect.void
     }).pipe(Effect.catch(logWriteError))
 
@@ -126,11 +128,22 @@ export const make = Effect.fnUntraced(function* ({ isCommand, maxCommands, refus
     const { queue, runFork } = client
     if (queue.has(request.id)) return Effect.fail(new BadFrame())
     const start = () => deliver(client.id, route(request, bytes))
-    if (!isCommand(request.tag) || !queue.mustWait(bytes)) return start()
-    if (queue.isFull()) return Effect.flatMap(refuseExcess, (error) => refuse(client, request, error))
-    const shed = () => refuse(client, request, Errors.overloaded)
-    const isAdded = queue.add(request.id, { start: () => runFork(start()), refuse: () => runFork(shed()) })
-    return isAdded ? Effect.void : shed()
+    const kind = kindOf(request.tag)
+    if (kind === undefined) return start()
+    if (queue.isFull(kind)) return Effect.flatMap(refuseExcess, (error) => refuse(client, request, error))
+    const { follows, key }: Record<string, unknown> = Predicate.isObject(request.payload)
+      ? request.payload
+      : {}
+    queue.add({
+      id: request.id,
+      kind,
+      bytes,
+      key,
+      follows,
+      start: () => runFork(start()),
+      refuse: (error) => runFork(refuse(client, request, error))
+    })
+    return Effect.void
   }
 
   const receive = (client: Client, frame: string | Uint8Array): Effect.Effect<void, BadFrame> => {
@@ -139,7 +152,7 @@ export const make = Effect.fnUntraced(function* ({ isCommand, maxCommands, refus
     if (message === undefined) return Effect.fail(new BadFrame())
     if (message._tag === "Request") return receiveRequest(client, message, Buffer.byteLength(frame))
     if (message._tag !== "Interrupt") return deliver(client.id, message)
-    // The `RpcServer` does not know a command that still waits, and would answer at the cost of a fiber.
+    // The `RpcServer` does not know a call that still waits, and would answer at the cost of a fiber.
     const isWaiting = client.queue.isWaiting(message.requestId)
     client.queue.end(message.requestId, "abandoned")
     return isWaiting ? Effect.void : deliver(client.id, message)
@@ -154,7 +167,7 @@ export const make = Effect.fnUntraced(function* ({ isCommand, maxCommands, refus
     const client: Client = {
       ...makeSender(writer),
       id: nextClientId++,
-      queue: SocketQueue.make(queues?.writes, maxCommands),
+      queue: SocketQueue.make(queues),
       runFork: Effect.runForkWith(yield* Effect.context())
     }
     yield* Effect.acquireRelease(

@@ -12,6 +12,7 @@ import { ApiError } from "../ApiError.ts"
 import type { Admission } from "./Admission.ts"
 import * as Calls from "./Calls.ts"
 import * as Errors from "./Errors.ts"
+import * as Patches from "./Patches.ts"
 import * as Rpcs from "./Rpcs.ts"
 import * as SharedQuerySets from "./SharedQuerySets.ts"
 
@@ -21,7 +22,7 @@ interface Label {
   readonly id: number
 }
 
-type Result = SharedQuerySets.Result<Label, string>
+type Result = SharedQuerySets.Result<Label, Patches.Answer>
 
 const isApiError = Schema.is(ApiError)
 
@@ -43,7 +44,9 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
   const methods = Record.map(queries, (method, name) => {
     const calls = Calls.make(service, name, method, failures)
     const error = Schema.fromJsonString(Schema.toCodecJson(Rpcs.toResults(method).error))
-    return { ...calls, render: calls.toJson, errorToJson: Schema.encodeUnknownSync(error) }
+    const encode = Schema.encodeUnknownSync(Schema.toCodecJson(Rpcs.toResults(method).success))
+    const render = (answer: unknown) => Patches.toAnswer(encode(answer))
+    return { ...calls, render, errorToJson: Schema.encodeUnknownSync(error) }
   })
   const makeSet = SharedQuerySets.make(methods)
 
@@ -60,20 +63,29 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
     )
   }
 
-  /** The answers are JSON text, which all sockets share. Each may be large, so each has a time slice of its own. */
-  const renderState = Effect.fnUntraced(function* (state: SharedQuerySets.State<Label, string>) {
+  /**
+   * The answers are JSON text, which all sockets share. Each may be large, so each has a time slice of its own. `sent` has the
+   * latest answer of each query in this stream.
+   */
+  const renderState = Effect.fnUntraced(function* (
+    state: SharedQuerySets.State<Label, Patches.Answer>,
+    sent: WeakMap<Label, Patches.Answer>
+  ) {
     const rendered: Array<string> = []
     for (const result of state.results) {
       if (rendered.length > 0) yield* awaitTurn
-      const exit = yield* Effect.exit(result.answer)
-      rendered.push(
-        Exit.isSuccess(exit)
-          ? `{"id":${result.label.id},"value":${exit.value}}`
-          : yield* renderError(exit.cause, result)
-      )
+      const [exit, { label }] = [yield* Effect.exit(result.answer), result]
+      if (Exit.isSuccess(exit)) {
+        rendered.push(`{"id":${label.id},${Patches.render(sent.get(label), exit.value)}}`)
+        sent.set(label, exit.value)
+      } else {
+        rendered.push(yield* renderError(exit.cause, result))
+        sent.delete(label)
+      }
     }
-    const { includedKey, index, isFirst } = state
-    const fields = JSON.stringify({ index, isFirst: isFirst || undefined, includedKey }).slice(1, -1)
+    const { index, isFirst } = state
+    const includedKeys = state.includedKeys.length > 0 ? state.includedKeys : undefined
+    const fields = JSON.stringify({ index, isFirst: isFirst || undefined, includedKeys }).slice(1, -1)
     return `{${fields},"results":[${rendered.join(",")}]}`
   })
 
@@ -103,16 +115,16 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
         )
       },
       watchKey: set.watchKey,
-      states: ({ after, key }: typeof Rpcs.StatesRequest.Type): Stream.Stream<string, ApiError> => {
+      states: ({ after, keys = [] }: typeof Rpcs.StatesRequest.Type): Stream.Stream<string, ApiError> => {
         // Before the wait for a time slice, during which the page may send its next command.
-        if (key !== undefined) set.watchKey(key)
-        const states = set
-          .states(after)
-          .pipe(
-            Stream.mapEffect(renderState),
-            Stream.provideService(Caller.Current, caller),
-            Stream.catchCause(failStates)
-          )
+        if (!isOpen) set.forgetKeys()
+        keys.forEach(set.watchKey)
+        const sent = new WeakMap<Label, Patches.Answer>()
+        const states = set.states(after).pipe(
+          Stream.mapEffect((state) => renderState(state, sent)),
+          Stream.provideService(Caller.Current, caller),
+          Stream.catchCause(failStates)
+        )
         return Stream.unwrap(open.pipe(Effect.andThen(awaitTurn), Effect.as(states)))
       }
     }

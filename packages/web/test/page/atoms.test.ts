@@ -1,29 +1,10 @@
-import { Schema } from "effect"
+import { Atom, AtomRegistry } from "effect/reactivity"
 import { assert, it, vi } from "vitest"
 import * as MachineAtoms from "../../src/MachineAtoms.ts"
 import { board, contract, dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
 import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
-
-it("after a lost reply, the next server gets the same key and defaults, before the next command", async () => {
-  const { add } = await openPage()
-  void add("a", { label: {} })
-  void add("b")
-  await advance()
-  await dropSocket()
-  assert.deepEqual(
-    ScriptedSocket.all.map(({ url }) => url),
-    ["ws://a/board", "wss://b/board"]
-  )
-  assert.deepEqual(sent(), [sent()[0], sent()[0]])
-  await socket().reply("Add", { count: 1 })
-  await socket().answer("Cards", ["x", "a"], { includes: true })
-  const { input, key } = sent()[2]!
-  assert.deepEqual(input, { title: "b" })
-  assert.notEqual(key, sent()[0]!.key)
-  assert.isTrue(Schema.is(Schema.String.check(Schema.isUUID(4)))(key))
-})
 
 it("a command that gets 500, as from a removed machine, fails without a retry", async () => {
   const { add } = await openPage()
@@ -34,33 +15,21 @@ it("a command that gets 500, as from a removed machine, fails without a retry", 
   assert.equal(await result, "500 none")
 })
 
-it("a refusal has no effect only if no earlier attempt may have had one", async () => {
-  const { add } = await openPage()
-  const results = Promise.all([add("a"), add("b")])
-  await advance()
-  await socket().refuse("Add", 503)
-  await advance(1_000)
-  await socket().refuse("Add", 429)
-  await socket().failWith("Add", { _tag: "Interrupt", fiberId: 1 })
-  await advance(1_000)
-  await socket().refuse("Add", 429)
-  assert.deepEqual(await results, ["429 none", "429 unknown"])
-})
-
 it("without a server, commands fail after two minutes, are undone, and are never sent again", async () => {
   const { add, shown } = await openPage()
-  const results = Promise.all([add("a"), add("b")])
+  const results = [add("a"), add("b")]
   await advance()
   ScriptedSocket.isDown = true
   await dropSocket()
+  results.push(add("c"))
   await advance(118_000)
-  assert.equal(shown.at(-1), "x a? b?")
+  assert.equal(shown.at(-1), "x a? b? c?")
   await advance(2_000)
-  assert.deepEqual(await results, ["504 unknown", "504 none"])
+  assert.deepEqual(await Promise.all(results), ["504 unknown", "504 unknown", "504 none"])
   assert.equal(shown.at(-1), "x")
   ScriptedSocket.isDown = false
   await advance(10_000)
-  assert.lengthOf(sent(), 1)
+  assert.lengthOf(sent(), 2)
   // The backoff was reset.
   socket().close(1006)
   await advance(200)
@@ -116,7 +85,7 @@ it("a query that no server answers does not keep the page moving", async () => {
 it("a logout drops commands and answers before the cookie changes, and then in other tabs", async () => {
   const other = await openPage()
   const { add, registry, shown } = await openPage()
-  const results = Promise.all([add("a"), add("b"), other.add("c")])
+  const results = Promise.all([add("a"), add("b".repeat(20_000)), other.add("c")])
   await advance()
   await registry.get(board.reconnect)(async () => {
     await advance(5_000)
@@ -148,10 +117,11 @@ it("a page of the previous release ignores new fields, and fails only the calls 
   const { add, isConnected } = await openPage()
   const results = Promise.all([add("a"), add("b"), add("c")])
   await advance()
-  await socket().refuse("Add", 400)
   await socket().reply("Add", "another type")
+  await socket().refuse("Add", 400)
+  await socket().refuse("Add", 424)
   await socket().succeed("Add", { count: 1, added: true })
-  assert.deepEqual(await results, ["400 none", "500 unknown", 1])
+  assert.deepEqual(await results, ["500 unknown", "400 none", 1])
   assert.isTrue(isConnected())
 })
 
@@ -170,14 +140,60 @@ it("commands that are invalid, too large or too many fail at once", async () => 
   assert.equal(await add("a"), "429 none")
 })
 
-it("a query that is no longer shown ends its subscription, and a disposed registry its socket", async () => {
-  const { registry, unsubscribe } = await openPage()
-  unsubscribe()
-  await advance()
-  assert.include(socket().sent.at(-1), { _tag: "Interrupt", requestId: socket().requests("Cards")[0]!.id })
+it("a disposed registry closes its socket, and so does one that has not used its atoms for ten seconds", async () => {
+  const { registry } = await openPage()
   registry.dispose()
-  await advance(5_000)
+  await advance()
   assert.equal(socket().readyState, 3)
+
+  const unmount = AtomRegistry.make().mount(board.live("Cards", {}))
+  await advance()
+  unmount()
+  await advance(9_000)
+  assert.equal(socket().readyState, 1)
+  await advance(3_000)
+  assert.deepEqual([socket().readyState, ScriptedSocket.all.length], [3, 2])
+})
+
+it("rendering on a server opens no socket, and needs no absolute URL", async () => {
+  const atoms = MachineAtoms.make(contract, { urls: ["/board"] })
+  const render = Atom.getServerValue(AtomRegistry.make())
+  const keep = MachineAtoms.keepPrevious()
+  for (const atom of [atoms.live("Cards", {}), atoms.once("Cards", {}), keep(atoms.live("Cards", {}))])
+    assert.equal(render(atom)._tag, "Initial")
+  assert.deepEqual([render(atoms.isConnected), render(atoms.pendingCommands)], [false, 0])
+  assert.isFunction(render(atoms.command("Add")))
+  assert.isFunction(render(atoms.reconnect))
+  await advance(1_000)
+  assert.isEmpty(ScriptedSocket.all)
+  assert.throws(() => AtomRegistry.make().get(atoms.isConnected), '"/board" is invalid')
+})
+
+it("a page replaces its socket before the server ends it, and shows nothing of that", async () => {
+  ScriptedSocket.renewAfterMillis = 60_000
+  const { registry } = await openPage()
+  const seen: Array<unknown> = []
+  for (const atom of [board.isConnected, board.live("Cards", {})])
+    registry.subscribe<unknown>(atom, (value) => seen.push(value))
+  await advance(60_500)
+  await socket().answer("Cards", ["x"])
+  await advance(10_000)
+  assert.deepEqual(
+    ScriptedSocket.all.map(({ readyState, url }) => `${url} ${readyState}`),
+    ["ws://a/board 3", "ws://a/board 1"]
+  )
+  assert.isEmpty(seen)
+})
+
+it.each([
+  { fault: "the server is down", isDown: true, millis: 0 },
+  { fault: "the new socket gets no answers", isDown: false, millis: 3_000 }
+])("a renewal counts as an outage if $fault", async ({ isDown, millis }) => {
+  ScriptedSocket.renewAfterMillis = 60_000
+  const { isConnected, registry } = await openPage()
+  ScriptedSocket.isDown = isDown
+  await advance(60_200 + millis)
+  assert.deepEqual([isConnected(), registry.get(board.live("Cards", {})).waiting], [false, true])
 })
 
 it("missing or invalid urls are refused", () => {
@@ -187,5 +203,7 @@ it("missing or invalid urls are refused", () => {
 
 // @ts-expect-error a wrong optimistic answer
 board.command("Add", (_, update) => update("Cards", {}, () => [1]))
-// @ts-expect-error a query is no command
-board.command("Cards")
+it("a method that the contract lacks is refused", () => {
+  // @ts-expect-error a query is no command
+  assert.throws(() => board.command("Cards"), "Cards is not among the contract's commands")
+})

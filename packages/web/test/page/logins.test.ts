@@ -1,7 +1,17 @@
 /** The login changes, and nobody calls `reconnect`. */
 import { AtomRegistry } from "effect/reactivity"
 import { assert, it, onTestFinished } from "vitest"
-import { board, dropSocket, makeAdd, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
+import * as MachineAtoms from "../../src/MachineAtoms.ts"
+import {
+  board,
+  contract,
+  dropSocket,
+  makeAdd,
+  openPage,
+  sent,
+  socket,
+  useScriptedSockets
+} from "../support/Board.ts"
 import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
@@ -88,4 +98,56 @@ it("a page that stays denied keeps its socket, and checks its login less and les
     ScriptedSocket.all.slice(0, -1).filter(({ readyState }) => readyState === 1),
     [first]
   )
+})
+
+/** A page whose tokens are "ann 1", "ann 2" and so on. The server accepts only the one that is `valid`. */
+const openPageWithToken = async () => {
+  const provider = { cached: 1, valid: 1, isDown: false }
+  ScriptedSocket.login = null
+  ScriptedSocket.verify = (token) => (token === `ann ${provider.valid}` ? "ann" : null)
+  const atoms = MachineAtoms.make(contract, {
+    urls: ["ws://a/board"],
+    token: ({ forceRefresh }) => {
+      if (forceRefresh) provider.cached = provider.valid
+      return provider.isDown
+        ? Promise.reject(new Error("offline"))
+        : Promise.resolve(`ann ${provider.cached}`)
+    }
+  })
+  const registry = AtomRegistry.make()
+  onTestFinished(() => registry.dispose())
+  const tags = new Set<string>()
+  registry.mount(atoms.live("Cards", {}))
+  await advance()
+  await socket().answer("Cards", ["x"])
+  registry.subscribe(atoms.live("Cards", {}), ({ _tag }) => tags.add(_tag))
+  return { provider, tags, add: makeAdd(registry, atoms.command("Add")) }
+}
+
+it.each([
+  { when: "has expired", isDown: false },
+  { when: "cannot be fetched for a while", isDown: true }
+])("a page keeps its answers and pending commands when its token $when", async ({ isDown }) => {
+  const { add, provider, tags } = await openPageWithToken()
+  const result = add("a")
+  await advance()
+  Object.assign(provider, { valid: 2, isDown })
+  await dropSocket()
+  provider.isDown = false
+  await advance(2_000)
+  await socket().reply("Add", { count: 1 })
+  await socket().answer("Cards", ["x", "a"], { includes: true })
+  assert.deepEqual([await result, listCallers(), Array.from(tags)], [1, ["ann", "ann"], ["Success"]])
+  assert.deepEqual(
+    ScriptedSocket.all.map(({ caller, readyState }) => `${caller} ${readyState}`),
+    ["ann 3", "null 3", "ann 1"]
+  )
+})
+
+it("a page whose fresh token is refused too is logged out", async () => {
+  const { tags } = await openPageWithToken()
+  ScriptedSocket.verify = () => null
+  await dropSocket()
+  await advance(10_000)
+  assert.deepEqual([tags.has("Initial"), ScriptedSocket.all.length, socket().readyState], [true, 3, 1])
 })

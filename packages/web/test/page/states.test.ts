@@ -113,7 +113,7 @@ it("a state that comes before its reply replaces only the update of its own comm
   const { add, shown } = await openPage()
   const results = Promise.all([add("a"), add("b")])
   await advance()
-  await socket().answer("Cards", ["x", "a"], { includes: true })
+  await socket().answer("Cards", ["x", "a"], { includes: 1 })
   await socket().reply("Add", { count: 1 })
   await socket().reply("Add", { count: 2 })
   await socket().answer("Cards", ["x", "a", "b"], { includes: true })
@@ -143,9 +143,19 @@ it("a new socket learns the key of a command whose reply was lost, so its update
   void add("a")
   await advance()
   await dropSocket()
-  assert.equal(socket().requests("~states")[0]!.payload.key, sent()[0]!.key)
+  assert.deepEqual(socket().requests("~states")[0]!.payload.keys, [sent()[0]!.key])
   await socket().answer("Cards", ["x", "a"], { includes: true })
   assert.deepEqual(shown, ["x", "x a?", "x a"])
+})
+
+it("a command that a state has included stays so when the server begins its stream anew", async () => {
+  const { add, seen } = await openPageWithCount()
+  void add("a")
+  await dropSocket()
+  // This state waits for the other query, and the next one does not name the key again.
+  await socket().answer("Cards", ["x", "a"], { includes: true })
+  await socket().state({ Cards: { value: ["x", "a"] }, Count: { value: 2 } }, { isFirst: true })
+  assert.deepEqual(seen, ["x,a? | 1", "x,a | 2"])
 })
 
 it("a server that does not reach a command in five seconds is left, and the command is not sent again", async () => {
@@ -191,6 +201,7 @@ it("a command stops waiting for a state when the last query is removed", async (
   const result = track(add("a"))
   await advance()
   await socket().reply("Add", { count: 1 })
+  await dropSocket()
   unsubscribe()
   await advance()
   assert.equal(result.value, 1)
@@ -199,7 +210,7 @@ it("a command stops waiting for a state when the last query is removed", async (
 it("a query that is added while a command is pending gets its update", async () => {
   const { add, registry, unsubscribe } = await openPage()
   unsubscribe()
-  await advance()
+  await advance(10_000)
   void add("a")
   registry.mount(cards)
   await advance()

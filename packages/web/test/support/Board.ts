@@ -29,7 +29,14 @@ const addCard = board.command("Add", ({ title }, update) =>
 export const useScriptedSockets = () => {
   beforeEach(() => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"] })
-    const network = { all: [], index: 0, isDown: false, login: "ann", openMillis: () => 0 }
+    const network = {
+      all: [],
+      index: 0,
+      isDown: false,
+      login: "ann",
+      openMillis: () => 0,
+      renewAfterMillis: 3_600_000
+    }
     vi.stubGlobal("WebSocket", Object.assign(ScriptedSocket, network))
   })
   afterEach(() => {

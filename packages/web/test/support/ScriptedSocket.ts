@@ -1,6 +1,7 @@
 /** A WebSocket whose server is the test, in virtual time. */
 import { vi } from "vitest"
 import * as Rpcs from "../../src/internal/Rpcs.ts"
+import * as Tokens from "../../src/internal/Tokens.ts"
 
 interface Message {
   readonly _tag: string
@@ -9,14 +10,24 @@ interface Message {
   readonly tag: string
   readonly payload: {
     readonly key: string
+    readonly keys: ReadonlyArray<string>
     readonly caller: string | null
+    readonly follows?: string
     readonly input: unknown
     readonly id: number
     readonly after: number
   }
 }
 
-type Result = { readonly value: unknown } | { readonly error: unknown; readonly hasEnded: boolean }
+type Result =
+  | { readonly value: unknown }
+  | { readonly patch: unknown }
+  | { readonly error: unknown; readonly hasEnded: boolean }
+
+interface StateOptions {
+  readonly includes?: boolean | number
+  readonly isFirst?: boolean
+}
 
 export const toApiError = (status: number) => ({ _tag: "ApiError", status, outcome: "none", message: "" })
 
@@ -37,16 +48,23 @@ export class ScriptedSocket extends EventTarget {
   static openMillis = (_url: string) => 0
   /** That of the last state that any server has sent. */
   static index = 0
-  readonly caller = ScriptedSocket.login
+  static renewAfterMillis = 3_600_000
+  /** Whose token this is, if the server still accepts it. */
+  static verify = (_token: string): string | null => null
+  readonly caller: string | null
   readonly url: string
   readonly sent: Array<Message> = []
   readyState = 0
   isFrozen = false
   /** The stream that has had a state. */
   private answeredStream: Message | undefined
+  /** The requests that have got their `Exit`. */
+  private readonly ended = new Set<Message>()
 
-  constructor(url: string) {
+  constructor(url: string, protocols: ReadonlyArray<string>) {
     super()
+    const token = Tokens.fromProtocols(protocols.join(", "))
+    this.caller = token === undefined ? ScriptedSocket.login : ScriptedSocket.verify(token)
     this.url = url
     ScriptedSocket.all.push(this)
     const open = () => {
@@ -64,8 +82,11 @@ export class ScriptedSocket extends EventTarget {
     this.sent.push(message)
     if (this.isFrozen) return
     if (message._tag === "Ping") this.emit('{"_tag":"Pong"}')
-    if (message.tag !== Rpcs.whoAmI) return
-    const exit = { _tag: "Success", value: this.caller }
+    if (message.tag !== Rpcs.hello) return
+    const exit = {
+      _tag: "Success",
+      value: { caller: this.caller, renewAfterMillis: ScriptedSocket.renewAfterMillis }
+    }
     this.emit(JSON.stringify({ _tag: "Exit", requestId: message.id, exit }))
   }
 
@@ -79,6 +100,14 @@ export class ScriptedSocket extends EventTarget {
     return this.sent.filter((message) => message.tag === tag)
   }
 
+  /** The requests that neither side has ended. */
+  open(tag: string) {
+    const interrupted = this.sent.filter(({ _tag }) => _tag === "Interrupt").map(({ requestId }) => requestId)
+    return this.requests(tag).filter(
+      (request) => !this.ended.has(request) && !interrupted.includes(request.id)
+    )
+  }
+
   emit(frame: string) {
     queueMicrotask(() => this.dispatchEvent(new MessageEvent("message", { data: frame })))
   }
@@ -88,23 +117,35 @@ export class ScriptedSocket extends EventTarget {
     return advance()
   }
 
-  /** Sends a state with results by the names of their queries. With `includes`, it has the last command of this socket. */
-  state(results: Readonly<Record<string, Result>>, { includes = false } = {}) {
+  /**
+   * Sends a state with results by the names of their queries, for the latest call of each. With `includes`, it has so many of the
+   * commands of this socket, or all.
+   */
+  state(results: Readonly<Record<string, Result>>, options?: StateOptions) {
+    const withIds = Object.entries(results).map(([tag, result]) => ({
+      id: this.requests(tag).at(-1)!.payload.id,
+      ...result
+    }))
+    return this.results(withIds, options)
+  }
+
+  results(
+    results: ReadonlyArray<Result & { readonly id: number }>,
+    { includes = false, isFirst = false }: StateOptions = {}
+  ) {
+    const keys = new Set(this.sent.flatMap(({ payload }) => payload?.key ?? []))
     const stream = this.requests(Rpcs.states).at(-1)!
     const state = {
       index: ++ScriptedSocket.index,
-      isFirst: this.answeredStream !== stream,
-      ...(includes && { includedKey: this.sent.findLast(({ payload }) => payload?.key)!.payload.key }),
-      results: Object.entries(results).map(([tag, result]) => ({
-        id: this.requests(tag).at(-1)!.payload.id,
-        ...result
-      }))
+      isFirst: isFirst || this.answeredStream !== stream,
+      includedKeys: Array.from(keys).slice(0, includes === true ? undefined : Number(includes)),
+      results
     }
     this.answeredStream = stream
     return this.deliver({ _tag: "Chunk", requestId: stream.id, values: [state] })
   }
 
-  answer(tag: string, value: unknown, options?: { readonly includes: boolean }) {
+  answer(tag: string, value: unknown, options?: StateOptions) {
     return this.state({ [tag]: { value } }, options)
   }
 
@@ -112,8 +153,11 @@ export class ScriptedSocket extends EventTarget {
     return this.state({ [tag]: { error: toApiError(status), hasEnded: false } })
   }
 
+  /** Ends the oldest request of this method that is still open. */
   exit(tag: string, exit: object) {
-    return this.deliver({ _tag: "Exit", requestId: this.requests(tag).at(-1)!.id, exit })
+    const request = this.open(tag)[0]!
+    this.ended.add(request)
+    return this.deliver({ _tag: "Exit", requestId: request.id, exit })
   }
 
   reply(tag: string, value: unknown) {

@@ -2,6 +2,7 @@
  * Subscribers of the live query `Notes`, each on its own WebSocket. They speak the protocol of `MachineAtoms` directly and
  * send no pings: thousands of whole clients would take the CPU from the servers.
  */
+import * as Patches from "@effect-raft/web/internal/Patches"
 import * as Rpcs from "@effect-raft/web/internal/Rpcs"
 import * as Effect from "effect/Effect"
 import type { FromServerEncoded } from "effect/rpc/RpcMessage"
@@ -35,6 +36,7 @@ export const make = Effect.gen(function* () {
     Effect.callback<void, BenchFailed>((resume) => {
       const socket = new WebSocket(`ws://${app.clientAddress}/bench`, { perMessageDeflate: false })
       sockets.add(socket)
+      let answer: unknown
       const send = (message: object) => socket.send(JSON.stringify(message))
       const fail = (message: string) => {
         if (!sockets.delete(socket)) return
@@ -57,7 +59,8 @@ export const make = Effect.gen(function* () {
           ({ results }) => results
         )) {
           if ("error" in result) return fail(frame.toString())
-          onVersion?.((result.value as ReadonlyArray<Api.Note>)[0]!.version)
+          answer = Patches.apply(answer, "patch" in result ? result.patch : result)
+          onVersion?.((answer as ReadonlyArray<Api.Note>)[0]!.version)
         }
         send({ _tag: "Ack", requestId: message.requestId })
         resume(Effect.void)

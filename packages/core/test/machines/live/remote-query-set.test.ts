@@ -15,18 +15,19 @@ const toPart = (id: number, answer: number, more = {}) =>
     ...more
   })
 
-/** The transitions of a client that watches `key`, and gets these items one by one. */
-const receive = (key: string | undefined, items: ReadonlyArray<Uint8Array>) => {
+/** The transitions of a client that watches `keys`, and gets these items one by one. */
+const receive = (keys: ReadonlyArray<string>, items: ReadonlyArray<Uint8Array>) => {
   const subscribe: Channel["subscribe"] = ({ onOpen }) =>
     Stream.suspend(() => {
       onOpen?.(constVoid)
       return Stream.concat(Stream.rechunk(Stream.fromArray(items), 1), Stream.die("end"))
     })
-  const onOpen = (change: (change: SetChange) => void) => key && change({ _tag: "WatchKey", key })
+  const onOpen = (change: (change: SetChange) => void) =>
+    keys.forEach((key) => change({ _tag: "WatchKey", key }))
   return RemoteQuerySet.follow({ subscribe } as Channel, { after: 0, onOpen }).pipe(
     Stream.catchDefect(() => Stream.empty),
-    Stream.map(({ includedKey = "", results }) =>
-      `${Array.from(results.values() as Iterable<Uint8Array>).join()} ${includedKey}`.trim()
+    Stream.map(({ includedKeys, results }) =>
+      `${Array.from(results.values() as Iterable<Uint8Array>).join()} ${includedKeys.join()}`.trim()
     ),
     Stream.runCollect
   )
@@ -34,9 +35,7 @@ const receive = (key: string | undefined, items: ReadonlyArray<Uint8Array>) => {
 
 it.effect("a client shows no transition before its last part", () =>
   Effect.gen(function* () {
-    assert.deepEqual(yield* receive(undefined, [toPart(1, 7), toPart(2, 7, { index: 1 }), toPart(1, 8)]), [
-      "7,7"
-    ])
+    assert.deepEqual(yield* receive([], [toPart(1, 7), toPart(2, 7, { index: 1 }), toPart(1, 8)]), ["7,7"])
   })
 )
 
@@ -44,9 +43,16 @@ it.effect("a client holds back a state that may include its command until the no
   Effect.gen(function* () {
     const early = toPart(1, 7, { index: 1 })
     const toUnused = (key: string) => RemoteQuerySet.item.encode({ _tag: "KeyUnused", key })
-    assert.deepEqual(yield* receive("a", [early, toUnused("earlier")]), [])
-    assert.deepEqual(yield* receive("a", [early, toUnused("a")]), ["7"])
-    assert.deepEqual(yield* receive("a", [early, toPart(2, 8, { index: 1, includedKey: "a" })]), ["7,8 a"])
+    assert.deepEqual(yield* receive(["a"], [early, toUnused("earlier")]), [])
+    assert.deepEqual(yield* receive(["a"], [early, toUnused("a")]), ["7"])
+    assert.deepEqual(yield* receive(["a"], [early, toPart(2, 8, { index: 1, includedKey: "a" })]), ["7,8 a"])
+    assert.deepEqual(yield* receive(["a", "b"], [early, toUnused("b")]), [])
+    // A key counts only with the last part of its transition.
+    const both = [early, toUnused("b"), toPart(2, 8, { includedKey: "a" })]
+    assert.deepEqual(yield* receive(["a", "b"], both), [])
+    assert.deepEqual(yield* receive(["a", "b"], [...both, toPart(3, 9, { index: 2, includedKey: "b" })]), [
+      "7,8,9 a,b"
+    ])
   })
 )
 
@@ -56,7 +62,7 @@ it("a node splits a large transition into items that fit, and an answer that can
   const transitions = [
     {
       index: 5,
-      includedKey: "k".repeat(255),
+      includedKeys: ["j", "k"].map((letter) => letter.repeat(255)),
       results: new Map<number, QueryResult>(sizes.map((size, id) => [id, new Uint8Array(size)]))
     }
   ]
@@ -75,9 +81,9 @@ it("a node splits a large transition into items that fit, and an answer that can
     const part = RemoteQuerySet.item.decode(bytes)
     assert(part._tag === "Part")
     parts.push(
-      `${part.answers[0]?.id ?? part.failures[0]!.reason._tag}${part.index === undefined ? "" : " last"}`
+      `${part.answers[0]?.id ?? part.failures[0]?.reason._tag ?? "key"}${part.index === undefined ? "" : " last"}`
     )
   }
-  assert.deepEqual(parts, ["0", "1", "2", "AnswerTooLarge", "4 last"])
+  assert.deepEqual(parts, ["key", "0", "1", "2", "AnswerTooLarge", "4 last"])
   assert.deepEqual(changes, [{ _tag: "Remove", id: 3 }])
 })

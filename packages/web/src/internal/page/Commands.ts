@@ -1,24 +1,29 @@
 /**
- * Sends the commands of a page one at a time, so that retries keep their order. Each has its own idempotency key, and names the
- * caller under whom it was made. A command that has run ends when the page's live queries include it, so a state only has to say
- * whether it includes one command.
+ * The commands of a page. Each has its own idempotency key, and names the caller under whom it was made. A command that has run ends
+ * when the page's live queries include it.
+ *
+ * Commands are sent at once, each naming the one that it follows, and the server keeps that order (`SocketQueue.ts`). This goes on
+ * until one has not run. The server then skips those behind it, and the page begins a new *round* with the oldest command that is left.
  */
 import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
+import type { ApiError } from "../../ApiError.ts"
+import * as Rpcs from "../Rpcs.ts"
 import * as Connection from "./Connection.ts"
 import type { OpenSocket } from "./OpenSocket.ts"
-import type * as View from "./View.ts"
+import * as View from "./View.ts"
 
-/** Far less than the ten minutes for which the cluster remembers a key. */
-const retryMillis = 120_000
 const attemptMillis = 20_000
 /** How long a server may take to reach a command that has run, before the page moves to the next one. It doubles with each move. */
 const catchUpMillis = 5_000
 const maxPending = 1_000
 const messageTooBig = 1009
+/** More than a frame needs beside the input of its command. */
+const overheadBytes = 2_048
 
 const dropped = Connection.makeError(401, "none", "The command was dropped at a login or logout.")
 const tooLarge = Connection.makeError(413, "unknown", "The server has refused a message as too large.")
@@ -37,23 +42,139 @@ export const makeKey = (): string => {
   return hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-")
 }
 
-export interface Request {
-  readonly key: string
+interface Command {
+  readonly name: string
   readonly input: unknown
+  /** Counts the commands of the page. */
+  readonly number: number
+  /** A server does not let a large command wait, so it is sent only when all before it have ended. */
+  readonly isLarge: boolean
+  readonly deadlineMillis: number
+  readonly awaitCaller: Effect.Effect<string | null, ApiError>
+  readonly shown: View.Command
+  /** Completes with the reply if the command has run, and fails if it is given up. Until then it is sent again and again. */
+  readonly reply: Deferred.Deferred<Exit.Exit<unknown, unknown>, unknown>
+  /** The current attempt, which opens this latch when it ends. */
+  attempt?: Latch.Latch | undefined
+  failures: number
+  /** The attempts that may have had an effect. The refusal of a retry says nothing about those before it. */
+  uncertainAttempts: number
 }
+
+const isAnswered = ({ reply }: Command) => Deferred.isDoneUnsafe(reply)
 
 /** A wait starts again while a large message is moving: the command itself, its reply, or an answer before that. */
 const awaitSilence = (socket: OpenSocket, millis: number) =>
   Effect.repeat(Effect.timeoutOption(socket.awaitProgress, millis), { while: Option.isSome })
 
-/** Whether the machine has run the command and refused it: a declared error, a violated constraint, or a reply that is too large. */
-const hasRun = (error: unknown) => !Connection.isApiError(error) || [409, 410].includes(error.status)
+/** Sends the `pending` commands while it runs. `changed` must open when one is added or removed. */
+const sendAll = (connection: Connection.Connection, pending: ReadonlySet<Command>, changed: Latch.Latch) => {
+  /** After a failure, commands are sent one at a time until one has run. Otherwise each retry would send all the others again. */
+  let hasFailed = false
 
-/** When `closed` opens, all pending commands end. */
-export const makeSender = (connection: Connection.Connection, view: View.View, closed: Latch.Latch) => {
-  let lastDone = Latch.makeUnsafe(true)
-  let pending = 0
-  let sentKey: string | undefined
+  /** Returns what must happen before the next round, unless the command has run. */
+  const attempt = Effect.fnUntraced(function* (
+    socket: OpenSocket,
+    command: Command,
+    previous: Command | undefined
+  ) {
+    const { input, name, reply, shown } = command
+    const [turn, follows] = [
+      previous?.attempt?.await ?? Effect.void,
+      previous && { follows: previous.shown.key }
+    ]
+    const timeOut = turn.pipe(
+      Effect.andThen(awaitSilence(socket, attemptMillis)),
+      Effect.andThen(Effect.fail(Connection.noReply))
+    )
+    command.uncertainAttempts++
+    shown.isSent = true
+    const exit = yield* command.awaitCaller.pipe(
+      Effect.flatMap((caller) =>
+        socket.call(name as "command", { key: shown.key, caller, ...follows, input })
+      ),
+      Effect.raceFirst(timeOut),
+      Effect.raceFirst(Deferred.await(reply)),
+      Effect.exit
+    )
+    if (isAnswered(command)) return Effect.void
+    if (Exit.isSuccess(exit)) return void (yield* Deferred.succeed(reply, exit))
+    const isTooLarge = socket.closeCode() === messageTooBig && previous === undefined
+    const error = isTooLarge ? tooLarge : Connection.toError(exit.cause)
+    if (Connection.isApiError(error) && error.outcome === "none") command.uncertainAttempts--
+    if (Rpcs.hasRun(error)) return void (yield* Deferred.succeed(reply, Exit.fail(error)))
+    if (Connection.isDenial(error)) connection.checkLogin()
+    if (Connection.isRetryable(error)) {
+      // The commands behind one without a reply would each wait for their own timeout.
+      if (error === Connection.noReply) yield* socket.ended.open
+      return Connection.recover(socket, ++command.failures, error)
+    }
+    if ((error as ApiError).status !== Rpcs.skippedStatus) yield* Deferred.fail(reply, error)
+    return Effect.void
+  })
+
+  /** The next command that may be sent now, and the one that it follows, if that has no reply yet. */
+  const findNext = () => {
+    let [oldest, previous]: Array<Command | undefined> = []
+    for (const command of pending) {
+      oldest ??= command
+      if (isAnswered(command)) continue
+      if (command.attempt === undefined) {
+        const mustWait = previous !== undefined && (hasFailed || command.isLarge)
+        return mustWait || command.number - oldest.number >= Rpcs.maxSentCommands
+          ? undefined
+          : { command, previous }
+      }
+      previous = command
+    }
+    return undefined
+  }
+
+  const runRound = Effect.fnUntraced(function* (socket: OpenSocket) {
+    const pauses: Array<Effect.Effect<void>> = []
+    let running = 0
+    const start = (command: Command, previous: Command | undefined) => {
+      const ended = (command.attempt = Latch.makeUnsafe())
+      running++
+      const end = (pause: Effect.Effect<void> | undefined) => {
+        if (pause !== undefined) pauses.push(pause)
+        hasFailed = pause !== undefined
+        command.attempt = undefined
+        running--
+        return Effect.andThen(ended.open, changed.open)
+      }
+      return Effect.forkChild(Effect.flatMap(attempt(socket, command, previous), end), {
+        startImmediately: true
+      })
+    }
+    while (true) {
+      yield* changed.close
+      const nowMillis = yield* Clock.currentTimeMillis
+      const isOver = pauses.length > 0 || Latch.isOpen(socket.ended)
+      if (isOver && running === 0) break
+      const next = isOver ? undefined : findNext()
+      if (next === undefined) yield* changed.await
+      // Timers stand still while a laptop sleeps, and the cluster forgets the key meanwhile.
+      else if (nowMillis >= next.command.deadlineMillis)
+        yield* Deferred.fail(next.command.reply, Connection.noReply)
+      else yield* start(next.command, next.previous)
+    }
+    yield* Effect.all(pauses, { discard: true })
+  })
+
+  return Effect.forever(Effect.flatMap(connection.awaitSocket, runRound))
+}
+
+/** When `closed` opens, all pending commands end. `onChange` is called when their number changes. */
+export const make = (
+  connection: Connection.Connection,
+  view: View.View,
+  closed: Latch.Latch,
+  onChange: () => void
+) => {
+  const pending = new Set<Command>()
+  const changed = Latch.makeUnsafe()
+  let lastNumber = 0
 
   const moveUntilIncluded = Effect.gen(function* () {
     for (let millis = catchUpMillis; ; millis *= 2) {
@@ -63,82 +184,66 @@ export const makeSender = (connection: Connection.Connection, view: View.View, c
     }
   })
 
-  const send = Effect.fnUntraced(function* (
-    name: string,
-    request: Request,
-    updates: ReadonlyArray<View.Update>
-  ) {
-    if (pending >= maxPending) return yield* Effect.fail(tooMany)
-    const [turn, done] = [lastDone, Latch.makeUnsafe()]
-    lastDone = done
-    pending++
-    const awaitCaller = connection.findCaller()
-    const deadlineMillis = (yield* Clock.currentTimeMillis) + retryMillis
-    const command = view.addCommand(request.key, updates)
-    // The refusal of a retry says nothing about the attempts before it.
-    let uncertainAttempts = 0
-    /** The result of a command that has run. Nothing that happens afterwards replaces it. */
-    let reply: Effect.Effect<unknown, unknown> | undefined
+  const awaitIncluded = ({ shown }: Command) => {
+    view.confirmCommand(shown)
+    return Effect.raceFirst(shown.included.await, moveUntilIncluded)
+  }
 
-    const attempts = Effect.gen(function* () {
-      yield* turn.await
-      const caller = yield* awaitCaller
-      for (let attempt = 1; ; attempt++) {
-        const socket = yield* connection.awaitSocket
-        if (Latch.isOpen(closed)) return yield* Effect.fail(dropped)
-        // Timers stand still while a laptop sleeps, and the cluster forgets the key meanwhile.
-        if ((yield* Clock.currentTimeMillis) >= deadlineMillis) return yield* Effect.fail(Connection.noReply)
-        uncertainAttempts++
-        sentKey = request.key
-        const timeOut = Effect.andThen(awaitSilence(socket, attemptMillis), Effect.fail(Connection.noReply))
-        const exit = yield* socket
-          .call(name as "command", { ...request, caller })
-          .pipe(Effect.raceFirst(timeOut), Effect.exit)
-        if (Exit.isSuccess(exit)) return void (reply = exit)
-        const error = socket.closeCode() === messageTooBig ? tooLarge : Connection.toError(exit.cause)
-        if (Connection.isApiError(error) && error.outcome === "none") uncertainAttempts--
-        if (hasRun(error)) return void (reply = Effect.fail(error))
-        if (Connection.isDenial(error)) connection.checkLogin()
-        if (!Connection.isRetryable(error)) return yield* Effect.fail(error)
-        if (error === Connection.noReply || Connection.shouldMove(attempt, error)) yield* socket.ended.open
-        else yield* Connection.backOffAfter(attempt, error)
-      }
-    })
+  /** Gives a command up with `error`, unless it has run. Nothing replaces the result of a command that has. */
+  const finish = Effect.fnUntraced(function* (command: Command, error: unknown) {
+    const { reply, shown } = command
+    yield* Deferred.fail(reply, error)
+    const exit = yield* Effect.exit(Deferred.await(reply))
+    if (Exit.isFailure(exit)) view.dropCommand(shown)
+    // Later commands will displace its key at the server, so only the first state of a new stream is known to include it.
+    else if (!Latch.isOpen(shown.included)) connection.move()
+    pending.delete(command)
+    onChange()
+    yield* changed.open
+    const outcome = command.uncertainAttempts > 0 ? "unknown" : "none"
+    return yield* Effect.mapError(Effect.flatten(exit), (failure) =>
+      Connection.isApiError(failure) ? { ...failure, outcome } : failure
+    )
+  })
 
-    const awaitIncluded = Effect.suspend(() => {
-      view.confirmCommand(command)
-      return Effect.raceFirst(command.included.await, moveUntilIncluded)
-    })
-
-    /** Also runs when the time is up, or the page has closed. */
-    const finish = (exit: Exit.Exit<void, unknown>) => {
-      if (reply === undefined) {
-        view.dropCommand(command)
-        return exit
-      }
-      // The next command's key will replace this one, so only the first state of a new stream is known to include it.
-      if (!Latch.isOpen(command.included)) connection.move()
-      return reply
+  const send = Effect.fnUntraced(function* (name: string, json: string, updates: ReadonlyArray<View.Update>) {
+    if (pending.size >= maxPending) return yield* Effect.fail(tooMany)
+    const command: Command = {
+      name,
+      input: JSON.parse(json),
+      number: ++lastNumber,
+      isLarge: new TextEncoder().encode(json).byteLength > Rpcs.maxWaitingBytes - overheadBytes,
+      deadlineMillis: (yield* Clock.currentTimeMillis) + Connection.retryMillis,
+      awaitCaller: connection.findCaller(),
+      shown: View.makeCommand(makeKey(), updates),
+      reply: Deferred.makeUnsafe(),
+      failures: 0,
+      uncertainAttempts: 0
     }
-
-    return yield* attempts.pipe(
-      Effect.andThen(awaitIncluded),
-      Effect.timeoutOrElse({ duration: retryMillis, orElse: () => Effect.fail(Connection.noReply) }),
+    // Before any listener runs, because it could make a further command.
+    pending.add(command)
+    view.addCommand(command.shown)
+    yield* changed.open
+    return yield* command.awaitCaller.pipe(
+      Effect.andThen(Deferred.await(command.reply)),
+      Effect.andThen(() => awaitIncluded(command)),
+      Effect.timeoutOrElse({
+        duration: Connection.retryMillis,
+        orElse: () => Effect.fail(Connection.noReply)
+      }),
       Effect.raceFirst(Effect.andThen(closed.await, Effect.fail(dropped))),
-      Effect.exit,
-      Effect.flatMap(finish),
-      Effect.mapError((error) =>
-        Connection.isApiError(error)
-          ? { ...error, outcome: uncertainAttempts > 0 ? "unknown" : "none" }
-          : error
-      ),
-      Effect.onExit(() => {
-        pending--
-        if (sentKey === request.key) sentKey = undefined
-        return done.open
+      Effect.matchEffect({
+        onSuccess: () => finish(command, undefined),
+        onFailure: (error) => finish(command, error)
       })
     )
   })
 
-  return { send, sentKey: () => sentKey }
+  return {
+    run: sendAll(connection, pending, changed),
+    /** The socket has ended. */
+    wake: () => void changed.openUnsafe(),
+    send,
+    countPending: () => pending.size
+  }
 }

@@ -3,8 +3,10 @@ import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Predicate from "effect/Predicate"
+import * as Scope from "effect/Scope"
 import type { ApiError } from "../../ApiError.ts"
 import * as OpenSocket from "./OpenSocket.ts"
 
@@ -69,6 +71,15 @@ export const backOff = (
 export const backOffAfter = (failures: number, error: unknown) =>
   backOff(failures, isOverloaded(error) ? { baseMillis: 1_000, maxMillis: 15_000 } : undefined)
 
+/** What comes between two attempts of a call that has failed so many times in a row, the last time on `socket`. */
+export const recover = (socket: OpenSocket.OpenSocket, failures: number, error: unknown) =>
+  error === noReply || shouldMove(failures, error)
+    ? Effect.asVoid(socket.ended.open)
+    : backOffAfter(failures, error)
+
+/** How long a command or a one-time query is retried. Far less than the ten minutes for which the cluster remembers a key. */
+export const retryMillis = 120_000
+
 /** Each check takes a handshake and a lookup of the session, and a page may stay denied for hours. */
 const loginChecks = { baseMillis: 1_000, maxMillis: 30_000 }
 
@@ -78,9 +89,25 @@ const loginChecks = { baseMillis: 1_000, maxMillis: 30_000 }
  */
 const openTimeout = { minMillis: 3_000, maxMillis: 12_000 }
 
+const tokenTimeoutMillis = 10_000
+
+/** How long the live queries may take to answer on a renewed socket, before the page says that it has lost its server. */
+const renewalMillis = 3_000
+
+export interface Target {
+  readonly group: OpenSocket.Group
+  readonly urls: ReadonlyArray<string>
+  readonly token: GetToken | undefined
+}
+
+export type GetToken = (options: { readonly forceRefresh: boolean }) => Token | Promise<Token>
+type Token = string | null | undefined
+
 interface Listeners {
   /** A socket has opened or ended. */
   readonly onChange: () => void
+  /** `isRenewing` has become false. */
+  readonly onRenewalEnd: () => void
   /** A socket has a different caller than the one before it. Runs before anything is sent on that socket. */
   readonly onCallerChange: () => void
   /** Whether a live query shows a denial. The page keeps looking for a new login meanwhile. */
@@ -88,9 +115,8 @@ interface Listeners {
 }
 
 export const make = (
-  group: OpenSocket.Group,
-  urls: ReadonlyArray<string>,
-  { isDenied, onCallerChange, onChange }: Listeners
+  { group, token: getToken, urls }: Target,
+  { isDenied, onCallerChange, onChange, onRenewalEnd }: Listeners
 ) => {
   let current: OpenSocket.OpenSocket | undefined
   const firstCaller = Deferred.makeUnsafe<string | null, ApiError>()
@@ -98,15 +124,38 @@ export const make = (
   const isOpen = () => current !== undefined && !Latch.isOpen(current.ended)
 
   let timeoutMillis = openTimeout.minMillis
-  const open = Effect.fnUntraced(function* (url: string) {
+  const openWith = Effect.fnUntraced(function* (url: string, token: string | undefined) {
     const startMillis = yield* Clock.currentTimeMillis
-    const socket = yield* OpenSocket.open(group, url, timeoutMillis)
+    const socket = yield* OpenSocket.open(group, url, token, timeoutMillis)
     const tookMillis = (yield* Clock.currentTimeMillis) - startMillis
     // A server that refuses at once says nothing about the link.
     const minMillis = socket === undefined ? timeoutMillis : openTimeout.minMillis
     timeoutMillis = Math.min(openTimeout.maxMillis, Math.max(minMillis, 2 * tookMillis))
     return socket
   })
+
+  const fetchToken = (forceRefresh: boolean) =>
+    getToken === undefined
+      ? Effect.undefined
+      : Effect.timeout(
+          Effect.tryPromise(async () => (await getToken({ forceRefresh })) || undefined),
+          tokenTimeoutMillis
+        )
+
+  /**
+   * An anonymous socket would look like a logout, and cost the page its answers and pending commands. So a token that has expired is
+   * refreshed first, and without a result of `getToken` there is no socket.
+   */
+  const open = Effect.fnUntraced(
+    function* (url: string) {
+      const [token, scope] = [yield* fetchToken(false), yield* Scope.fork(yield* Effect.scope)]
+      const socket = yield* Scope.provide(openWith(url, token), scope)
+      if (token === undefined || socket?.caller !== null) return socket
+      yield* Scope.close(scope, Exit.void)
+      return yield* openWith(url, yield* fetchToken(true))
+    },
+    Effect.catch((error) => Effect.as(Effect.logWarning("The page has not got its token", error), undefined))
+  )
 
   /**
    * A socket keeps the login of its upgrade, so a denial can outlast a new cookie. This completes when another socket gets a
@@ -123,9 +172,26 @@ export const make = (
     }
   })
 
+  /** Whether the page is replacing a healthy socket, which it does not count as an outage. */
+  let isRenewing = false
+  const endRenewal = Effect.sync(() => {
+    if (!isRenewing) return
+    isRenewing = false
+    onRenewalEnd()
+  })
+
+  /** Ends the previous renewal, and later begins the next one. */
+  const renew = Effect.fnUntraced(function* ({ renewAfterMillis }: OpenSocket.OpenSocket) {
+    const settleMillis = Math.min(renewalMillis, renewAfterMillis)
+    yield* Effect.delay(endRenewal, settleMillis)
+    yield* Effect.sleep(renewAfterMillis - settleMillis)
+    return (isRenewing = true)
+  })
+
+  /** Returns whether the socket has ended only to be renewed. */
   const connect = Effect.fnUntraced(function* (url: string) {
     const socket = yield* open(url)
-    if (socket === undefined) return
+    if (socket === undefined) return false
     if (current !== undefined && current.caller !== socket.caller) onCallerChange()
     current = socket
     yield* Effect.forkScoped(Effect.andThen(awaitNewLogin(url, socket.caller), socket.ended.open), {
@@ -134,15 +200,18 @@ export const make = (
     yield* Deferred.succeed(firstCaller, socket.caller)
     yield* available.release
     onChange()
-    yield* socket.ended.await
+    const isRenewed = yield* Effect.raceFirst(Effect.as(socket.ended.await, false), renew(socket))
+    yield* socket.ended.open
     onChange()
+    return isRenewed
   }, Effect.scoped)
 
   const run = Effect.gen(function* () {
     let failures = 0
     for (let attempt = 0; ; attempt++) {
       const startMillis = yield* Clock.currentTimeMillis
-      yield* connect(urls[attempt % urls.length]!)
+      yield* Effect.repeat(connect(urls[attempt % urls.length]!), { while: (isRenewed) => isRenewed })
+      yield* endRenewal
       if (attempt === urls.length - 1) yield* Deferred.fail(firstCaller, neverConnected)
       failures = (yield* Clock.currentTimeMillis) - startMillis >= stableMillis ? 0 : failures + 1
       yield* backOff(failures)
@@ -163,7 +232,7 @@ export const make = (
   const checkLogin = () => void denied.openUnsafe()
   const move = () => void current?.ended.openUnsafe()
 
-  return { run, awaitSocket, isOpen, findCaller, checkLogin, move }
+  return { run, awaitSocket, isOpen, isRenewing: () => isRenewing, findCaller, checkLogin, move }
 }
 
 export type Connection = ReturnType<typeof make>

@@ -9,6 +9,7 @@ import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
+import * as Patches from "../Patches.ts"
 import * as Rpcs from "../Rpcs.ts"
 import * as Connection from "./Connection.ts"
 import type { OpenSocket } from "./OpenSocket.ts"
@@ -25,7 +26,7 @@ export const makeDecoders = ({ queries = {} }: Contract) =>
     Record.map(Rpcs.toResults(method), (schema) => Schema.decodeUnknownExit(Schema.toCodecJson(schema)))
   )
 
-type Decoders = ReturnType<typeof makeDecoders>
+export type Decoders = ReturnType<typeof makeDecoders>
 
 /** The call of a query on the current socket. */
 interface Call {
@@ -33,6 +34,8 @@ interface Call {
   readonly name: string
   /** Completes with the error after which the server has ended the query. */
   readonly ended: Deferred.Deferred<unknown>
+  /** The JSON of its latest answer, to which a patch applies. */
+  json?: unknown
 }
 
 /** A call that has lasted so long resets its backoff. An answer does not, because a query can be answered and then hit a limit again. */
@@ -64,21 +67,19 @@ const keepCalling = Effect.fnUntraced(function* (
 const toError = (exit: Exit.Exit<unknown, unknown>) =>
   Exit.isSuccess(exit) ? Connection.noReply : Connection.toError(exit.cause)
 
-export const make = (
-  connection: Connection.Connection,
-  view: View.View,
-  decoders: Decoders,
-  sentKey: () => string | undefined
-) => {
+export type LiveQueries = ReturnType<typeof make>
+
+export const make = (connection: Connection.Connection, view: View.View, decoders: Decoders) => {
   const calls = new Map<number, Call>()
   const hasQueries = Latch.makeUnsafe()
   let lastId = 0
 
   const decode = (call: Call, result: Rpcs.State["results"][number]): View.Query["next"] => {
     const { error: decodeError, success: decodeValue } = decoders[call.name]!
-    const decoded = "value" in result ? decodeValue(result.value) : decodeError(result.error)
-    if (Exit.isSuccess(decoded) && ("value" in result || !result.hasEnded)) {
-      const toResult = "value" in result ? AsyncResult.success : AsyncResult.fail
+    if (!("error" in result)) call.json = Patches.apply(call.json, "patch" in result ? result.patch : result)
+    const decoded = "error" in result ? decodeError(result.error) : decodeValue(call.json)
+    if (Exit.isSuccess(decoded) && !("error" in result && result.hasEnded)) {
+      const toResult = "error" in result ? AsyncResult.fail : AsyncResult.success
       return { result: toResult(decoded.value), isOfState: true }
     }
     const error = Exit.isSuccess(decoded) ? decoded.value : Connection.toDecodeError(decoded.cause)
@@ -97,12 +98,11 @@ export const make = (
   }
 
   const receiveStates = Effect.fnUntraced(function* (socket: OpenSocket) {
-    const [key, receive] = [sentKey(), view.beginStream()]
-    const request = { after: view.index(), ...(key !== undefined && { key }) }
+    const { receive, request } = view.beginStream()
     const exit = yield* (socket.call(Rpcs.states, request) as Stream.Stream<Rpcs.State, unknown>).pipe(
       Stream.runForEach((state) =>
         Effect.sync(() => {
-          // The stream can still have states when the calls have ended. Their results would be missing, but not their key.
+          // The stream can still have states when the calls have ended. Their results would be missing, but not their keys.
           if (!Latch.isOpen(socket.ended)) receive(state, decodeResults(state))
         })
       ),
@@ -135,20 +135,21 @@ export const make = (
   ])
 
   return {
-    /** Follows a query until the returned function is called. */
-    add: (atom: object, name: string, input: unknown, onChange: View.Query["onChange"]) => {
-      const query = view.add(atom, onChange)
+    /** Follows a query until `remove` is called. `shown` is as in `View.add`. */
+    add: (answer: View.Answer, name: string, input: unknown, shown?: View.Result) => {
+      const query = view.add(answer, shown)
       hasQueries.openUnsafe()
       const fiber = Effect.runFork(
         keepCalling(connection.awaitSocket, (socket) => subscribe(socket, query, name, input))
       )
       fibers.add(fiber)
-      return () => {
+      const remove = () => {
         fiber.interruptUnsafe()
         fibers.delete(fiber)
         view.remove(query)
         if (view.queries.size === 0) hasQueries.closeUnsafe()
       }
+      return { query, remove }
     },
     close: () => fibers.forEach((fiber) => fiber.interruptUnsafe())
   }

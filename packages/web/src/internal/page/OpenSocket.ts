@@ -14,13 +14,12 @@ import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Socket from "effect/socket/Socket"
 import * as Fragments from "../Fragments.ts"
 import * as Rpcs from "../Rpcs.ts"
+import * as Tokens from "../Tokens.ts"
 
 export type Group = ReturnType<typeof Rpcs.make>
 
-export interface OpenSocket {
+export interface OpenSocket extends Rpcs.Hello {
   readonly call: RpcClient.RpcClient.Flat<RpcGroup.Rpcs<Group>, unknown>
-  /** The id that the server has found for the upgrade. */
-  readonly caller: string | null
   /** Opens when the socket has ended. Open it to move to the next server. */
   readonly ended: Latch.Latch
   /** Completes at the next sign that a large message is moving, in either direction. */
@@ -87,6 +86,7 @@ const makeSerialization = (
 export const open = Effect.fnUntraced(function* (
   group: Group,
   url: string,
+  token: string | undefined,
   timeoutMillis: number
 ): Effect.fn.Return<OpenSocket | undefined, never, Scope.Scope> {
   const [ended, progress] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
@@ -94,7 +94,7 @@ export const open = Effect.fnUntraced(function* (
   let closeCode: number | undefined
   let created: WebSocket | undefined
   const create = Effect.sync(() => {
-    created = new WebSocket(url)
+    created = new WebSocket(url, token === undefined ? [] : Tokens.toProtocols(token))
     created.addEventListener("close", ({ code }) => (closeCode = code))
     return created
   })
@@ -120,11 +120,11 @@ export const open = Effect.fnUntraced(function* (
   const call = yield* RpcClient.make(group, { flatten: true, disableTracing: true }).pipe(
     Effect.provideService(RpcClient.Protocol, protocol)
   )
-  return yield* opened.whenOpen(Effect.timeout(call(Rpcs.whoAmI, {}), pingTimeoutMillis)).pipe(
+  return yield* opened.whenOpen(Effect.timeout(call(Rpcs.hello, {}), pingTimeoutMillis)).pipe(
     Effect.matchCause({
-      onSuccess: (caller) => ({
+      onSuccess: (hello) => ({
+        ...hello,
         call,
-        caller,
         ended,
         awaitProgress: progress.await,
         closeCode: () => closeCode

@@ -19,7 +19,7 @@ import * as Authorization from "../definition/Authorization.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { Subscription } from "../model/Handler.ts"
-import type { QueryResult, SetChange, Transition } from "../model/QuerySet.ts"
+import { maxWatchedKeys, type QueryResult, type SetChange, type Transition } from "../model/QuerySet.ts"
 import type { Sender } from "../model/Sender.ts"
 import * as Starvation from "../model/Starvation.ts"
 import { toQueryFailure, UnconfirmedRead } from "../sessions/Channel.ts"
@@ -88,8 +88,10 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
   let results = new Map<number, QueryResult>()
   let isConfirmed = false
   let isClosed = false
-  let includedKey: string | undefined
-  let stopWatchingKey: (() => void) | undefined
+  /** For each watched key, oldest first: the function that ends its watch. */
+  const watchedKeys = new Map<string, () => void>()
+  /** The watched keys that the next transition reports. */
+  const includedKeys = new Set<string>()
   let progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
 
   const remove = (id: number): void => {
@@ -143,15 +145,22 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     joining.set(member, confirmation)
   }
 
+  const forgetKey = (key: string): void => {
+    watchedKeys.get(key)?.()
+    watchedKeys.delete(key)
+    includedKeys.delete(key)
+  }
+
   const watchKey = (key: string): void => {
-    stopWatchingKey?.()
-    includedKey = stopWatchingKey = undefined
+    forgetKey(key)
+    if (watchedKeys.size >= maxWatchedKeys) forgetKey(watchedKeys.keys().next().value!)
     // A client that may not call for this user must not learn which keys the user has.
     if (caller !== undefined && Authorization.checkForwarding(machine, host.view().current, caller)) return
-    stopWatchingKey = host.keys.watch(key, caller, () => {
-      includedKey = key
+    const stop = host.keys.watch(key, caller, () => {
+      includedKeys.add(key)
       onReady()
     })
+    watchedKeys.set(key, stop)
   }
 
   /**
@@ -264,11 +273,12 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
       return undefined
     }
     progress = { dueBefore: Infinity, setbacks: 0, starvedSteps: 0 }
-    if (results.size === 0 && includedKey === undefined) return undefined
+    if (results.size === 0 && includedKeys.size === 0) return undefined
     if (members.size > 1) limitRepeats()
-    const transition = { index: isConfirmed ? host.view().appliedIndex : after, results, includedKey }
+    const index = isConfirmed ? host.view().appliedIndex : after
+    const transition = { index, results, includedKeys: Array.from(includedKeys) }
     results = new Map()
-    includedKey = undefined
+    transition.includedKeys.forEach(forgetKey)
     return transition
   }
 
@@ -281,11 +291,11 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
       else watchKey(change.key)
     },
     refuse,
-    /** Whether a coming transition reports the watched key. */
-    isKeyIncluded: () => includedKey !== undefined,
+    /** Whether a coming transition reports this key. */
+    isKeyIncluded: (key: string) => includedKeys.has(key),
     close: () => {
       isClosed = true
-      stopWatchingKey?.()
+      for (const stop of watchedKeys.values()) stop()
       for (const id of Array.from(members.keys())) remove(id)
     }
   }

@@ -15,7 +15,7 @@ import { AnswerTooLarge, type RaftError, SpecificReason } from "../../../RaftErr
 import * as Varints from "../definition/Varints.ts"
 import type { Subscription } from "../model/Handler.ts"
 import { keyPattern } from "../model/IdempotencyKey.ts"
-import type { OpenOptions, QueryResult, Transition } from "../model/QuerySet.ts"
+import { maxWatchedKeys, type OpenOptions, type QueryResult, type Transition } from "../model/QuerySet.ts"
 import type { Channel } from "../sessions/Channel.ts"
 import type { QuerySet } from "./QuerySets.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
@@ -39,6 +39,7 @@ const Part = Schema.TaggedStruct("Part", {
   ),
   /** Present in the last part of a transition. */
   index: Schema.optionalKey(Schema.Natural),
+  /** One of the transition's `includedKeys`. */
   includedKey: Schema.optionalKey(Schema.String)
 })
 type Part = typeof Part.Type
@@ -66,7 +67,9 @@ const toPart = (results: ReadonlyArray<readonly [number, QueryResult]>): Part =>
   failures: results.flatMap(([id, failure]) => (failure instanceof Uint8Array ? [] : [{ id, ...failure }]))
 })
 
-function* encodeParts({ includedKey, index, results }: Transition, maxBytes: number): Generator<Uint8Array> {
+function* encodeParts({ includedKeys, index, results }: Transition, maxBytes: number): Generator<Uint8Array> {
+  const [includedKey, ...otherKeys] = includedKeys
+  for (const other of otherKeys) yield item.encode({ ...toPart([]), includedKey: other })
   let part: Array<readonly [number, QueryResult]> = []
   let bytes = 0
   for (const result of results) {
@@ -93,7 +96,7 @@ export const serve = (set: QuerySet, { checkExact, maxItemBytes, onReady }: Serv
   /** Also those of failed queries, because each keeps its result until that is sent. */
   const ids = new Set<number>()
   let parts: Iterator<Uint8Array, void> | undefined
-  let unusedKey: string | undefined
+  const unusedKeys: Array<string> = []
 
   /** An answer that does not fit into an item fails alone. */
   const limitSizes = (transition: Transition): Transition => {
@@ -109,11 +112,7 @@ export const serve = (set: QuerySet, { checkExact, maxItemBytes, onReady }: Serv
 
   return {
     next: () => {
-      if (unusedKey !== undefined) {
-        const key = unusedKey
-        unusedKey = undefined
-        return item.encode({ _tag: "KeyUnused", key })
-      }
+      if (unusedKeys.length > 0) return item.encode({ _tag: "KeyUnused", key: unusedKeys.shift()! })
       const part = parts?.next().value
       if (part !== undefined) return part
       const transition = set.next()
@@ -133,7 +132,7 @@ export const serve = (set: QuerySet, { checkExact, maxItemBytes, onReady }: Serv
       set.change(change)
       if (change._tag === "Remove") ids.delete(change.id)
       else {
-        unusedKey = set.isKeyIncluded() ? undefined : change.key
+        if (!set.isKeyIncluded(change.key) && unusedKeys.push(change.key) > maxWatchedKeys) unusedKeys.shift()
         onReady()
       }
       return ids.size
@@ -150,31 +149,40 @@ const maxMoves = 2
 /** Combines the items of one stream at one node into transitions. */
 const makeReceiver = () => {
   let incomplete = new Map<number, QueryResult>()
+  let incompleteKeys: Array<string> = []
   let complete: (Transition & { readonly results: Map<number, QueryResult> }) | undefined
-  /** The key of which the node has said nothing yet. */
-  let awaitedKey: string | undefined
+  /** The keys of which the node has said nothing yet. It may never mention one that is no longer among the `latestKeys`. */
+  const awaitedKeys = new Set<string>()
+  const latestKeys: Array<string> = []
 
   const addPart = ({ answers, failures, includedKey, index }: Part): void => {
     for (const { answer, id } of answers) incomplete.set(id, answer)
     for (const { id, ...failure } of failures) incomplete.set(id, failure)
+    if (includedKey !== undefined) incompleteKeys.push(includedKey)
     if (index === undefined) return
     const results = complete?.results ?? new Map<number, QueryResult>()
     for (const [id, result] of incomplete) results.set(id, result)
+    for (const key of incompleteKeys) awaitedKeys.delete(key)
+    const includedKeys = [...(complete?.includedKeys ?? []), ...incompleteKeys].slice(-maxWatchedKeys)
+    complete = { index, results, includedKeys }
     incomplete = new Map()
-    complete = { index, results, includedKey: includedKey ?? complete?.includedKey }
+    incompleteKeys = []
   }
 
   return {
-    awaitKey: (key: string) => void (awaitedKey = key),
+    awaitKey: (key: string): void => {
+      const displaced = latestKeys.push(key) > maxWatchedKeys ? latestKeys.shift()! : key
+      awaitedKeys.add(key)
+      if (!latestKeys.includes(displaced)) awaitedKeys.delete(displaced)
+    },
     add: (bytes: Uint8Array): void => {
       const received = item.decode(bytes)
       if (received._tag === "Part") addPart(received)
-      const mentionedKey = received._tag === "Part" ? received.includedKey : received.key
-      if (mentionedKey !== undefined && mentionedKey === awaitedKey) awaitedKey = undefined
+      else awaitedKeys.delete(received.key)
     },
     /** All complete transitions as one, so that a slow consumer skips states. */
     take: (): Transition | undefined => {
-      if (awaitedKey !== undefined) return undefined
+      if (awaitedKeys.size > 0) return undefined
       const taken = complete
       complete = undefined
       return taken

@@ -4,11 +4,14 @@
  */
 import type { SpecificReason } from "../../../RaftError.ts"
 
+/** The key of a refused command is never used, so only newer keys end its watch. */
+export const maxWatchedKeys = 128
+
 /** The subscriber chooses the id of a query, and does not use it twice. */
 export type SetChange =
   | { readonly _tag: "Add"; readonly id: number; readonly query: Uint8Array }
   | { readonly _tag: "Remove"; readonly id: number }
-  /** Replaces the watched idempotency key, which is that of the subscriber's pending command. */
+  /** Watches the idempotency key of a pending command, until a transition reports it. Only the latest {@link maxWatchedKeys} count. */
   | { readonly _tag: "WatchKey"; readonly key: string }
 
 export interface QueryFailure {
@@ -26,8 +29,8 @@ export interface Transition {
   readonly index: number
   /** The new results, by the ids of their queries. A query that was added has none until its read is confirmed. */
   readonly results: ReadonlyMap<number, QueryResult>
-  /** The watched key, in the first transition whose state includes its command. */
-  readonly includedKey: string | undefined
+  /** The watched keys whose commands this state is the first to include. */
+  readonly includedKeys: ReadonlyArray<string>
 }
 
 export interface OpenOptions {

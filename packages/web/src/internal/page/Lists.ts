@@ -1,0 +1,109 @@
+/**
+ * A live list that grows page by page.
+ *
+ * A page that is defined by its size loses rows when others are inserted before its end, and overlaps the next page when some are
+ * deleted. So each page is a live query for a *range*: the rows `after` one cursor and `through` another. Neighbours share their
+ * cursor, and all queries show the same state, so each row is in exactly one range, whatever is written.
+ *
+ * A *probe* with a `limit` finds where a new page ends. Its first answer is also the answer of that range in the same state. So the
+ * range takes the probe's place at once, and the view keeps that state until the range has an answer of its own.
+ */
+import * as Exit from "effect/Exit"
+import * as AsyncResult from "effect/reactivity/AsyncResult"
+import type { LiveQueries } from "./LiveQueries.ts"
+import type * as Payloads from "./Payloads.ts"
+import type { Source } from "./Subscriptions.ts"
+import type * as View from "./View.ts"
+
+/** The fields that a list adds to its payload. */
+export const fields = ["after", "through", "limit"] as const
+
+export interface Definition {
+  readonly name: string
+  readonly codec: Payloads.Codec
+  readonly cursor: (row: unknown) => unknown
+  readonly pageSize: number
+}
+
+type Followed = ReturnType<LiveQueries["add"]>
+
+export const open = (
+  { queries, view }: { readonly queries: LiveQueries; readonly view: View.View },
+  { codec, cursor, name, pageSize }: Definition,
+  { json, key }: { readonly json: string; readonly key: string },
+  onChange: (result: View.Result) => void
+): Source => {
+  const payload = codec.decode(json)
+  let ranges: Array<Followed> = []
+  let probe: Followed | undefined
+  /** The cursor at which the last range ends. */
+  let end: unknown
+  /** Whether the last range has no end. */
+  let done = false
+  /** A mistake of the application, such as a cursor that the contract does not allow. */
+  let mistake: View.Result | undefined
+
+  const follow = (bounds: object, shown?: View.Result): Followed | undefined => {
+    const encoded = codec.encode({ ...payload, after: end, ...bounds })
+    if (Exit.isSuccess(encoded)) return queries.add(answer, name, JSON.parse(encoded.value), shown)
+    mistake = AsyncResult.failure(encoded.cause)
+    return undefined
+  }
+
+  const addRange = (rows: ReadonlyArray<unknown>): void => {
+    const through = rows.length < pageSize ? undefined : cursor(rows.at(-1))
+    const range = follow({ through }, AsyncResult.success(rows))
+    if (range !== undefined) ranges.push(range)
+    end = through
+    done = through === undefined
+  }
+
+  const onResult = (query: View.Query): void => {
+    if (query !== probe?.query || !AsyncResult.isSuccess(query.shown)) return
+    try {
+      addRange(query.shown.value as ReadonlyArray<unknown>)
+    } catch (defect) {
+      mistake = AsyncResult.fromExit(Exit.die(defect))
+    }
+    probe.remove()
+    probe = undefined
+  }
+
+  /** If the probe for a further page fails, the list keeps its rows and waits, because a failed query is asked again. */
+  const read = (): View.Result => {
+    if (mistake !== undefined) return mistake
+    if (ranges.length === 0) return probe!.query.shown
+    const results = ranges.map(({ query }) => query.shown)
+    const missing = results.find(AsyncResult.isFailure) ?? results.find(AsyncResult.isInitial)
+    if (missing !== undefined) return missing
+    const rows = results.flatMap((result) => AsyncResult.getOrThrow(result) as ReadonlyArray<unknown>)
+    return AsyncResult.success(rows, { waiting: probe !== undefined })
+  }
+
+  const toShown = (result: View.Result) => AsyncResult.map(result, (items) => ({ items, done }))
+  const answer: View.Answer = {
+    key,
+    queries: new Set(),
+    read,
+    onResult,
+    onChange: (result) => onChange(toShown(result))
+  }
+
+  const close = (): void => {
+    for (const followed of [...ranges, probe]) followed?.remove()
+    ranges = []
+    probe = end = mistake = undefined
+    done = false
+  }
+
+  const loadMore = (): void => {
+    // A range that has grown beyond a limit would fail for ever, so a list that has failed begins anew.
+    if (AsyncResult.isFailure(read())) close()
+    if (done || probe !== undefined) return
+    probe = follow({ limit: pageSize })
+    view.show(answer)
+  }
+
+  probe = follow({ limit: pageSize })
+  return { answer, first: read(), close, loadMore }
+}

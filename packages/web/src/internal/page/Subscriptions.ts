@@ -1,0 +1,124 @@
+/**
+ * Connects the atoms of live queries with the view. An answer whose atom is no longer used stays subscribed for a while, so that it is
+ * there when the user returns. A cached copy would cost the server less, but would not belong to the state of the other answers.
+ */
+import * as Effect from "effect/Effect"
+import * as Equal from "effect/Equal"
+import type * as Fiber from "effect/Fiber"
+import * as MutableHashMap from "effect/MutableHashMap"
+import * as Option from "effect/Option"
+import * as Record from "effect/Record"
+import * as AsyncResult from "effect/reactivity/AsyncResult"
+import type * as View from "./View.ts"
+
+export const keepMillis = 10_000
+
+/** The queries of unused answers count towards the server's limits, so they may take only a quarter of the 1,024 of a page. */
+const maxUnusedQueries = 256
+
+/** A live query or a list. */
+export interface Source {
+  readonly answer: View.Answer
+  readonly first: View.Result
+  readonly loadMore?: () => void
+  readonly close: () => void
+}
+
+type Open = (onChange: (result: View.Result) => void) => Source
+
+interface Subscription {
+  readonly source: Source
+  result: View.Result
+  /** `undefined` while the atom is unused. */
+  listener: ((result: View.Result) => void) | undefined
+}
+
+const isPlain = (value: unknown): value is Record<string, unknown> =>
+  typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype
+
+/** Returns what equals `next`, with the rows and fields of `previous` that have not changed. Memoized components then skip those. */
+const reuse = (previous: unknown, next: unknown): unknown => {
+  if (Array.isArray(previous) && Array.isArray(next)) {
+    const known = MutableHashMap.fromIterable(previous.map((row: unknown) => [row, row]))
+    const rows = next.map((row: unknown) => Option.getOrElse(MutableHashMap.get(known, row), () => row))
+    return rows.length === previous.length && rows.every((row, at) => row === previous[at]) ? previous : rows
+  }
+  if (!isPlain(previous) || !isPlain(next)) return Equal.equals(previous, next) ? previous : next
+  const fields = Record.map(next, (field, key) => reuse(previous[key], field))
+  const [before, after] = [Object.entries(previous), Object.entries(fields)]
+  const isSame = after.every(([key, field], at) => key === before[at]?.[0] && field === before[at][1])
+  return isSame && before.length === after.length ? previous : fields
+}
+
+const reuseResult = (previous: View.Result, next: View.Result): View.Result => {
+  if (!AsyncResult.isSuccess(previous) || !AsyncResult.isSuccess(next)) return next
+  const value = reuse(previous.value, next.value)
+  const isSame = value === previous.value && next.waiting === previous.waiting
+  return isSame ? previous : AsyncResult.success(value, { waiting: next.waiting })
+}
+
+/** An error or a stale answer is not worth keeping, and its query would hold up the next state of all the others. */
+const isCurrent = ({ result, source }: Subscription) =>
+  AsyncResult.isSuccess(result) && Array.from(source.answer.queries).every(({ isStale }) => !isStale)
+
+export const make = () => {
+  const subscriptions = new Map<string, Subscription>()
+  /** The subscriptions whose atoms were left, oldest first, each with the timer that ends it. */
+  const unused = new Map<string, Fiber.Fiber<void>>()
+
+  const stopTimer = (id: string): void => {
+    unused.get(id)?.interruptUnsafe()
+    unused.delete(id)
+  }
+
+  const end = (id: string): void => {
+    subscriptions.get(id)?.source.close()
+    subscriptions.delete(id)
+    stopTimer(id)
+  }
+
+  const countUnused = () =>
+    Array.from(unused.keys()).reduce((sum, id) => sum + subscriptions.get(id)!.source.answer.queries.size, 0)
+
+  const leave = (id: string): void => {
+    const subscription = subscriptions.get(id)
+    if (subscription === undefined) return
+    if (!isCurrent(subscription)) return end(id)
+    subscription.listener = undefined
+    unused.set(
+      id,
+      Effect.runFork(
+        Effect.delay(
+          Effect.sync(() => end(id)),
+          keepMillis
+        )
+      )
+    )
+    while (countUnused() > maxUnusedQueries) end(unused.keys().next().value!)
+  }
+
+  const subscribe = (id: string, open: Open): Subscription => {
+    const source = open((result) => {
+      if (subscriptions.get(id) !== subscription) return
+      subscription.result = reuseResult(subscription.result, result)
+      if (subscription.listener !== undefined) subscription.listener(subscription.result)
+      else if (!isCurrent(subscription)) end(id)
+    })
+    const subscription: Subscription = { source, result: source.first, listener: undefined }
+    subscriptions.set(id, subscription)
+    return subscription
+  }
+
+  return {
+    /** `id` names an atom. Returns what it shows now, and calls `listener` with each change until `leave`. */
+    join: (id: string, open: Open, listener: (result: View.Result) => void): View.Result => {
+      const subscription = subscriptions.get(id) ?? subscribe(id, open)
+      stopTimer(id)
+      subscription.listener = listener
+      return subscription.result
+    },
+    leave,
+    loadMore: (id: string) => subscriptions.get(id)?.source.loadMore?.(),
+    close: () => Array.from(subscriptions.keys()).forEach(end)
+  }
+}
