@@ -18,6 +18,15 @@ const included = {
     "a command resolves when the live queries include it, and its optimistic update ends in the same batch (MachineAtoms.command)"
 }
 
+const inOrder = {
+  ...simulation,
+  claim: "the commands of a page take effect in the order of their calls (MachineAtoms.command)"
+}
+const wholeList = {
+  ...simulation,
+  claim: "a list never loses, doubles or blanks a row (MachineAtoms.list)"
+}
+
 export const pageBugs: ReadonlyArray<Bug> = [
   {
     ...oneState,
@@ -120,5 +129,84 @@ export const pageBugs: ReadonlyArray<Bug> = [
     file: "page/Commands.ts",
     find: "if (Rpcs.hasRun(error)) return void (yield* Deferred.succeed(reply, Exit.fail(error)))",
     replace: "void Rpcs.hasRun"
+  },
+  {
+    ...included,
+    name: "pages: a state that arrives with its socket's close counts, although its queries have ended",
+    package: "web",
+    file: "page/LiveQueries.ts",
+    find: "if (!Latch.isOpen(socket.ended)) receive(",
+    replace: "receive("
+  },
+  {
+    ...included,
+    name: "pages: a set watches only the latest key",
+    file: "machines/live/QuerySets.ts",
+    find: "if (watchedKeys.size >= maxWatchedKeys)",
+    replace: "if (watchedKeys.size >= Math.min(1, maxWatchedKeys))"
+  },
+  {
+    ...included,
+    name: "pages: a new stream learns only the first of the keys that were sent",
+    package: "web",
+    file: "page/View.ts",
+    find: "request: { after: index, keys }",
+    replace: "request: { after: index, keys: keys.slice(0, 1) }"
+  },
+  {
+    ...inOrder,
+    name: "pages: a server does not let a command wait for the one that it follows",
+    package: "web",
+    file: "SocketQueue.ts",
+    find: "if (follows === undefined) return enter(call, entry)",
+    replace: "if (follows !== null) return enter(call, entry)"
+  },
+  {
+    ...inOrder,
+    name: "pages: a server runs the commands behind one that has failed",
+    package: "web",
+    file: "SocketQueue.ts",
+    find: "entry.link.hasRun = hasRun",
+    replace: 'entry.link.hasRun = hasRun || outcome === "answered"'
+  },
+  {
+    ...inOrder,
+    name: "pages: a page does not say which command a new one follows",
+    package: "web",
+    file: "page/Commands.ts",
+    find: "caller, ...follows, input",
+    replace: "caller, ...(command.number % 2 === 0 && follows), input"
+  },
+  {
+    ...wholeList,
+    name: "pages: a page of a list keeps its size instead of its end",
+    package: "web",
+    file: "page/Lists.ts",
+    find: "follow({ through }, ",
+    replace: "follow({ limit: pageSize }, "
+  },
+  {
+    ...wholeList,
+    name: "pages: a new page of a list has no rows until its own answer arrives",
+    package: "web",
+    file: "page/Lists.ts",
+    find: "follow({ through }, AsyncResult.success(rows))",
+    replace: "follow({ through })"
+  },
+  {
+    ...wholeList,
+    name: "pages: a new page of a list does not hold back the other queries",
+    package: "web",
+    file: "page/View.ts",
+    find: "isCurrent: false,\n        isStale: false",
+    replace: "isCurrent: true,\n        isStale: false"
+  },
+  {
+    ...oneState,
+    name: "pages: a server makes each patch for the first answer that it has sent",
+    package: "web",
+    file: "SocketQueries.ts",
+    find: "sent.set(label, exit.value)",
+    replace: "if (!sent.has(label)) sent.set(label, exit.value)"
   }
 ]

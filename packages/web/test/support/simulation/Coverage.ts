@@ -22,6 +22,13 @@ const situations = [
   "a query that leaves",
   "a shown optimistic update",
   "a post of another page beside an optimistic update",
+  "a further page of a list",
+  "a row that is inserted into a list",
+  "a row that leaves a list",
+  "a patch",
+  "a state that arrives together with its socket's close",
+  "a state that includes several commands",
+  "a skipped command",
   "a successful command",
   "a command with a declared error",
   "a command without effect"

@@ -62,6 +62,16 @@ export const run = (servers: Servers, rng: LinkFaults.Rng, coverage: Coverage) =
     rng.oneOf(sockets.flatMap((socket) => [socket, socket.peer])).close()
   })
 
+  const dropSocketWithState = Effect.sync(() => {
+    const sockets = servers.listSockets()
+    if (sockets.length === 0) return
+    rng.oneOf(sockets).peer.closesAfter = (frame) => {
+      const isState = frame.includes('"includedKeys"')
+      if (isState) coverage.count("a state that arrives together with its socket's close")
+      return isState
+    }
+  })
+
   const stall = (listLinks: () => ReadonlyArray<{ readonly stall: (millis: number) => void }>) =>
     Effect.sync(() => {
       const links = listLinks()
@@ -85,11 +95,11 @@ export const run = (servers: Servers, rng: LinkFaults.Rng, coverage: Coverage) =
   const outside = [
     restartWebProcess,
     cutClients,
-    ...[dropSocket, stallSocket, stallClient].flatMap((each) => [each, each, each, each])
+    ...[dropSocket, dropSocketWithState, stallSocket, stallClient].flatMap((each) => [each, each, each, each])
   ]
 
   const runEach = Effect.fnUntraced(function* (faults: ReadonlyArray<Effect.Effect<void>>) {
-    for (const fault of yield* Random.shuffle(faults)) yield* Effect.andThen(pause(100, 800), fault)
+    for (const fault of yield* Random.shuffle(faults)) yield* Effect.andThen(pause(100, 700), fault)
   })
   return Effect.all([runEach(inCluster), runEach(outside)], { concurrency: 2, discard: true })
 }

@@ -39,6 +39,8 @@ export class SocketEnd extends EventTarget {
   onSend: (frame: string) => void = () => {}
   /** A silent end sends nothing, not even that it has closed, like a host without power. */
   isSilent = false
+  /** Whether this end closes as soon as it has received a frame, before any of its fibers or promises has continued. */
+  closesAfter: (frame: string) => boolean = () => false
   readonly link: Link
 
   constructor(link: Link) {
@@ -59,9 +61,11 @@ export class SocketEnd extends EventTarget {
   send(data: string): void {
     if (this.readyState !== open) return
     this.onSend(data)
-    this.transmit(
-      (peer) => peer.readyState === open && peer.dispatchEvent(new MessageEvent("message", { data }))
-    )
+    this.transmit((peer) => {
+      if (peer.readyState !== open) return
+      peer.dispatchEvent(new MessageEvent("message", { data }))
+      if (peer.closesAfter(data)) peer.close()
+    })
   }
 
   close(code = 1006): void {

@@ -4,7 +4,7 @@
  */
 import type { Coverage } from "./Coverage.ts"
 import type { Observation, Page, Post, Query, Shown } from "./Page.ts"
-import { type Change, flags, rooms } from "./Rooms.ts"
+import { type Change, feedRoom, flags, rankOf, rooms } from "./Rooms.ts"
 
 interface State {
   readonly version: number
@@ -39,11 +39,17 @@ export const replay = (journal: ReadonlyArray<Change>): History => {
   return { states, versions }
 }
 
-const answer = ({ posts, set, version }: State, user: string, query: Query): Shown => {
+const roomOf = (query: number | "feed") => (query === "feed" ? feedRoom : query)
+
+const answer = ({ posts, set, version }: State, user: string, query: Query, feedReach: number): Shown => {
   if (query === "version") return version
-  if (set.has(flags.banned(query, user))) return "denied"
-  if (set.has(flags.broken(query))) return "exception"
-  return set.has(flags.closed(query)) ? "closed" : posts[query]!
+  const room = roomOf(query)
+  if (set.has(flags.banned(room, user))) return "denied"
+  if (set.has(flags.broken(room))) return "exception"
+  if (set.has(flags.closed(room))) return "closed"
+  if (query !== "feed") return posts[room]!
+  const visible = posts[room]!.filter((id) => rankOf(id) <= feedReach && !set.has(flags.hidden(id)))
+  return visible.toSorted((a, b) => rankOf(a) - rankOf(b))
 }
 
 const isEqual = (a: Shown, b: Shown) =>
@@ -52,8 +58,10 @@ const isEqual = (a: Shown, b: Shown) =>
     : a === b
 
 /** Whether the page shows the latest state, and nothing else. */
-export const showsLatest = ({ states }: History, { read, user }: Page): boolean =>
-  Array.from(read()).every(([query, shown]) => isEqual(shown, answer(states.at(-1)!, user, query)))
+export const showsLatest = ({ states }: History, { observations, read, user }: Page): boolean =>
+  Array.from(read()).every(([query, shown]) =>
+    isEqual(shown, answer(states.at(-1)!, user, query, observations.at(-1)!.feedReach))
+  )
 
 /** Without optimistic updates, and without exceptions, which are shown until their backoff ends. */
 const listOfState = ({ shown }: Observation) =>
@@ -62,7 +70,9 @@ const listOfState = ({ shown }: Observation) =>
     .map(([query, each]) => [query, typeof each === "object" ? each.filter((id) => id > 0) : each] as const)
 
 const listRooms = ({ shown }: Observation) =>
-  Array.from(shown).filter((entry): entry is [number, ReadonlyArray<number>] => typeof entry[1] === "object")
+  Array.from(shown).filter(
+    (entry): entry is [number | "feed", ReadonlyArray<number>] => typeof entry[1] === "object"
+  )
 
 /** The version at which a command has run, if its page was told so. */
 const versionOf = ({ result }: Post) => (result?._tag === "ApiError" ? undefined : result?.version)
@@ -93,7 +103,8 @@ const findWrongUpdate = (observation: Observation): string | undefined => {
 const listWithoutUpdate = (observation: Observation) =>
   observation.pending.filter(
     ({ id, isOptimistic, to }) =>
-      isOptimistic && listRooms(observation).some(([room, ids]) => to.includes(room) && !ids.includes(-id))
+      isOptimistic &&
+      listRooms(observation).some(([room, ids]) => to.includes(roomOf(room)) && !ids.includes(-id))
   )
 
 const describe = ({ millis, shown }: Observation) =>
@@ -113,11 +124,16 @@ export const checkStates = (history: History, { name, observations, user }: Page
     const fail = (problem: string) => new Error(`${name}: ${problem}${describe(observation)}`)
     const wrongUpdate = findWrongUpdate(observation)
     if (wrongUpdate !== undefined) throw fail(wrongUpdate)
+    if (observation.isFeedBlank) throw fail("the feed has lost its rows, and is loading again")
 
     const shown = listOfState(observation)
     const findFrom = (first: number) => {
       for (let version = first; version < history.states.length; version++)
-        if (shown.every(([query, each]) => isEqual(each, answer(history.states[version]!, user, query))))
+        if (
+          shown.every(([query, each]) =>
+            isEqual(each, answer(history.states[version]!, user, query, observation.feedReach))
+          )
+        )
           return version
       return undefined
     }
@@ -143,9 +159,13 @@ export const checkStates = (history: History, { name, observations, user }: Page
 }
 
 export const checkResults = (history: History, { name, posts }: Page): void => {
+  let previousVersion = 0
   for (const post of posts) {
-    const problem = findWrongResult(history, post)
+    const version = history.versions.get(post.id) ?? versionOf(post) ?? previousVersion
+    const problem =
+      version < previousVersion ? "has run before an earlier command" : findWrongResult(history, post)
     if (problem !== undefined) throw new Error(`${name}: ${JSON.stringify(post)} ${problem}`)
+    previousVersion = version
   }
 }
 
@@ -161,6 +181,13 @@ export const countSituations = ({ observations, posts }: Page, coverage: Coverag
       if (shown === "exception") coverage.count("a shown exception")
       if (typeof shown !== "object") continue
       if (before === "denied") coverage.count("a denial that ends")
+      if (query === "feed" && typeof before === "object") {
+        if (before.some((id) => id > 0 && !shown.includes(id))) coverage.count("a row that leaves a list")
+        if (
+          shown.some((id) => id > 0 && !before.includes(id) && rankOf(id) < observations[at - 1]!.feedReach)
+        )
+          coverage.count("a row that is inserted into a list")
+      }
       if (!shown.some((id) => id < 0)) continue
       coverage.count("a shown optimistic update")
       if (

@@ -1,7 +1,7 @@
 /**
  * The machine of the simulated pages, in memory and in SQL. Users post to rooms, and one post can go to two of them, so the answers
  * of different queries depend on each other. Each command that changes something also goes into a journal. The length of that
- * journal is the `version` of a state.
+ * journal is the `version` of a state. The posts of one room are also a list, the *feed*.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
@@ -9,12 +9,18 @@ import { Schema } from "effect"
 
 export const rooms = [0, 1, 2, 3]
 
-/** A closed room causes declared errors, a broken one an exception in its query, and a ban denials. */
+/** A closed room causes declared errors, a broken one an exception in its query, and a ban denials. The feed lacks hidden posts. */
 export const flags = {
   closed: (room: number) => `${room} is closed`,
   broken: (room: number) => `${room} is broken`,
-  banned: (room: number, user: string | null) => `${room} bans ${user}`
+  banned: (room: number, user: string | null) => `${room} bans ${user}`,
+  hidden: (id: number) => `post ${id} is hidden`
 }
+
+export const feedRoom = 0
+
+/** The place of a post in the feed. It is scattered, so that posts are inserted into all pages. */
+export const rankOf = (id: number) => (id * 61_803) % 100_003
 
 const post = { id: Schema.Int, to: Schema.Array(Schema.Int) }
 const setFlag = { flag: Schema.String, isSet: Schema.Boolean }
@@ -32,9 +38,16 @@ const Room = {
   success: Schema.Array(Schema.Int),
   error: Schema.Literal("Closed")
 }
+const bound = Schema.optionalKey(Schema.Int)
+const Feed = {
+  payload: { after: bound, through: bound, limit: bound },
+  // With its text, a row is long enough to be worth a patch.
+  success: Schema.Array(Schema.Struct({ id: Schema.Int, text: Schema.String })),
+  error: Room.error
+}
 const Version = { success: Schema.Int }
 
-export const contract = { commands: { Post }, queries: { Room, Version } }
+export const contract = { commands: { Post }, queries: { Room, Feed, Version } }
 
 /** These two are for the test itself. */
 const SetFlag = { payload: setFlag, success: Schema.Int }
@@ -42,10 +55,23 @@ const Journal = { success: Schema.Array(Change) }
 
 const refuse = (version: number) => ({ error: { _tag: "Refused" as const, version } })
 
-const readRoom = (room: number, has: (flag: string) => boolean, listPosts: () => ReadonlyArray<number>) => {
+const readRoom = <A>(room: number, has: (flag: string) => boolean, read: () => A) => {
   if (has(flags.broken(room))) throw new Error(flags.broken(room))
-  return has(flags.closed(room)) ? { error: "Closed" as const } : listPosts()
+  return has(flags.closed(room)) ? { error: "Closed" as const } : read()
 }
+
+const readFeed = (
+  { after = -1, limit, through = Infinity }: Schema.Struct.Type<typeof Feed.payload>,
+  has: (flag: string) => boolean,
+  ids: ReadonlyArray<number>
+) =>
+  readRoom(feedRoom, has, () =>
+    ids
+      .filter((id) => rankOf(id) > after && rankOf(id) <= through && !has(flags.hidden(id)))
+      .toSorted((a, b) => rankOf(a) - rankOf(b))
+      .slice(0, limit)
+      .map((id) => ({ id, text: `post ${id}`.padEnd(60) }))
+  )
 
 const makeInMemory = (onRead: () => void) => {
   class Rooms extends StateMachine.Service<Rooms>()("test/Rooms", {
@@ -93,6 +119,11 @@ const makeInMemory = (onRead: () => void) => {
           )
         }
       },
+      Feed: {
+        ...Feed,
+        allow: ({ set }, _, { id }) => !set.includes(flags.banned(feedRoom, id)),
+        read: ({ posts, set }, bounds) => readFeed(bounds, (flag) => set.includes(flag), posts[feedRoom]!)
+      },
       Version: { ...Version, allow: () => true, read: ({ journal }) => journal.length },
       Journal: { ...Journal, read: ({ journal }) => journal }
     }
@@ -102,6 +133,9 @@ const makeInMemory = (onRead: () => void) => {
 
 const has = (sql: SqlMachine.ReadSql, flag: string) =>
   sql.get`SELECT 1 FROM flags WHERE flag = ${flag}` !== undefined
+
+const listPosts = (sql: SqlMachine.ReadSql, room: number) =>
+  sql.all<{ id: number }>`SELECT id FROM posts WHERE room = ${room} ORDER BY version`.map(({ id }) => id)
 
 const versionOf = (sql: SqlMachine.ReadSql) =>
   sql.get<{ version: number | null }>`SELECT max(version) AS version FROM journal`!.version ?? 0
@@ -148,11 +182,16 @@ const makeInSql = (onRead: () => void) => {
           return readRoom(
             room,
             (flag) => has(sql, flag),
-            () =>
-              sql.all<{ id: number }>`SELECT id FROM posts WHERE room = ${room} ORDER BY version`.map(
-                ({ id }) => id
-              )
+            () => listPosts(sql, room)
           )
+        }
+      },
+      Feed: {
+        ...Feed,
+        allow: (sql, _, { id }) => !has(sql, flags.banned(feedRoom, id)),
+        read: (sql, bounds) => {
+          const set = new Set(sql.all<{ flag: string }>`SELECT flag FROM flags`.map(({ flag }) => flag))
+          return readFeed(bounds, (flag) => set.has(flag), listPosts(sql, feedRoom))
         }
       },
       Version: { ...Version, allow: () => true, read: versionOf },

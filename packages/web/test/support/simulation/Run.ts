@@ -15,7 +15,7 @@ import * as VirtualBrowser from "./VirtualBrowser.ts"
 const within = "90 seconds"
 
 const users = ["ann", "bob", "cy"]
-const queries: ReadonlyArray<Page.Query> = [...Rooms.rooms, "version"]
+const queries: ReadonlyArray<Page.Query> = [...Rooms.rooms, "feed", "version"]
 
 /** The servers of each page. The first two pages send commands without a pause. */
 const serversOfPages = [
@@ -85,9 +85,12 @@ const simulate = Effect.fnUntraced(function* (
   const retry = Effect.retry({ schedule: Schedule.spaced(100), times: 100 })
   const setFlag = (flag: string, isSet: boolean) =>
     Effect.suspend(() => retry(cluster.client.SetFlag({ flag, isSet }, { idempotencyKey: makeKey() })))
-  const flagForAWhile = Effect.suspend(() => {
-    const flag = drawFlag(rng)
-    return Effect.andThen(setFlag(flag, true), after(rng, 600, setFlag(flag, false)))
+  const flagForAWhile = (flag: string) =>
+    Effect.andThen(setFlag(flag, true), after(rng, 600, setFlag(flag, false)))
+  const hideShownPost = Effect.suspend(() => {
+    const shown = rng.oneOf(pages).read().get("feed")
+    const isEmpty = typeof shown !== "object" || shown.length === 0
+    return isEmpty ? Effect.void : flagForAWhile(Rooms.flags.hidden(rng.oneOf(shown)))
   })
   const browse = (page: Page.Page, among: ReadonlyArray<Page.Query>) =>
     after(
@@ -96,12 +99,27 @@ const simulate = Effect.fnUntraced(function* (
       Effect.sync(() => page.toggle(rng.oneOf(among)))
     )
 
-  const operator = yield* startLoop([after(rng, 200, flagForAWhile)])
-  // With two loops, one command of a busy page always waits behind the other.
+  const operator = yield* startLoop([
+    after(
+      rng,
+      200,
+      Effect.suspend(() => flagForAWhile(drawFlag(rng)))
+    ),
+    after(rng, 600, hideShownPost)
+  ])
+  // With two loops, one command of a busy page always follows the other.
   const busy = yield* startLoop(busyPages.flatMap(({ post }) => [post, post]))
   const active = yield* startLoop([
     ...busyPages.map((page) => browse(page, Rooms.rooms)),
-    ...otherPages.flatMap((page) => [browse(page, queries), after(rng, 1500, page.post)])
+    ...otherPages.flatMap((page) => [
+      browse(page, queries),
+      after(
+        rng,
+        2500,
+        Effect.suspend(() => (rng.happens(0.3) ? page.burst : page.post))
+      )
+    ]),
+    ...pages.map((page) => after(rng, 4000, Effect.sync(page.loadMore)))
   ])
 
   const settle = Effect.gen(function* () {

@@ -78,6 +78,9 @@ export const make = Effect.fnUntraced(function* (
   )
 
   const countFrame = (name: string, frame: string): void => {
+    if (frame.includes('"status":424')) coverage.count("a skipped command")
+    if (frame.includes('"patch"')) coverage.count("a patch")
+    if (/"includedKeys":\["[^"]*",/.test(frame)) coverage.count("a state that includes several commands")
     if (frame.includes('"results"')) {
       if (!isNode(name)) coverage.count("a state from a web process")
       else
@@ -104,7 +107,7 @@ export const make = Effect.fnUntraced(function* (
       caller: ({ url }) => Effect.succeed(Caller.web(url.split("user=")[1]!)),
       maxConnectionAge: rng.oneOf(["4 seconds", "5 minutes", "5 minutes"] as const),
       // A full server refuses some queries of a page, and serves the others.
-      limits: name === webProcesses[0] && rng.happens(0.3) ? { subscriptions: 6 } : {}
+      limits: name === webProcesses[0] && rng.happens(0.3) ? { subscriptions: 12 } : {}
     })
     const handle = yield* HttpRouter.toHttpEffect(
       Layer.provide(Layer.fresh(routes), [Layer.succeedContext(services), HttpServer.layerServices])
