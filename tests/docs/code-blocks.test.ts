@@ -42,8 +42,9 @@ for (const file of running)
 
 // packed.e2e.test.ts opens the shop in a browser.
 running.add("examples/shop/page/Page.tsx")
-// web-guides.e2e.test.ts renders this one.
-running.add("docs/snippets/web/Page.tsx")
+// web-pages.browser.test.ts opens these.
+for (const file of ["web/Page.tsx", "web/atoms.ts", "chat/Channel.tsx", "chat/Search.tsx", "chat/atoms.ts"])
+  running.add(`docs/snippets/${file}`)
 
 const isRun = (file: string) =>
   running.has(file) || /^(packages\/[^/]+|apps\/demo)\/src\/|\.test\.ts$/.test(file)

@@ -1,16 +1,9 @@
-/** The examples of the guides "Serve a machine over HTTP", "Live pages" and "REST routes of your own". */
+/** The examples of the guides "Serve a machine over HTTP" and "REST routes of your own". */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import { RegistryContext } from "@effect/atom-react"
-import { expect, onTestFinished, vi } from "@effect/vitest"
+import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as AtomRegistry from "effect/reactivity/AtomRegistry"
-import { createElement } from "react"
-import { renderToStaticMarkup } from "react-dom/server"
-import { runnerImport } from "vite"
-import type * as Atoms from "../../docs/snippets/web/atoms.ts"
-import type * as Component from "../../docs/snippets/web/Page.tsx"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
@@ -43,40 +36,6 @@ Command.scenario("curl calls a command and a query of the contract, and follows 
     const keyed = guide.next()
     for (const _ of [1, 2]) expect(yield* outputOf(keyed)).toMatch(/^HTTP\/1.1 204/)
     yield* live!.waitForOutput(/^data: \["A1","A2"\]$/m)
-  })
-)
-
-Command.scenario("the page shows a seat as held before the reply, and after it", () =>
-  Effect.gen(function* () {
-    const { url } = yield* serve(web, "node server.ts")
-    vi.stubGlobal("location", new URL(url))
-    onTestFinished(() => void vi.unstubAllGlobals())
-    // Node cannot load JSX, so Vite loads the page, together with its atoms.
-    const root = NodePath.resolve(import.meta.dirname, "../../docs/snippets/web")
-    const entry = NodePath.join(root, "entry.ts")
-    const plugin = {
-      name: "entry",
-      resolveId: (id: string) => (id.endsWith("/entry.ts") ? entry : undefined),
-      load: (id: string) =>
-        id === entry ? 'export * from "./Page.tsx"; export * from "./atoms.ts"' : undefined
-    }
-    const { module } = yield* Effect.promise(() =>
-      runnerImport<typeof Atoms & typeof Component>(entry, { root, plugins: [plugin] })
-    )
-    const registry = yield* Effect.acquireRelease(Effect.sync(AtomRegistry.make), (made) =>
-      Effect.sync(() => made.dispose())
-    )
-    const render = () =>
-      renderToStaticMarkup(createElement(RegistryContext, { value: registry }, createElement(module.Page)))
-    registry.mount(module.heldSeats)
-    expect(render()).toContain("Loading")
-    yield* AtomRegistry.getResult(registry, module.heldSeats)
-    expect(render()).toContain("<button>A1</button>")
-    const reply = registry.get(module.holdSeat)({ seat: "A1" })
-    expect(render()).toContain('<button disabled="">A1</button><button>A2</button>')
-    expect(yield* Effect.promise(() => reply)).toEqual(Exit.void)
-    yield* AtomRegistry.getResult(registry, module.heldSeats, { suspendOnWaiting: true })
-    expect(render()).toContain('<button disabled="">A1</button><button>A2</button>')
   })
 )
 

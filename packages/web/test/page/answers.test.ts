@@ -1,5 +1,5 @@
 /** Which atom a payload gets, how long its answer is kept, and which of its objects stay the same. */
-import { AsyncResult } from "effect/reactivity"
+import { AsyncResult, Atom } from "effect/reactivity"
 import { assert, it } from "vitest"
 import * as MachineAtoms from "../../src/MachineAtoms.ts"
 import { dropSocket, socket, useScriptedSockets } from "../support/Board.ts"
@@ -21,6 +21,22 @@ it("an atom depends on what its payload contains at the call", async () => {
   await watch(registry, first)
   assert.deepEqual((await watch(registry, chat.live("Count", { room: "a", since: -1 }))).seen, ["400 none"])
   assert.deepEqual(listOpen("Count"), [{ room: "a" }])
+})
+
+it("a copy of an atom shares its query, and outlasts it", async () => {
+  const registry = makeRegistry()
+  const [copy, original] = [
+    await watch(registry, Atom.keepAlive(count("a"))),
+    await watch(registry, count("a"))
+  ]
+  await socket().answer("Count", 1)
+  original.leave()
+  await advance(20_000)
+  await socket().answer("Count", 2)
+  assert.deepEqual(
+    [copy.seen, original.seen, listOpen("Count").length],
+    [["loading", "1", "2"], ["loading", "1"], 1]
+  )
 })
 
 it("a patch changes an answer, and the rows that it has not changed stay the same objects", async () => {

@@ -42,8 +42,9 @@ const refusals = Atom.family((message: string) =>
 const makeSessions = (contract: Contract, options: Omit<Connection.Target, "group">) => {
   if (options.urls.length === 0) throw new Error("MachineAtoms.make: urls is empty; name at least one server")
   // A server that renders the page has no location, but does not connect either.
-  for (const url of options.urls) toSocketUrl(url, globalThis.location?.href ?? "http://localhost")
-  const listUrls = () => options.urls.map((url) => toSocketUrl(url, globalThis.location?.href))
+  const base = globalThis.location?.href
+  for (const url of options.urls) toSocketUrl(url, base ?? "http://localhost")
+  const listUrls = () => options.urls.map((url) => toSocketUrl(url, base))
   const group = Rpcs.make(contract)
   const decoders = LiveQueries.makeDecoders(contract)
 
@@ -109,12 +110,9 @@ export const make = (contract: Contract, options: Omit<Connection.Target, "group
 
   const subscribe = (get: Atom.AtomContext, id: string, open: Open): View.Result => {
     const current = get(session)
-    get.addFinalizer(() => current.subscriptions.leave(id))
-    return current.subscriptions.join(
-      id,
-      (onChange) => open(current, onChange),
-      (result) => get.setSelf(result)
-    )
+    const listener = (result: View.Result) => get.setSelf(result)
+    get.addFinalizer(() => current.subscriptions.leave(id, listener))
+    return current.subscriptions.join(id, (onChange) => open(current, onChange), listener)
   }
 
   const live = byPayload((name, json) => {

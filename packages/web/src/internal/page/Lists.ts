@@ -72,7 +72,7 @@ export const open = (
   /** If the probe for a further page fails, the list keeps its rows and waits, because a failed query is asked again. */
   const read = (): View.Result => {
     if (mistake !== undefined) return mistake
-    if (ranges.length === 0) return probe!.query.shown
+    if (ranges.length === 0) return probe?.query.shown ?? AsyncResult.initial(true)
     const results = ranges.map(({ query }) => query.shown)
     const missing = results.find(AsyncResult.isFailure) ?? results.find(AsyncResult.isInitial)
     if (missing !== undefined) return missing

@@ -24,13 +24,14 @@ export interface Source {
   readonly close: () => void
 }
 
-type Open = (onChange: (result: View.Result) => void) => Source
+type Listener = (result: View.Result) => void
+type Open = (onChange: Listener) => Source
 
 interface Subscription {
   readonly source: Source
   result: View.Result
-  /** `undefined` while the atom is unused. */
-  listener: ((result: View.Result) => void) | undefined
+  /** There are several if the application has made copies of the atom, as with `Atom.keepAlive`. */
+  readonly listeners: Set<Listener>
 }
 
 const isPlain = (value: unknown): value is Record<string, unknown> =>
@@ -80,11 +81,11 @@ export const make = () => {
   const countUnused = () =>
     Array.from(unused.keys()).reduce((sum, id) => sum + subscriptions.get(id)!.source.answer.queries.size, 0)
 
-  const leave = (id: string): void => {
+  const leave = (id: string, listener: Listener): void => {
     const subscription = subscriptions.get(id)
-    if (subscription === undefined) return
+    subscription?.listeners.delete(listener)
+    if (subscription === undefined || subscription.listeners.size > 0) return
     if (!isCurrent(subscription)) return end(id)
-    subscription.listener = undefined
     unused.set(
       id,
       Effect.runFork(
@@ -101,20 +102,20 @@ export const make = () => {
     const source = open((result) => {
       if (subscriptions.get(id) !== subscription) return
       subscription.result = reuseResult(subscription.result, result)
-      if (subscription.listener !== undefined) subscription.listener(subscription.result)
-      else if (!isCurrent(subscription)) end(id)
+      if (subscription.listeners.size === 0 && !isCurrent(subscription)) end(id)
+      for (const listener of subscription.listeners) listener(subscription.result)
     })
-    const subscription: Subscription = { source, result: source.first, listener: undefined }
+    const subscription: Subscription = { source, result: source.first, listeners: new Set() }
     subscriptions.set(id, subscription)
     return subscription
   }
 
   return {
     /** `id` names an atom. Returns what it shows now, and calls `listener` with each change until `leave`. */
-    join: (id: string, open: Open, listener: (result: View.Result) => void): View.Result => {
+    join: (id: string, open: Open, listener: Listener): View.Result => {
       const subscription = subscriptions.get(id) ?? subscribe(id, open)
       stopTimer(id)
-      subscription.listener = listener
+      subscription.listeners.add(listener)
       return subscription.result
     },
     leave,

@@ -1,0 +1,50 @@
+import type { Caller } from "@effect-raft/core"
+import { SqlMachine } from "@effect-raft/sqlite"
+import { contract, type Message } from "./contract.ts"
+
+const migrations = [
+  `CREATE TABLE messages (id INTEGER PRIMARY KEY AUTOINCREMENT, channel TEXT, author TEXT, text TEXT);
+   CREATE INDEX messages_of_channel ON messages (channel, id);
+   CREATE VIRTUAL TABLE words USING fts5(text)`
+]
+
+const allow = (_sql: unknown, _payload: unknown, { id }: Caller.Caller) => id !== null
+
+const handlers = SqlMachine.implement(contract, {
+  Send: {
+    allow,
+    apply: (sql, { channel, text }, { caller }) => {
+      const { id } = sql.get<{ id: number }>`
+        INSERT INTO messages (channel, author, text) VALUES (${channel}, ${caller.id}, ${text}) RETURNING id`!
+      sql.run`INSERT INTO words (rowid, text) VALUES (${id}, ${text})`
+    }
+  },
+  Delete: {
+    allow: (sql, { id }, caller) =>
+      sql.get`SELECT 1 FROM messages WHERE id = ${id} AND author = ${caller.id}` !== undefined,
+    apply: (sql, { id }) => {
+      sql.run`DELETE FROM messages WHERE id = ${id}`
+      sql.run`DELETE FROM words WHERE rowid = ${id}`
+    }
+  },
+  Messages: {
+    allow,
+    // The newest message comes first, so the messages after a cursor have lower ids. LIMIT -1 is no limit.
+    read: (sql, { after = Number.MAX_SAFE_INTEGER, channel, limit = -1, through = 0 }) => sql.all<Message>`
+      SELECT id, author, text FROM messages
+      WHERE channel = ${channel} AND id < ${after} AND id >= ${through}
+      ORDER BY id DESC LIMIT ${limit}`
+  },
+  Search: {
+    allow,
+    read: (sql, { text }) => {
+      // In quotes, nothing that the user types is an operator. The star also finds longer words.
+      const phrase = `"${text.replaceAll('"', '""')}"*`
+      return sql.all<Message>`
+        SELECT id, author, messages.text FROM words JOIN messages ON id = words.rowid
+        WHERE words MATCH ${phrase} ORDER BY rank LIMIT 20`
+    }
+  }
+})
+
+export class Chat extends SqlMachine.Service<Chat>()("app/Chat", { migrations, ...handlers }) {}

@@ -1,0 +1,22 @@
+import { Schema } from "effect"
+
+const channel = Schema.NonEmptyString.check(Schema.isMaxLength(40))
+const text = Schema.NonEmptyString.check(Schema.isMaxLength(2000))
+const bound = Schema.optionalKey(Schema.Natural)
+
+export const Message = Schema.Struct({ id: Schema.Int, author: Schema.String, text })
+export type Message = typeof Message.Type
+
+export const contract = {
+  commands: {
+    Send: { payload: { channel, text } },
+    Delete: { payload: { channel, id: Schema.Int } }
+  },
+  queries: {
+    Messages: {
+      payload: { channel, after: bound, through: bound, limit: bound },
+      success: Schema.Array(Message)
+    },
+    Search: { payload: { text }, success: Schema.Array(Message) }
+  }
+}
