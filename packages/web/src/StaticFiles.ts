@@ -39,6 +39,12 @@ const notFound = HttpServerResponse.empty({ status: 404, headers: { "cache-contr
 const acceptsGzip = (header = "") =>
   header.split(",").some((coding) => /^gzip\b/i.test(coding.trim()) && !/q=0(\.0*)?$/i.test(coding.trim()))
 
+/**
+ * Browsers ask for HTML by name only when they navigate, not for scripts, images or `fetch`. `Sec-Fetch-Mode` would be more
+ * exact, but they omit it over plain HTTP.
+ */
+const isNavigation = ({ headers }: HttpServerRequest) => headers["accept"]?.includes("text/html") === true
+
 type Respond = (request: HttpServerRequest) => HttpServerResponse.HttpServerResponse
 
 const prepareFile = Effect.fnUntraced(function* (
@@ -75,6 +81,10 @@ const prepareFile = Effect.fnUntraced(function* (
  * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. The path of a folder
  * gets its `index.html`. Source maps (`*.map`) are not served. There are no range requests, so put videos elsewhere.
  *
+ * When a browser navigates to a path that has no file and no other route, such as `/channels/2`, it gets the `index.html` of
+ * `root`, so that the page's own router can handle the path. A navigation is a request whose `Accept` header names `text/html`.
+ * Other requests for such a path get 404.
+ *
  * @example
  * ```ts
  * import { StaticFiles, WebServer } from "@effect-raft/web"
@@ -105,7 +115,10 @@ export const layer = ({
       }
       yield* router.add("GET", "/*", (request) =>
         Effect.map(HttpRouter.params, ({ "*": path = "" }) => {
-          const respond = files.get(path) ?? files.get(path === "" ? "index.html" : `${path}/index.html`)
+          const respond =
+            files.get(path) ??
+            files.get(`${path}/index.html`) ??
+            (path === "" || isNavigation(request) ? files.get("index.html") : undefined)
           return respond?.(request) ?? notFound
         })
       )
