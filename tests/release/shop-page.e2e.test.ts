@@ -4,7 +4,7 @@ import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"
-import { type BrowserContext, chromium } from "playwright-core"
+import { type BrowserContext, chromium, type Cookie } from "playwright-core"
 import manifest from "../../examples/shop/package.json" with { type: "json" }
 import * as Chromium from "../../tools/vitest/Chromium.ts"
 import * as Command from "../support/Command.ts"
@@ -54,40 +54,94 @@ const buyInTwoTabs = async (context: BrowserContext, leader: string, follower: s
   return Promise.all(tabs.map(({ listConflicts }) => listConflicts()))
 }
 
+/** Builds the template, and starts three nodes and a browser. */
+const startShop = Effect.gen(function* () {
+  const { directory, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
+  NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
+  yield* paste(`export NODE_ENV=production\n${manifest.scripts.build}`)
+
+  const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
+  const timing = ["--election-timeout", "2000", "--heartbeat", "200"]
+  const cluster = yield* Command.start(
+    ["up", "--program", "bundle/main.mjs", "--base-port", `${base}`, ...timing],
+    "",
+    {
+      shell: 'cd "$DIRECTORY" && exec "$@"',
+      env: { DIRECTORY: directory }
+    }
+  )
+  yield* cluster.waitForOutput(/leader n\d /)
+  const leader = Number(/leader n(\d) /.exec(cluster.stdout())![1])
+  const toUrl = (n: number) => `http://127.0.0.1:${base + 300 + n}`
+  for (const url of [1, 2, 3].map(toUrl))
+    yield* Effect.andThen(Http.awaitListening(url), Http.awaitReady(url))
+
+  const browser = yield* Effect.acquireRelease(
+    Effect.promise(() => chromium.launch(Chromium.find())),
+    (launched) => Effect.promise(() => launched.close())
+  )
+  const context = yield* Effect.promise(() =>
+    browser.newContext({ viewport: { width: 360, height: 720 }, reducedMotion: "reduce" })
+  )
+  const leaderPid = Number(new RegExp(`^n${leader} .*pid (\\d+)`, "m").exec(cluster.stdout())![1])
+  return {
+    context,
+    leader: toUrl(leader),
+    follower: toUrl(1 + (leader % 3)),
+    killLeader: () => process.kill(leaderPid, "SIGKILL"),
+    stop: Effect.andThen(
+      Effect.sync(() => cluster.kill("SIGINT")),
+      cluster.ended
+    )
+  }
+})
+
 Command.scenario(
   "the template never paints a seat as free beside its own order, at the leader or at a follower",
   () =>
     Effect.gen(function* () {
-      const { directory, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
-      NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
-      yield* paste(`export NODE_ENV=production\n${manifest.scripts.build}`)
-
-      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
-      const timing = ["--election-timeout", "2000", "--heartbeat", "200"]
-      const cluster = yield* Command.start(
-        ["up", "--program", "bundle/main.mjs", "--base-port", `${base}`, ...timing],
-        "",
-        {
-          shell: 'cd "$DIRECTORY" && exec "$@"',
-          env: { DIRECTORY: directory }
-        }
-      )
-      yield* cluster.waitForOutput(/leader n\d /)
-      const leader = Number(/leader n(\d) /.exec(cluster.stdout())![1])
-      const toUrl = (n: number) => `http://127.0.0.1:${base + 300 + n}`
-      const urls = [toUrl(leader), toUrl(1 + (leader % 3))] as const
-      for (const url of urls) yield* Effect.andThen(Http.awaitListening(url), Http.awaitReady(url))
-
-      const browser = yield* Effect.acquireRelease(
-        Effect.promise(() => chromium.launch(Chromium.find())),
-        (launched) => Effect.promise(() => launched.close())
-      )
-      const context = yield* Effect.promise(() =>
-        browser.newContext({ viewport: { width: 360, height: 720 }, reducedMotion: "reduce" })
-      )
-      const conflicts = yield* Effect.promise(() => buyInTwoTabs(context, ...urls))
+      const { context, follower, leader, stop } = yield* startShop
+      const conflicts = yield* Effect.promise(() => buyInTwoTabs(context, leader, follower))
       expect(conflicts).toEqual([[], []])
-      cluster.kill("SIGINT")
-      yield* cluster.ended
+      yield* stop
+    })
+)
+
+Command.scenario(
+  "a page that was reloaded at a nested path logs out and in while the node that served it is down",
+  () =>
+    Effect.gen(function* () {
+      const { context, follower, killLeader, leader, stop } = yield* startShop
+      yield* Effect.promise(async () => {
+        const { page } = await openTab(context, `${leader}/concerts/2`)
+        await buy(page, "A1")
+        await page.reload()
+        await seat(page, "A1, your ticket").waitFor()
+        const [{ name, value }] = (await context.cookies()) as [Cookie]
+        const readOrders = () => fetch(`${follower}/shop/Orders`, { headers: { cookie: `${name}=${value}` } })
+        expect(await readOrders()).toHaveProperty("status", 200)
+
+        killLeader()
+        await page.getByRole("button", { name: "Log out" }).click()
+        await page.getByText("You are now a new guest.").waitFor()
+        await seat(page, "A1, sold").waitFor()
+        await buy(page, "A2")
+        // A copy of the old cookie is worthless too.
+        expect(await readOrders()).toHaveProperty("status", 401)
+
+        // The new session ends without the page's doing, as when it expires.
+        await context.request.delete(`${follower}/session`)
+        await page.getByRole("button", { name: "Start again" }).click()
+        await seat(page, "A2, sold").waitFor()
+        await buy(page, "A3")
+
+        const findAllowedOrigin = async (origin: string) => {
+          const preflight = await fetch(`${follower}/session`, { method: "OPTIONS", headers: { origin } })
+          return preflight.headers.get("access-control-allow-origin")
+        }
+        expect(await findAllowedOrigin(leader)).toBe(leader)
+        expect(await findAllowedOrigin("http://127.0.0.1:1")).toBeNull()
+      })
+      yield* stop
     })
 )

@@ -5,7 +5,7 @@ import * as Option from "effect/Option"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
 import { useState } from "react"
 import type { NotHeld, Seat, SeatTaken } from "../src/contract.ts"
-import { buySeat, holdSeat, logOut, shop } from "./atoms.ts"
+import { buySeat, holdSeat, logIn, logOut, shop } from "./atoms.ts"
 
 const hall = ["A", "B", "C", "D", "E"].flatMap((row) =>
   Array.from({ length: 8 }, (_, at) => `${row}${at + 1}`)
@@ -46,9 +46,10 @@ export const Page = () => {
       AsyncResult.error(answer),
       ({ status }) => status === 401 || status === 403
     )
+    if (!isDenied) return <p role="alert">The seats cannot be loaded. Try reloading the page.</p>
     return (
       <p role="alert">
-        {isDenied ? "Your session has ended." : "The seats cannot be loaded."} <a href="/">Start again</a>
+        Your session has ended. <button onClick={() => void reconnect(logIn)}>Start again</button>
       </p>
     )
   }

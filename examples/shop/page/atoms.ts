@@ -2,23 +2,37 @@
 import { MachineAtoms } from "@effect-raft/web"
 import { contract } from "../src/contract.ts"
 
-/** Repeats the request while the server restarts or has no leader. */
+// Until `/servers` has answered, the page knows only the server that it came from.
+let servers = [location.origin]
+let failures = 0
+
+/** Tries the servers in turn, because each may be down or have no leader. Stays with the one that answers. */
 const request = async (method: string, path: string): Promise<Response> => {
-  const response = await fetch(path, { method, signal: AbortSignal.timeout(10_000) }).catch(console.warn)
+  const url = `${servers[failures % servers.length]}${path}`
+  const signal = AbortSignal.timeout(10_000)
+  const response = await fetch(url, { method, credentials: "include", signal }).catch(console.warn)
   if (response?.ok) return response
+  failures++
   await new Promise((resolve) => setTimeout(resolve, 1000))
   return request(method, path)
 }
 
-// The socket is authenticated when it opens, so the cookie must be there first.
-const [listed] = await Promise.all([request("GET", "/servers"), request("PUT", "/session")])
-// The browser sends the cookie only to this host.
-const servers = ((await listed.json()) as Array<string>).filter(
-  (url) => new URL(url).hostname === location.hostname
-)
-const urls = [...new Set([location.origin, ...servers])].map((url) => `${url}/shop`)
+const findServers = async () => {
+  const listed = (await (await request("GET", "/servers")).json()) as Array<string>
+  // The browser sends the cookie only to this host.
+  servers = [...new Set([...servers, ...listed.filter((url) => new URL(url).hostname === location.hostname)])]
+}
 
-export const shop = MachineAtoms.make(contract, { urls })
+/** Starts the session of a new guest, unless the cookie has a valid one. */
+export const logIn = () => request("PUT", "/session")
+
+/** Ends the session, and starts that of a new guest. Run it in `shop.reconnect`. */
+export const logOut = () => request("DELETE", "/session").then(logIn)
+
+// The socket is authenticated when it opens, so the cookie must be there first.
+await Promise.all([findServers(), logIn()])
+
+export const shop = MachineAtoms.make(contract, { urls: servers.map((url) => `${url}/shop`) })
 
 // Optimistic updates: the page shows the result at once, and takes it back if the command fails.
 // They also run on newer answers, in which somebody else may have the seat.
@@ -32,6 +46,3 @@ export const buySeat = shop.command("Checkout", ({ seat }, update) =>
     seats.map((each) => (each.seat === seat && each.isMine ? { ...each, status: "paying" } : each))
   )
 )
-
-/** Ends the session, and starts that of a new guest. Run it in `shop.reconnect`. */
-export const logOut = () => request("DELETE", "/session").then(() => request("PUT", "/session"))

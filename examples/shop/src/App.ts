@@ -25,6 +25,8 @@ const Web = Layer.unwrap(
     const routes = Layer.mergeAll(
       MachineWeb.layer("shop", contract, Shop, { caller, origins: origins.length > 0 ? origins : undefined }),
       Login,
+      // A page may log in and out at any of the servers. With an empty list, `cors` would allow every site.
+      origins.length > 0 ? HttpRouter.cors({ allowedOrigins: origins, credentials: true }) : Layer.empty,
       HttpRouter.add("GET", "/servers", HttpServerResponse.json(origins)),
       // The build puts the page beside the server, into `bundle/public`.
       StaticFiles.layer({ root: `${import.meta.dirname}/public`, immutable: "assets" })
