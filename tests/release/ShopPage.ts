@@ -117,7 +117,7 @@ export const checkBundle = (assets: string) => {
   const allowed = [
     /node_modules\/(effect|@effect\/atom-react|react|react-dom|scheduler)\//,
     /@effect-raft\/core\/\w+\/(Contract|internal\/machines\/model\/CronsKey)\./,
-    /@effect-raft\/web\/\w+\/(ApiError|MachineAtoms|internal\/(Fragments|Rpcs|page\/\w+))\./,
+    /@effect-raft\/web\/\w+\/(ApiError|MachineAtoms|internal\/(Fragments|Patches|Rpcs|Tokens|page\/\w+))\./,
     /\.\.\/(page\/|src\/contract\.ts)/
   ]
   expect(modules.join()).toContain("MachineAtoms")
