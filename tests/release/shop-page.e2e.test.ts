@@ -145,3 +145,28 @@ Command.scenario(
       yield* stop
     })
 )
+
+Command.scenario("the browser asks before it closes a tab with a pending command, and not afterwards", () =>
+  Effect.gen(function* () {
+    const { context, leader, stop } = yield* startShop
+    yield* Effect.promise(async () => {
+      const { page, pause } = await openTab(context, leader)
+      const resume = pause()
+      await seat(page, "A1, free").click()
+      await seat(page, "A1, your hold").waitFor()
+      const [dialog] = await Promise.all([page.waitForEvent("dialog"), page.close({ runBeforeUnload: true })])
+      expect(dialog.type()).toBe("beforeunload")
+      await dialog.dismiss()
+
+      resume()
+      await page.getByText("A1 is yours").waitFor()
+      const outcome = Promise.race([
+        page.waitForEvent("dialog").then(() => "asked"),
+        page.waitForEvent("close").then(() => "closed")
+      ])
+      await page.close({ runBeforeUnload: true })
+      expect(await outcome).toBe("closed")
+    })
+    yield* stop
+  })
+)

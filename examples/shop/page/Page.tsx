@@ -3,7 +3,7 @@ import { useAtomValue } from "@effect/atom-react"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
-import { useState } from "react"
+import { useEffect, useState } from "react"
 import type { NotHeld, Seat, SeatTaken } from "../src/contract.ts"
 import { buySeat, holdSeat, logIn, logOut, shop } from "./atoms.ts"
 
@@ -31,6 +31,17 @@ const describe = (
   return `The shop does not answer. When it is back, the plan shows whether you have ${seat}.`
 }
 
+/** Pending commands live only in this tab, so the browser asks before it closes or reloads the tab. */
+const useUnloadWarning = () => {
+  const hasPendingCommands = useAtomValue(shop.pendingCommands) > 0
+  useEffect(() => {
+    if (!hasPendingCommands) return undefined
+    const warn = (event: BeforeUnloadEvent) => event.preventDefault()
+    window.addEventListener("beforeunload", warn)
+    return () => window.removeEventListener("beforeunload", warn)
+  }, [hasPendingCommands])
+}
+
 export const Page = () => {
   const answer = useAtomValue(shop.live("Seats", {}))
   // Both answers come from one state of the shop, so they always agree.
@@ -40,6 +51,7 @@ export const Page = () => {
   const buy = useAtomValue(buySeat)
   const reconnect = useAtomValue(shop.reconnect)
   const [message, setMessage] = useState("Pick a seat. It is yours for ten minutes.")
+  useUnloadWarning()
 
   if (AsyncResult.isFailure(answer)) {
     const isDenied = Option.exists(
