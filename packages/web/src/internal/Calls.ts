@@ -92,8 +92,10 @@ const toPublic = (error: unknown): unknown =>
 /** Whether a live query has ended because this server has lost touch with the cluster, which it may regain. Once the nodes refuse it, it cannot. */
 const isOutdated = (error: unknown) =>
   error instanceof RaftError &&
-  error.isRetryable &&
-  (error.reason._tag === "Unreachable" || (error.reason._tag !== "NodeStopped" && isNodeFault(error.reason)))
+  (error.reason._tag === "QueryStalled" ||
+    (error.isRetryable &&
+      (error.reason._tag === "Unreachable" ||
+        (error.reason._tag !== "NodeStopped" && isNodeFault(error.reason)))))
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 

@@ -35,6 +35,8 @@ const toApiError = (error: AnyRaftError): ApiError => {
       400,
       "The command needs more time, rows or bytes than one command may have. It had no effect."
     )
+  // A silent node is usually frozen or cut off. A 500 would replace a page's answers, and would not keep it from asking again.
+  if (reason._tag === "QueryStalled") return Errors.make(503)
   const status = JsonCall.toStatus(error)
   const migration = migrationOf(reason)
   if (migration !== undefined) {
