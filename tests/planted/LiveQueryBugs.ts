@@ -43,5 +43,25 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     unseen,
     test: "sqlite/test/live/keys",
     title: "no answer is stale"
+  },
+  {
+    name: "a slow live query runs ahead of its subscribers, outside of the node's budget",
+    claim: "all slow live queries of a node get a quarter of its time (docs/reference/web.md)",
+    file: "machines/live/LiveQueries.ts",
+    find: "if (needsTurn(computation) || needsTurn(permission)) wake(computation)\n    else if",
+    replace: "if",
+    unseen,
+    test: "core/test/machines/live/time-budget",
+    title: "ten searches take turns"
+  },
+  {
+    name: "a query set skips a slow query that waits for its turn",
+    claim: "all live queries of a page show the same committed state (MachineAtoms.live)",
+    file: "machines/live/QuerySets.ts",
+    find: "lastSlow = member\n        throw cause",
+    replace: "return",
+    unseen,
+    test: "core/test/machines/live/time-budget",
+    title: "gets whole states under constant writes"
   }
 ]

@@ -90,12 +90,14 @@ const toPublic = (error: unknown): unknown =>
     : error
 
 /** Whether a live query has ended because this server has lost touch with the cluster, which it may regain. Once the nodes refuse it, it cannot. */
-const isOutdated = (error: unknown) =>
-  error instanceof RaftError &&
-  (error.reason._tag === "QueryStalled" ||
-    (error.isRetryable &&
-      (error.reason._tag === "Unreachable" ||
-        (error.reason._tag !== "NodeStopped" && isNodeFault(error.reason)))))
+const isOutdated = (error: unknown): boolean => {
+  if (!(error instanceof RaftError)) return false
+  const { isRetryable, reason } = error
+  if (reason._tag === "QueryStalled") return true
+  return (
+    isRetryable && (reason._tag === "Unreachable" || (reason._tag !== "NodeStopped" && isNodeFault(reason)))
+  )
+}
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 

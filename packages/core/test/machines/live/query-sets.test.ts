@@ -5,8 +5,10 @@ import { constVoid } from "effect/Function"
 import * as Schema from "effect/Schema"
 import * as Caller from "../../../src/Caller.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
+import { KeptAnswers } from "../../../src/internal/machines/live/KeptAnswers.ts"
 import * as LiveQueries from "../../../src/internal/machines/live/LiveQueries.ts"
 import * as QuerySets from "../../../src/internal/machines/live/QuerySets.ts"
+import * as TimeBudget from "../../../src/internal/machines/live/TimeBudget.ts"
 import { AppliedState } from "../../../src/internal/machines/model/AppliedState.ts"
 import type { Transition } from "../../../src/internal/machines/model/QuerySet.ts"
 import { specificOf } from "../../../src/RaftError.ts"
@@ -37,7 +39,14 @@ const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
   }) {}
   const { machine } = Counter.internals
   const applied = new AppliedState<unknown>(0)
-  const liveQueries = LiveQueries.make(machine, applied)
+  const budget = TimeBudget.make(() => nowMillis, constVoid, constVoid)
+  // No query here waits for a turn, which is the subject of `time-budget.test.ts`.
+  const recordRun: typeof budget.recordRun = (cost, beganMillis) => {
+    budget.recordRun(cost, beganMillis)
+    cost.isSlow = false
+  }
+  const limits = { kept: new KeptAnswers(), budget: { ...budget, recordRun } }
+  const liveQueries = LiveQueries.make(machine, applied, limits)
   const openSet = QuerySets.make({
     machine,
     view: () => applied,

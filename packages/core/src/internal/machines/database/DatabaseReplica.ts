@@ -47,10 +47,10 @@ export const find = ({ all }: Replicas): DatabaseReplica | undefined =>
 export const make = (
   machine: Machine,
   open?: OpenFiles,
-  keptAnswers?: Replica.Options["keptAnswers"]
+  liveQueryLimits?: Replica.Options["liveQueryLimits"]
 ): Replica.Replica => {
   const { files, position } = open ?? {}
-  const options = { keptAnswers, openedIndex: open && (position?.meta.lastIndex ?? 0) }
+  const options = { liveQueryLimits, openedIndex: open && (position?.meta.lastIndex ?? 0) }
   const complete: Complete = (inner) => {
     const backend = Replica.makeBackend(machine, inner)
     return files === undefined ? backend : DiskBackend.inFiles(backend, files.state)

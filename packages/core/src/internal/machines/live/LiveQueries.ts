@@ -5,7 +5,7 @@
  * Whether a caller may ask is a computation of its own, which is shared and kept current in the same way. A computation
  * runs again (`refresh`) only after something that it has read was written, and only if a subscriber waits for it or
  * asks. Nothing is queued for a subscriber: it is woken once, and takes the latest answer when it is ready.
- * `QuerySets.ts` combines several subscriptions into states that are consistent with each other.
+ * `QuerySets.ts` combines several subscriptions into consistent states, and `TimeBudget.ts` decides when a slow query may run.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -23,6 +23,7 @@ import * as Versions from "../definition/Versions.ts"
 import type { Sender } from "../model/Sender.ts"
 import { AccessDenied, type Overloaded, type SpecificReason } from "../../../RaftError.ts"
 import { KeptAnswers } from "./KeptAnswers.ts"
+import * as TimeBudget from "./TimeBudget.ts"
 
 /** What a caller gets for a query: the encoded answer, or the refusal of its `allow` rule. */
 export type Outcome = Uint8Array | AccessDenied
@@ -30,9 +31,15 @@ export type Outcome = Uint8Array | AccessDenied
 export interface Watch extends Subscription<Outcome> {
   /** Whether `next` would have to run the query or its rule. */
   readonly isOutdated: () => boolean
+  /** How long the last runs of the query and its rule have taken; `undefined` before the first outcome. */
+  readonly costMillis: () => number | undefined
   /** The answer that was taken last. Subscribers with the same run have the same array. */
   readonly answer: () => Uint8Array | undefined
 }
+
+/** What all machines of a node share. Outside of a node nothing is limited, and the clock stands still. */
+export type Limits = ReturnType<typeof noLimits>
+const noLimits = () => ({ kept: new KeptAnswers(), budget: TimeBudget.make(() => 0, constVoid, constVoid) })
 
 export type LiveQueries = ReturnType<typeof make>
 
@@ -40,6 +47,8 @@ export type LiveQueries = ReturnType<typeof make>
 interface Computation {
   readonly key: string
   readonly compute: (at: StateAt<unknown>) => Outcome
+  /** Until its first run has ended, this is one of `firstCosts`. */
+  cost: TimeBudget.Cost
   subscribers: number
   /** The subscribers that have taken `result`, and are to be woken when it differs. Each has its access check. */
   readonly waiting: Map<() => void, Computation | undefined>
@@ -60,6 +69,11 @@ const answerOf = ({ result }: Computation): Uint8Array | undefined => {
     ? outcome
     : undefined
 }
+
+const isCurrent = (computation: Computation | undefined) =>
+  computation === undefined || computation.stopTracking !== undefined
+const needsTurn = (computation?: Computation) => computation?.cost.isSlow === true && !isCurrent(computation)
+const lastMillisOf = (computation?: Computation) => computation?.cost.lastMillis ?? 0
 
 const isSame = (before: Outcome | undefined, after: Outcome): before is Outcome => {
   if (before === undefined || before === dependsOnCaller || after === dependsOnCaller) return false
@@ -89,7 +103,7 @@ const answerForAll = (machine: Machine, at: StateAt<unknown>, asked: Tagged): Ui
   return hasReadCaller ? dependsOnCaller : Result.getOrThrow(answer)
 }
 
-export const make = (machine: Machine, applied: AppliedState, kept = new KeptAnswers()) => {
+export const make = (machine: Machine, applied: AppliedState, { budget, kept } = noLimits()) => {
   const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
   const computations = new Map<string, Computation>()
   const changed = Latch.makeUnsafe(false)
@@ -101,11 +115,15 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
   let noticed: StateAt<unknown> | undefined
   /** How often each query has run for subscribers, by its name. */
   const runs = new Map<string, number>()
+  /** A search box makes a new query at each keystroke. So a first run is expected to cost as much as the last with its name. */
+  const firstCosts = new Map<string, TimeBudget.Cost>()
   let stopListening = constVoid
 
-  const acquire = (key: string, compute: Computation["compute"]): Computation => {
+  const acquire = (key: string, name: string, compute: Computation["compute"]): Computation => {
     if (computations.size === 0) stopListening = applied.onChange(onChange)
-    const computation = computations.get(key) ?? { key, compute, subscribers: 0, waiting: new Map() }
+    const cost = firstCosts.get(name) ?? new TimeBudget.Cost()
+    firstCosts.set(name, cost)
+    const computation = computations.get(key) ?? { key, compute, cost, subscribers: 0, waiting: new Map() }
     computations.set(key, computation)
     computation.subscribers += 1
     return computation
@@ -170,6 +188,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     if (computation.stopTracking !== undefined) return computation.result!
     const at = applied.current
     const before = computation.result && Result.getOrUndefined(computation.result)
+    const beganMillis = budget.nowMillis()
     const result = Result.try(() => {
       let outcome!: Outcome
       const run = () => void (outcome = computation.compute(at))
@@ -179,6 +198,9 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
       else run()
       return isSame(before, outcome) ? before : outcome
     })
+    budget.recordRun(computation.cost, beganMillis)
+    if (computation.result === undefined)
+      computation.cost = Object.assign(new TimeBudget.Cost(), computation.cost)
     computation.result = result
     computation.stopTracking ??= trackEveryChange(computation)
     outdated.delete(computation)
@@ -188,16 +210,17 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
 
   /**
    * A query runs ahead of its subscribers only while one of them may ask it. Checking the first is enough: if it may not, all
-   * are woken, and each checks its own access before it takes the answer.
+   * are woken, and each checks its own access before it takes the answer. They are also woken to wait for a turn.
    */
   const refreshAhead = (computation: Computation): void => {
     const permission = computation.waiting.values().next().value
-    if (permission === undefined || Result.getOrUndefined(refresh(permission)) === allowed)
+    if (needsTurn(computation) || needsTurn(permission)) wake(computation)
+    else if (permission === undefined || Result.getOrUndefined(refresh(permission)) === allowed)
       refresh(computation)
     else wake(computation)
   }
 
-  /** Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. */
+  /** Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. It needs `budget.pace`. */
   const watch = (query: Uint8Array, caller: Sender | undefined, onReady: () => void): Watch => {
     const asked = machine.query.decode(query)
     // The request for a subscription does not carry the role of its caller.
@@ -206,7 +229,8 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     const key = Hex.encode(query)
     const callerKey = JSON.stringify([key, caller?.kind, caller?.id, caller?.via])
     const permission =
-      caller && acquire(`allow ${callerKey}`, (at) => checkAccess(machine, at, caller, asked))
+      caller &&
+      acquire(`allow ${callerKey}`, `allow ${asked._tag}`, (at) => checkAccess(machine, at, caller, asked))
     const answerShared: Computation["compute"] = (at) => {
       countRun(asked)
       return applied.measure(asked._tag, () => answerForAll(machine, at, asked))
@@ -260,19 +284,18 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
     }
     const take = (computation: Computation): Outcome => {
       computation.waiting.delete(listener)
+      if (needsTurn(computation) && !budget.isTurn()) throw computation.cost
       const outcome = Result.getOrThrow(refresh(computation))
       computation.waiting.set(listener, computation === permission ? undefined : permission)
       return outcome
     }
     const takeAnswer = (): Uint8Array => {
-      const answer = take((shared ??= acquire(key, answerShared)))
+      const answer = take((shared ??= acquire(key, asked._tag, answerShared)))
       if (answer === dependsOnCaller)
-        return take((personal ??= acquire(callerKey, answerPersonal))) as Uint8Array
+        return take((personal ??= acquire(callerKey, asked._tag, answerPersonal))) as Uint8Array
       personal = leave(personal)
       return answer as Uint8Array
     }
-    const isCurrent = (computation: Computation | undefined) =>
-      computation === undefined || computation.stopTracking !== undefined
 
     return {
       next: () => {
@@ -288,6 +311,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
         if (refusal !== undefined) throw refusal
         return isSame(before, latest) ? undefined : latest
       },
+      costMillis: () => (denial ?? held.last) && lastMillisOf(permission) + lastMillisOf(personal ?? shared),
       answer: () => held.last,
       isOutdated: () =>
         (shared ?? denial) === undefined ||
@@ -302,7 +326,7 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
    * `onReady` is as in `Subscribe`.
    */
   const follow = (query: Uint8Array, caller: Sender | undefined, onReady: () => void): Subscription => {
-    const { close, next } = watch(query, caller, onReady)
+    const { close, next } = budget.pace(watch(query, caller, onReady), onReady)
     return {
       next: () => {
         const outcome = next()
@@ -340,5 +364,5 @@ export const make = (machine: Machine, applied: AppliedState, kept = new KeptAns
   /** The machine was removed, so `read` fails from now on. */
   const onRemoved = (): void => void changed.openUnsafe()
 
-  return { follow, watch, run, runs, onRemoved }
+  return { budget, follow, watch, run, runs, onRemoved }
 }

@@ -5,6 +5,7 @@
  * since. So a transition needs no snapshot, only one synchronous step that leaves no query outdated. Usually that step is short:
  * a write outdates few queries, and `LiveQueries` has run them already. Otherwise the set works in time slices. If writes keep
  * undoing that work, it runs all that is left in one longer step, and if that step is too long, the most expensive queries fail.
+ * A set with an outdated slow query waits for its turn (`TimeBudget.ts`), in which it takes the longer step at once.
  */
 import {
   AccessDenied,
@@ -26,6 +27,7 @@ import { toQueryFailure, UnconfirmedRead } from "../sessions/Channel.ts"
 import type { KeyTable } from "../sessions/KeyTable.ts"
 import type { AfterCatchUp } from "./FirstAnswers.ts"
 import type { LiveQueries, Watch } from "./LiveQueries.ts"
+import { Cost } from "./TimeBudget.ts"
 
 /** What the sets of one machine need of their node. */
 export interface Host {
@@ -56,8 +58,6 @@ interface Member {
   hasJoined: boolean
   /** Its result has changed, though perhaps in a run for another subscriber. */
   isWoken: boolean
-  /** How long its last run in this set has taken. */
-  costMillis: number | undefined
 }
 
 /** Each step looks at all queries of its set, outside of any time slice. */
@@ -76,16 +76,20 @@ const maxStarvedSteps = 3
 const maxRepeatedBytes = 16 * 1024 * 1024
 
 const isDue = ({ hasJoined, isWoken, watch }: Member) => hasJoined && (isWoken || watch.isOutdated())
-const isUnmeasured = ({ costMillis, watch }: Member) => costMillis === undefined && watch.isOutdated()
-const byCost = (a: Member, b: Member) => (a.costMillis ?? 0) - (b.costMillis ?? 0)
+const isUnmeasured = ({ watch }: Member) => watch.costMillis() === undefined
+const costOf = ({ watch }: Member) => watch.costMillis() ?? 0
+const byCost = (a: Member, b: Member) => costOf(a) - costOf(b)
 
 export const make = (host: Host) => (after: number, caller: Sender | undefined, onReady: () => void) => {
   const { machine, maxStepMillis, nowMillis } = host
+  const { budget } = host.liveQueries()
   const members = new Map<number, Member>()
   /** For each query that has not joined: has an item when its read is confirmed. */
   const joining = new Map<Member, Subscription<true>>()
   /** The results since the last transition. Each is replaced until a step leaves no query outdated. */
   let results = new Map<number, QueryResult>()
+  /** The last query for which the set had to wait for a turn. It may have been removed since. */
+  let lastSlow: Member | undefined
   let isConfirmed = false
   let isClosed = false
   /** For each watched key, oldest first: the function that ends its watch. */
@@ -100,7 +104,9 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     if (member === undefined) return
     members.delete(id)
     joining.delete(member)
+    member.hasJoined = false
     member.close()
+    if (member === lastSlow) onReady()
   }
 
   const fail = (id: number, reason: SpecificReason): void => {
@@ -131,16 +137,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
       return refuse(id, toQueryFailure(cause))
     }
     const confirmation = host.afterCatchUp<true>({ next: () => true, close: watch.close }, onReady)
-    const { close } = confirmation
-    const member: Member = {
-      id,
-      query,
-      watch,
-      close,
-      hasJoined: false,
-      isWoken: true,
-      costMillis: undefined
-    }
+    const member: Member = { id, query, watch, close: confirmation.close, hasJoined: false, isWoken: true }
     members.set(id, member)
     joining.set(member, confirmation)
   }
@@ -190,6 +187,10 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
       if (outcome === undefined) return
       results.set(member.id, outcome instanceof AccessDenied ? { reason: outcome, hasEnded: false } : outcome)
     } catch (cause) {
+      if (cause instanceof Cost) {
+        lastSlow = member
+        throw cause
+      }
       const reason = toQueryFailure(cause)
       if (isStop(reason)) throw cause
       fail(member.id, reason)
@@ -199,13 +200,9 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
   /** Takes the results of `due` in one step. `false` if the time was up before the last. */
   const takeAll = (due: ReadonlyArray<Member>, limitMillis: number): boolean => {
     const beganMillis = nowMillis()
-    let atMillis = beganMillis
     for (const member of due) {
-      if (atMillis - beganMillis > limitMillis) return false
-      const [mustRun, startMillis] = [member.watch.isOutdated(), atMillis]
+      if (member !== due[0] && nowMillis() - beganMillis > limitMillis) return false
       take(member)
-      atMillis = nowMillis()
-      if (mustRun) member.costMillis = atMillis - startMillis
     }
     return true
   }
@@ -216,7 +213,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     let countedMillis = Infinity
     while (left.length > 1 && countedMillis > maxStepMillis) {
       const { id, query } = left.pop()!
-      countedMillis = left.slice(0, -1).reduce((sum, { costMillis = 0 }) => sum + costMillis, 0)
+      countedMillis = left.slice(0, -1).reduce((sum, member) => sum + costOf(member), 0)
       const method = machine.query.decode(query)._tag
       fail(
         id,
@@ -237,15 +234,20 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
 
   /** Whether no query is outdated afterwards. The cheap ones go first, so that one slow query does not end the step early. */
   const bringUpToDate = (): boolean => {
+    // This throws while the set waits, so that it does no work that writes would undo.
+    if (lastSlow?.hasJoined === true && !budget.isTurn()) take(lastSlow)
     const due = Array.from(members.values()).filter(isDue).toSorted(byCost)
     if (due.length === 0) return true
     // Each step takes some queries off the list. If the list is no shorter for that, writes have outdated as many again.
-    if (due.length >= progress.dueBefore) progress.setbacks++
-    progress.dueBefore = due.length
-    // All costs are measured in time slices first, so that it is known which query is the most expensive.
-    return progress.setbacks < maxSetbacks || due.some(isUnmeasured)
-      ? takeAll(due, TimeSlice.sliceMillis)
-      : takeInLongStep(due)
+    const setbacks = progress.setbacks + (due.length >= progress.dueBefore ? 1 : 0)
+    // All costs are measured before a query may fail, so that it is known which one is the most expensive.
+    const isUpToDate =
+      setbacks < maxSetbacks || due.some(isUnmeasured)
+        ? takeAll(due, budget.isTurn() ? maxStepMillis : TimeSlice.sliceMillis)
+        : takeInLongStep(due)
+    // A step that must wait for a turn has thrown, so it does not count.
+    progress = { ...progress, dueBefore: due.length, setbacks }
+    return isUpToDate
   }
 
   /** Counts the whole state, because a subscriber may combine several transitions into one. */
@@ -282,8 +284,14 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     return transition
   }
 
+  const close = (): void => {
+    isClosed = true
+    for (const stop of watchedKeys.values()) stop()
+    for (const id of Array.from(members.keys())) remove(id)
+  }
+
   return {
-    next,
+    ...budget.pace({ next, close }, onReady),
     change: (change: SetChange) => {
       if (isClosed) return
       if (change._tag === "Add") add(change.id, change.query)
@@ -292,11 +300,6 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     },
     refuse,
     /** Whether a coming transition reports this key. */
-    isKeyIncluded: (key: string) => includedKeys.has(key),
-    close: () => {
-      isClosed = true
-      for (const stop of watchedKeys.values()) stop()
-      for (const id of Array.from(members.keys())) remove(id)
-    }
+    isKeyIncluded: (key: string) => includedKeys.has(key)
   }
 }

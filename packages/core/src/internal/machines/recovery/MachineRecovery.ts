@@ -27,6 +27,7 @@ import type { Machine } from "../definition/Machine.ts"
 import type { ArchiveObserver, Host } from "../host/Host.ts"
 import * as Machines from "../host/Machines.ts"
 import * as KeptAnswers from "../live/KeptAnswers.ts"
+import * as TimeBudget from "../live/TimeBudget.ts"
 import * as Health from "../model/Health.ts"
 import type { MachineConfig } from "../model/MachineConfig.ts"
 import { isPossible } from "../model/SnapshotMeta.ts"
@@ -67,13 +68,14 @@ export const recover = Effect.fnUntraced(function* (
     () => Monotonic.millisOf(clock),
     (message) => supervisor.runFork(Effect.logWarning(message))
   )
-  const keptAnswers = KeptAnswers.make(config.maxLiveQueryBytes, supervisor.runFork)
+  const kept = KeptAnswers.make(config.maxLiveQueryBytes, supervisor.runFork)
+  const budget = TimeBudget.make(() => Monotonic.millisOf(clock), supervisor.runFork, slowSteps.time)
   const replicas = yield* Effect.try({
     try: () =>
       DatabaseReplicas.make(
         machines.map((machine) => SlowSteps.timed(machine, slowSteps.time)),
         disk,
-        (machine, open) => DatabaseReplica.make(machine, open, keptAnswers)
+        (machine, open) => DatabaseReplica.make(machine, open, { kept, budget })
       ),
     catch: (cause) => SnapshotRestorer.failure(disk?.position?.meta.lastIndex ?? LogIndex.zero, cause)
   })

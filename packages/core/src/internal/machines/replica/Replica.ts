@@ -27,7 +27,6 @@ import * as ScheduleRules from "../schedule/ScheduleRules.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as EntryResult from "../sessions/EntryResult.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
-import type { KeptAnswers } from "../live/KeptAnswers.ts"
 import * as LiveQueries from "../live/LiveQueries.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
@@ -87,7 +86,7 @@ export interface Replica extends Commands.CommandTarget {
 }
 
 export interface Options {
-  readonly keptAnswers?: KeptAnswers | undefined
+  readonly liveQueryLimits?: LiveQueries.Limits | undefined
   /** Makes the initial state. Default: {@link makeBackend}, in memory. */
   readonly initial?: () => StateBackend
   readonly schedule?: ScheduleTable
@@ -100,11 +99,11 @@ export const makeBackend = (machine: Machine, inner = MemoryBackend.make(machine
   machine.interceptors.reduce((backend, interceptor) => ({ ...backend, ...interceptor(backend) }), inner)
 
 export const make = (machine: Machine, options: Options = {}): Replica => {
-  const { keptAnswers, openedIndex, schedule = new ScheduleTable() } = options
+  const { liveQueryLimits, openedIndex, schedule = new ScheduleTable() } = options
   const { initial = () => makeBackend(machine) } = options
   const { keyRows } = machine
   let backend = initial()
-  let liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
+  let liveQueries = LiveQueries.make(machine, backend.applied, liveQueryLimits)
   const sessions = new SessionTable()
   const keys = new KeyTable(keyRows && (() => keyRows(backend.applied.state)))
   const planner = new Planner(machine, schedule)
@@ -244,7 +243,7 @@ export const make = (machine: Machine, options: Options = {}): Replica => {
       // Frees the memory of the state.
       backend = initial()
       applyOnce = Commands.make(replica, backend, planner)
-      liveQueries = LiveQueries.make(machine, backend.applied, keptAnswers)
+      liveQueries = LiveQueries.make(machine, backend.applied, liveQueryLimits)
     },
     snapshot: () => {
       const { chunks, section } = ReplicaTables.snapshot(replica, backend.snapshot())
