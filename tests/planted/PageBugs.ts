@@ -127,7 +127,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a command with a declared error resolves without waiting for the live queries",
     package: "web",
     file: "page/Commands.ts",
-    find: "if (Rpcs.hasRun(error)) return void (yield* Deferred.succeed(reply, Exit.fail(error)))",
+    find: "if (Rpcs.hasRun(error)) return yield* Effect.as(Deferred.succeed(reply, Exit.fail(error)), ran)",
     replace: "void Rpcs.hasRun"
   },
   {

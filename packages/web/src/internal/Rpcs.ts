@@ -11,6 +11,7 @@ import * as Schema from "effect/Schema"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import { ApiError } from "../ApiError.ts"
+import type { Patch } from "./Patches.ts"
 
 type Codec = Schema.Codec<unknown, unknown>
 
@@ -64,7 +65,7 @@ export const State = Schema.Struct({
     Schema.Union([
       Schema.Struct({ id: Schema.Int, value: Schema.Any }),
       // A `Patch` for the previous answer of this query in this stream.
-      Schema.Struct({ id: Schema.Int, patch: Schema.Any }),
+      Schema.Struct({ id: Schema.Int, patch: Schema.Any as Schema.Codec<Patch> }),
       // A denial or a declared error is a part of the state. After any other error, the query has ended.
       Schema.Struct({ id: Schema.Int, error: Schema.Any, hasEnded: Schema.Boolean })
     ])

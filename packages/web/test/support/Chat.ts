@@ -8,7 +8,7 @@ import { advance } from "./ScriptedSocket.ts"
 
 const [room, bound] = [Schema.String, Schema.optionalKey(Schema.Natural)]
 const Rows = Schema.Array(Schema.Struct({ id: Schema.Int, at: Schema.optionalKey(Schema.Date) }))
-export const contract = {
+const contract = {
   commands: { Send: {} },
   queries: {
     Messages: { payload: { room, after: bound, through: bound, limit: bound }, success: Rows },

@@ -63,6 +63,12 @@ interface Command {
 
 const isAnswered = ({ reply }: Command) => Deferred.isDoneUnsafe(reply)
 
+/** How an attempt has ended. Unless the command has run, the round ends, and the next one begins after `pause`. */
+type Outcome = { readonly hasRun: true } | { readonly hasRun: false; readonly pause: Effect.Effect<void> }
+
+const ran: Outcome = { hasRun: true }
+const notRun = (pause = Effect.void): Outcome => ({ hasRun: false, pause })
+
 /** A wait starts again while a large message is moving: the command itself, its reply, or an answer before that. */
 const awaitSilence = (socket: OpenSocket, millis: number) =>
   Effect.repeat(Effect.timeoutOption(socket.awaitProgress, millis), { while: Option.isSome })
@@ -72,18 +78,14 @@ const sendAll = (connection: Connection.Connection, pending: ReadonlySet<Command
   /** After a failure, commands are sent one at a time until one has run. Otherwise each retry would send all the others again. */
   let hasFailed = false
 
-  /** Returns what must happen before the next round, unless the command has run. */
   const attempt = Effect.fnUntraced(function* (
     socket: OpenSocket,
     command: Command,
     previous: Command | undefined
   ) {
     const { input, name, reply, shown } = command
-    const [turn, follows] = [
-      previous?.attempt?.await ?? Effect.void,
-      previous && { follows: previous.shown.key }
-    ]
-    const timeOut = turn.pipe(
+    const follows = previous && { follows: previous.shown.key }
+    const timeOut = (previous?.attempt?.await ?? Effect.void).pipe(
       Effect.andThen(awaitSilence(socket, attemptMillis)),
       Effect.andThen(Effect.fail(Connection.noReply))
     )
@@ -97,20 +99,20 @@ const sendAll = (connection: Connection.Connection, pending: ReadonlySet<Command
       Effect.raceFirst(Deferred.await(reply)),
       Effect.exit
     )
-    if (isAnswered(command)) return Effect.void
-    if (Exit.isSuccess(exit)) return void (yield* Deferred.succeed(reply, exit))
+    if (isAnswered(command)) return notRun()
+    if (Exit.isSuccess(exit)) return yield* Effect.as(Deferred.succeed(reply, exit), ran)
     const isTooLarge = socket.closeCode() === messageTooBig && previous === undefined
     const error = isTooLarge ? tooLarge : Connection.toError(exit.cause)
     if (Connection.isApiError(error) && error.outcome === "none") command.uncertainAttempts--
-    if (Rpcs.hasRun(error)) return void (yield* Deferred.succeed(reply, Exit.fail(error)))
+    if (Rpcs.hasRun(error)) return yield* Effect.as(Deferred.succeed(reply, Exit.fail(error)), ran)
     if (Connection.isDenial(error)) connection.checkLogin()
     if (Connection.isRetryable(error)) {
       // The commands behind one without a reply would each wait for their own timeout.
       if (error === Connection.noReply) yield* socket.ended.open
-      return Connection.recover(socket, ++command.failures, error)
+      return notRun(Connection.recover(socket, ++command.failures, error))
     }
     if ((error as ApiError).status !== Rpcs.skippedStatus) yield* Deferred.fail(reply, error)
-    return Effect.void
+    return notRun()
   })
 
   /** The next command that may be sent now, and the one that it follows, if that has no reply yet. */
@@ -136,9 +138,9 @@ const sendAll = (connection: Connection.Connection, pending: ReadonlySet<Command
     const start = (command: Command, previous: Command | undefined) => {
       const ended = (command.attempt = Latch.makeUnsafe())
       running++
-      const end = (pause: Effect.Effect<void> | undefined) => {
-        if (pause !== undefined) pauses.push(pause)
-        hasFailed = pause !== undefined
+      const end = (outcome: Outcome) => {
+        if (!outcome.hasRun) pauses.push(outcome.pause)
+        hasFailed = !outcome.hasRun
         command.attempt = undefined
         running--
         return Effect.andThen(ended.open, changed.open)
