@@ -10,8 +10,14 @@ import { type Machine, intercept } from "../definition/Machine.ts"
 /** The least time between two warnings about the same step. */
 const quietMillis = 60_000
 
-/** Runs `step`. The warning has the name of the handler that it has called, or else `name`. */
-type Timer = <A>(name: string, step: () => A) => A
+const lessWork = "do less work in it"
+
+/** The library chooses the size of a step of a snapshot, restore or digest, but cannot divide one value of the state. */
+const smallerValues =
+  "give the process more CPU time, look for one very large value in the state, such as an array that could be a HashMap"
+
+/** Runs `step`. The warning has the name of the handler that it has called, or else `name`, and advises `cure`. */
+type Timer = <A>(name: string, step: () => A, cure?: string) => A
 
 export type SlowSteps = ReturnType<typeof make>
 
@@ -21,32 +27,36 @@ export const make = (
   warn: (message: string) => void
 ) => {
   const throttle = LogThrottle.make(quietMillis)
-  const report = (name: string, millis: number): void => {
+  const report = (name: string, millis: number, cure: string): void => {
     if (throttle(name, nowMillis()) === undefined) return
     warn(
       `${name} blocked the event loop for ${Math.round(millis)} ms. Blocks near the election timeout ` +
-        `(${electionTimeoutMillis} ms) cause elections: do less work in it, or raise electionTimeout`
+        `(${electionTimeoutMillis} ms) cause elections: ${cure}, or raise electionTimeout`
     )
   }
   /** The end of the last slow step. A step that contains it is not blamed for that time again. */
   let blamedUntilMillis = -Infinity
   /** Like `time`, for a step that has run, and whose caller reads the clock anyway. */
-  const check = (name: string, beganMillis: number, endMillis: number): void => {
+  const check = (name: string, beganMillis: number, endMillis: number, cure = lessWork): void => {
     const millis = endMillis - Math.max(beganMillis, blamedUntilMillis)
     if (5 * millis >= electionTimeoutMillis) {
       blamedUntilMillis = endMillis
-      report(lastHandler.name === undefined ? name : `${lastHandler.machine}: ${lastHandler.name}`, millis)
+      report(
+        lastHandler.name === undefined ? name : `${lastHandler.machine}: ${lastHandler.name}`,
+        millis,
+        cure
+      )
     }
     lastHandler.name = undefined
   }
-  const time: Timer = (name, step) => {
+  const time: Timer = (name, step, cure) => {
     const outer = lastHandler.name
     lastHandler.name = undefined
     const beganMillis = nowMillis()
     try {
       return step()
     } finally {
-      check(name, beganMillis, nowMillis())
+      check(name, beganMillis, nowMillis(), cure)
       lastHandler.name = outer
     }
   }
@@ -55,9 +65,10 @@ export const make = (
 
 /** Times the migrations, snapshots and digests of a machine's replicas. The applier times the commands. */
 export const timed = (machine: Machine, timeAny: Timer): Machine => {
-  const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step)
+  const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step, smallerValues)
   return intercept(machine, ({ digest, restore, snapshot, upgrade }) => ({
-    upgrade: (to, clock) => time(`the upgrade to version ${to}`, () => upgrade(to, clock)),
+    upgrade: (to, clock) =>
+      timeAny(`${machine.name}: the upgrade to version ${to}`, () => upgrade(to, clock)),
     snapshot: () => timedChunks(time("a snapshot step", snapshot), time),
     restore: (origin) => timedRestoration(restore(origin), time),
     digest: () => {
