@@ -174,8 +174,8 @@ it.effect(
         ["Keep", { from: 2, to: 1 }, 400, "to"],
         ["At?index=one", undefined, 400, "index"],
         ["At/changes", undefined, 400, "index"],
-        ["Add", { name: 'a",{', suffix: "x".repeat(5000), tags: [{ count: 1 }] }, 413, "suffix"],
-        ["Add", { name: "ann", tags: Array.from({ length: 100_000 }, () => ({ count: 1 })) }, 413, "tags"]
+        ["Add", { name: 'a",{', suffix: "x".repeat(5000), unknown: "x".repeat(9000) }, 413, "suffix"],
+        ["Add", { name: "x".repeat(700_000), suffix: "x".repeat(2_000_000) }, 413, undefined]
       ] as const) {
         const response = yield* fetch(path, body)
         expect(response).toMatchObject({ status, body: { _tag: "ApiError", status, outcome: "none" } })

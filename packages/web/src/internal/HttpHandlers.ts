@@ -72,7 +72,8 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
       const key = request.headers["idempotency-key"]?.replace(/^"(.*)"$/, "$1")
       return yield* Effect.mapError(
         admission.runCommand(caller, Buffer.byteLength(body), call(caller, json, key)),
-        (error) => (isApiError(error) && error.status === 413 ? toTooLarge(body, error.message) : error)
+        (error) =>
+          isApiError(error) && error.status === 413 ? toTooLarge(method, json, error.message) : error
       )
     })
   }
@@ -142,24 +143,16 @@ const readBody = Effect.fnUntraced(function* (
     )
   )
   if (bytes <= maxBytes) return text
-  return yield* Effect.fail(toTooLarge(text, `The body is too large; at most ${maxBytes} bytes are allowed`))
+  // The rest of the body is unread, so it is not known which field is the largest.
+  return yield* Effect.fail(Errors.make(413, `The body is too large; at most ${maxBytes} bytes are allowed`))
 })
 
-/** Names the field that takes the most of `json`, which may be cut off and so cannot be parsed. */
-const toTooLarge = (json: string, message: string): ApiError => {
-  let largest: { readonly field?: string; readonly length: number } = { length: 0 }
-  let [depth, field, start] = [0, undefined as string | undefined, 0]
-  for (const { 0: token, index } of json.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"?|[[\]{},]/g)) {
-    if (token === "{" || token === "[") depth++
-    else if (token === "}" || token === "]") depth--
-    else if (depth === 1 && token === ",") field = undefined
-    else if (depth === 1 && field === undefined) [field, start] = [token.slice(1, -1).slice(0, 100), index]
-    const length = index + token.length - start
-    if (field !== undefined && length > largest.length) largest = { field, length }
+/** Names the largest field of a command that the node has refused. Unknown fields were dropped, so they do not count. */
+const toTooLarge = (method: Method, json: unknown, message: string): ApiError => {
+  let [field, maxLength]: [string | undefined, number] = [undefined, 0]
+  for (const name of Object.keys(payloadOf(method).fields)) {
+    const { length } = JSON.stringify((json as Record<string, unknown>)[name] ?? null)
+    if (length > maxLength) [field, maxLength] = [name, length]
   }
-  return Errors.make(
-    413,
-    largest.field === undefined ? message : `${largest.field}: ${message}`,
-    largest.field
-  )
+  return Errors.make(413, field === undefined ? message : `${field}: ${message}`, field)
 }
