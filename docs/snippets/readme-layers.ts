@@ -3,22 +3,13 @@ import { RaftStorage, RaftTransport } from "@effect-raft/core"
 import { TcpTransport } from "@effect-raft/transport-tcp"
 import { Counter } from "./Counter.ts"
 
-const members = {
-  n1: "127.0.0.1:7001",
-  n2: "127.0.0.1:7002",
-  n3: "127.0.0.1:7003"
-}
+const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
 
-const transport = (listen: string) => {
-  if (process.argv[2] === "tcp") return TcpTransport.layer({ listen })
-  return RaftTransport.layerMemory
-}
+const transport = (listen: string) =>
+  process.argv[2] === "tcp" ? TcpTransport.layer({ listen }) : RaftTransport.layerMemory
 
 const node = (nodeId: keyof typeof members) =>
-  Counter.layer({ nodeId, members }).pipe(
-    Layer.provide(transport(members[nodeId])),
-    Layer.provide(RaftStorage.layerMemory)
-  )
+  Layer.provide(Counter.layer({ nodeId, members }), [transport(members[nodeId]), RaftStorage.layerMemory])
 
 const program = Effect.gen(function* () {
   const counter = yield* Counter // one node, leader or not

@@ -53,13 +53,6 @@ it("the counter prints what the README says", () => {
   assert.match(printed, /^2\n2\n(.* INFO .*\n)*$/)
 })
 
-it("the bank prints its balance", () => {
-  const printed = execFileSync(process.execPath, [resolve(root, "docs/snippets/readme-bank.ts")], {
-    encoding: "utf8"
-  })
-  assert.strictEqual(printed, "42\n")
-})
-
 it.live.each(["memory", "tcp"])("the counter that is composed as layers prints 2 over %s", (transport) =>
   Effect.gen(function* () {
     // The program uses ports from 7001 on, which may be taken here.

@@ -57,7 +57,7 @@ const listing = (folder: string): string =>
     )
     .join("\n")
 
-/** Copies the README's table beside PostgreSQL into the landing page, so that the two cannot differ. */
+/** Copies the README's table of figures into the landing page, so that the two cannot differ. */
 const addFigures = (markdown: string): string => {
   const table = /^\|.*PostgreSQL.*\n(?:\|.*\n)+/m.exec(read("README.md"))?.[0]
   if (table === undefined)

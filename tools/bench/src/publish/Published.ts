@@ -57,51 +57,32 @@ const toOverviewRow = (title: string, ours: Measurements, theirs: Measurements, 
   return [title, ...medians, `${Runs.formatRange(ratios, 2)}: ${result}`]
 }
 
-const formatSqlOverview = (all: Recorded) => {
+const formatOverview = (all: Recorded) => {
   const { ours, postgres, stored } = Report.subjects
-  const toRow = (title: string, measured: Measurement.Case, figure: string, baseline = postgres) => {
+  const toSqlRow = (title: string, measured: Measurement.Case, figure: string, baseline = postgres) => {
     const of = (subject: string) => Measurement.select(all.postgres, subject, measured)
     return toOverviewRow(title, of(ours), of(baseline), figure)
   }
-  const [cpu, transfer] = ["serverCpuMicrosPerOp", { operation: "transfer", clients: 64 }]
-  return Runs.markdown(
-    ["", "effect-raft", "PostgreSQL", "ours ÷ theirs"],
-    [
-      toRow("a bank transfer, µs of CPU time", transfer, cpu),
-      toRow("… against a stored function", transfer, cpu, stored),
-      toRow("… with only one caller", { ...transfer, clients: 1 }, cpu),
-      toRow("reading one row, µs of CPU time", { operation: "point read", clients: 64 }, cpu),
-      toRow("from a restart to the first write, ms", { operation: "restart" }, "restartMillis")
-    ]
-  )
-}
-
-const formatStoreOverview = (all: Recorded) => {
-  const toRow = (title: string, measured: Measurement.Case, figure: string) => {
+  const toStoreRow = (title: string, measured: Measurement.Case, figure: string) => {
     const of = (subject: string) => Measurement.select(all.compare, subject, measured)
     return toOverviewRow(title, of("now"), of("etcd"), figure)
   }
-  const formatGoodput = (door: string) => Runs.formatRange(Runs.valuesOf(atDoor(all, door), "goodputPercent"))
+  const [cpu, transfer] = ["serverCpuMicrosPerOp", { operation: "transfer", clients: 64 }]
   return Runs.markdown(
-    ["", "effect-raft", "etcd", "ours ÷ theirs"],
+    ["", "effect-raft", "etcd or PostgreSQL", "ours ÷ theirs"],
     [
-      toRow("puts per second, 64 callers in one client", Budget.cases.put64, "perSecond"),
-      toRow("… with only one caller", Budget.cases.put1, "perSecond"),
-      toRow("… with 64 callers, through etcd's API", Budget.cases.etcdPut, "perSecond"),
-      toRow("failover after `kill -9` of the leader, ms", Budget.cases.failover, "longestGapMillis"),
-      toRow(
-        "… of a frozen leader, with half of etcd's timeout",
-        Budget.cases.frozenLeader,
+      toStoreRow("store: puts per second, 64 callers in one client", Budget.cases.put64, "perSecond"),
+      toStoreRow("… through etcd's API", Budget.cases.etcdPut, "perSecond"),
+      toStoreRow("… with only one caller", Budget.cases.put1, "perSecond"),
+      toStoreRow(
+        "store: failover after `kill -9` of the leader, ms",
+        Budget.cases.failover,
         "longestGapMillis"
       ),
-      [
-        "goodput at three times the capacity, etcd's API, %",
-        formatGoodput("etcd-api"),
-        formatGoodput("etcd"),
-        ""
-      ],
-      ["… of a SQL machine, with the native client", formatGoodput("native"), "", ""],
-      ["… of a SQL machine, over HTTP", formatGoodput("http"), "", ""]
+      toSqlRow("SQL: a bank transfer over HTTP, 64 callers, µs of CPU time", transfer, cpu),
+      toSqlRow("… against a stored function", transfer, cpu, stored),
+      toSqlRow("… with only one caller", { ...transfer, clients: 1 }, cpu),
+      toSqlRow("SQL: from a restart to the first write, ms", { operation: "restart" }, "restartMillis")
     ]
   )
 }
@@ -153,8 +134,7 @@ const toTables = (all: Recorded): Readonly<Record<string, string>> => ({
   overload: formatOverload(all),
   "region latencies": formatRegionLatencies(all),
   "region failovers": formatRegionFailovers(all),
-  "SQL overview": formatSqlOverview(all),
-  "store overview": formatStoreOverview(all)
+  overview: formatOverview(all)
 })
 
 /** Replaces what stands between `<!-- measured: NAME -->` and `<!-- end -->`. */
