@@ -1,4 +1,4 @@
-/** The cluster at a moment of a run: the nodes on a ring, their patience, and the messages between them. */
+/** The cluster at a moment of a run: the nodes on a ring, their election timeouts, and the messages between them. */
 import type { Flight, Moment, Picture } from "../recording/Recording.ts"
 import { type Geometry, geometryOf, onTheWay, Ring } from "@effect-raft/dashboard/picture/Ring"
 import { colourOf, cross } from "@effect-raft/dashboard/picture/shapes"
@@ -35,7 +35,7 @@ export const Cluster = (props: {
   )
 }
 
-/** How much of its patience a follower has left. */
+/** How much of its election timeout a follower has left. */
 const Timer = ({ atMillis, geometry, node }: MovingProps & { readonly node: Moment }) => {
   const { electionDeadlineMillis = 0, isUp, nodeId, role } = node
   const radius = geometry.nodeRadius + 8

@@ -112,7 +112,7 @@ let lastId = 0
 
 export const timed = Effect.fnUntraced(function* (
   call: Call,
-  patienceMillis: number = Number.POSITIVE_INFINITY
+  timeoutMillis: number = Number.POSITIVE_INFINITY
 ) {
   const id = ++lastId
   const beganMillis = yield* Clock.currentTimeMillis
@@ -121,7 +121,7 @@ export const timed = Effect.fnUntraced(function* (
     onFailure: (error) => ({ end: error.reason._tag, hadNoEffect: error.outcome === "none" })
   }).pipe(
     Effect.timeoutOrElse({
-      duration: patienceMillis,
+      duration: timeoutMillis,
       orElse: () => Effect.succeed({ end: "GaveUp", hadNoEffect: false })
     })
   )
@@ -131,14 +131,14 @@ export const timed = Effect.fnUntraced(function* (
 /** Starts calls at a fixed rate, whatever becomes of them. Ends after the last start, with an effect that waits for their results. */
 export const arrive = Effect.fnUntraced(function* (
   call: Call,
-  { patienceMillis, perSecond, seconds }: { perSecond: number; seconds: number; patienceMillis?: number }
+  { timeoutMillis, perSecond, seconds }: { perSecond: number; seconds: number; timeoutMillis?: number }
 ) {
   const beganMillis = yield* Clock.currentTimeMillis
   const fibers: Array<Fiber.Fiber<Result>> = []
   while (fibers.length < perSecond * seconds) {
     const waitMillis = beganMillis + (1000 * fibers.length) / perSecond - (yield* Clock.currentTimeMillis)
     if (waitMillis > 0) yield* Effect.sleep(waitMillis)
-    fibers.push(yield* Effect.forkScoped(timed(call, patienceMillis), { startImmediately: true }))
+    fibers.push(yield* Effect.forkScoped(timed(call, timeoutMillis), { startImmediately: true }))
   }
   return { results: Fiber.joinAll(fibers) }
 })

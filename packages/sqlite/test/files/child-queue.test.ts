@@ -34,17 +34,17 @@ it.effect("256 patient callers are all answered, in the order of their arrival",
 )
 
 it.effect.each([
-  { queryMillis: 400, patienceMillis: 60_000 },
-  { queryMillis: 400, patienceMillis: 2000 },
-  { queryMillis: 50, patienceMillis: 2000 }
+  { queryMillis: 400, timeoutMillis: 60_000 },
+  { queryMillis: 400, timeoutMillis: 2000 },
+  { queryMillis: 50, timeoutMillis: 2000 }
 ])(
-  "at three times the capacity, with queries of $queryMillis ms and a patience of $patienceMillis ms, 80 % of it is answered and no child is killed",
-  ({ patienceMillis, queryMillis }) =>
+  "at three times the capacity, with queries of $queryMillis ms and a timeout of $timeoutMillis ms, 80 % of it is answered and no child is killed",
+  ({ timeoutMillis, queryMillis }) =>
     Effect.gen(function* () {
       const { ask, counts } = yield* start
       const capacity = 40_000 / queryMillis
       let answered = 0
-      const call = Effect.map(Effect.timeout(ask(queryMillis), patienceMillis), () => answered++)
+      const call = Effect.map(Effect.timeout(ask(queryMillis), timeoutMillis), () => answered++)
       const rush = Effect.andThen(forkNow(Effect.exit(call)), Effect.sleep(queryMillis / 3))
       yield* forkNow(Effect.forever(rush))
       yield* TestClock.adjust(15_000)

@@ -9,7 +9,7 @@ import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 
 /** After this time an impatient caller interrupts its call. */
-export const patienceMillis = 2000
+export const timeoutMillis = 2000
 
 /** A call is `refused` if the server says that it is overloaded, and `failed` after any other error. */
 export interface Failure {
@@ -27,7 +27,7 @@ export type Load =
 
 /** What became of one call. Times count from the start of the load. */
 export interface Result {
-  /** When the call should have begun. Latency and patience count from here, so that a late generator hides nothing. */
+  /** When the call should have begun. Latency and timeout count from here, so that a late generator hides nothing. */
   readonly dueMillis: number
   readonly beganMillis: number
   readonly endedMillis: number
@@ -77,14 +77,14 @@ export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
 
   const callImpatiently = Effect.fnUntraced(function* (dueMillis: number) {
     const beganMillis = nowMillis()
-    const duration = dueMillis + patienceMillis - beganMillis
+    const duration = dueMillis + timeoutMillis - beganMillis
     const ending =
       duration <= 0
         ? abandoned
         : yield* Effect.timeoutOrElse(callNext(false), { duration, orElse: () => Effect.succeed(abandoned) })
     const endedMillis = nowMillis()
     // A blocked event loop may see the answer before the timer, although both are late.
-    const isLate = endedMillis - dueMillis > patienceMillis
+    const isLate = endedMillis - dueMillis > timeoutMillis
     results.push({ dueMillis, beganMillis, endedMillis, ...(isLate ? abandoned : ending) })
   })
 

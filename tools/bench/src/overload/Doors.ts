@@ -132,7 +132,7 @@ const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
       Array.from({ length: 3 * etcdConnectionsPerNode }, (_, at) => addressOf(pick(members, at))),
       (address) => EtcdCalls.connect({ endpoints: [address], deadlineMillis })
     )
-  const clients = { Patient: yield* connectAll(60_000), Impatient: yield* connectAll(Callers.patienceMillis) }
+  const clients = { Patient: yield* connectAll(60_000), Impatient: yield* connectAll(Callers.timeoutMillis) }
   const value = new Uint8Array(256)
   const run = (load: Callers.Load) =>
     Callers.run(

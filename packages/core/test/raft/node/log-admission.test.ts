@@ -32,11 +32,11 @@ const work =
     mill.Work({ id, millis, replyBytes })
 
 /** Eight seconds at three times the capacity, and then a trickle. */
-const rush = Effect.fnUntraced(function* (world: World, call: Call, patienceMillis: number = 2000) {
+const rush = Effect.fnUntraced(function* (world: World, call: Call, timeoutMillis: number = 2000) {
   const term = world.cluster.state(world.leader).currentTerm
-  const during = yield* arrive(call, { perSecond: 300, seconds: 8, patienceMillis })
-  const recovery = yield* arrive(call, { perSecond: 10, seconds: 3, patienceMillis })
-  const after = yield* arrive(call, { perSecond: 10, seconds: 1, patienceMillis })
+  const during = yield* arrive(call, { perSecond: 300, seconds: 8, timeoutMillis })
+  const recovery = yield* arrive(call, { perSecond: 10, seconds: 3, timeoutMillis })
+  const after = yield* arrive(call, { perSecond: 10, seconds: 1, timeoutMillis })
   const results = [...(yield* during.results), ...(yield* recovery.results)]
   expect(results.filter(({ hadNoEffect, id }) => hadNoEffect && world.applied.has(id))).toEqual([])
   expect(world.cluster.state(world.leader).currentTerm).toBe(term)
@@ -88,7 +88,7 @@ describe("a rush of callers who give up after 2 s", () => {
       const { results } = yield* arrive(work(world.cluster.methods(world.leader)), {
         perSecond: 300,
         seconds: 8,
-        patienceMillis: 2000
+        timeoutMillis: 2000
       })
       const dropped = (yield* Effect.tap(results, Effect.sleep(1000))).filter(
         ({ id }) => !world.applied.has(id)
@@ -123,7 +123,7 @@ it.each([doors[0]!, doors[3]!])(
   (_, open) => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const call = work(yield* open(world), 2)
-      const results = yield* (yield* arrive(call, { perSecond: 6000, seconds: 1.2, patienceMillis: 500 }))
+      const results = yield* (yield* arrive(call, { perSecond: 6000, seconds: 1.2, timeoutMillis: 500 }))
         .results
       const refused = results.filter(({ end }) => end === "Overloaded")
       expect(refused.length).toBeGreaterThan(2000)
@@ -213,7 +213,7 @@ describe("patient callers are not refused", () => {
   it.each(doors)("50 in the middle of a rush through %s", (_, open) => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const call = work(yield* open(world), 20)
-      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 8, patienceMillis: 1000 }))
+      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 8, timeoutMillis: 1000 }))
       return tally(yield* Effect.delay(takeTurns(call, 50, 2), 2000))
     })
     expect(run(scenario)).toEqual({ Answered: 100 })
@@ -222,7 +222,7 @@ describe("patient callers are not refused", () => {
   it("at a follower, in a rush whose callers wait for longer than the request timeout", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, follower }: World) {
       const call = work(cluster.methods(follower), 20)
-      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 16, patienceMillis: 4000 }))
+      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 16, timeoutMillis: 4000 }))
       const { results } = yield* Effect.delay(arrive(call, { perSecond: 2, seconds: 5 }), 3000)
       return tally(yield* results)
     })
@@ -261,7 +261,7 @@ describe("patient callers are not refused", () => {
       const call = work(cluster.methods(leader))
       const patient = yield* Effect.forkChild(takeTurns(call, 256, 3))
       yield* Effect.sleep(1000)
-      yield* arrive(call, { perSecond: 200, seconds: 5, patienceMillis: 200 })
+      yield* arrive(call, { perSecond: 200, seconds: 5, timeoutMillis: 200 })
       return tally(yield* Fiber.join(patient))
     })
     expect(run(scenario)).toEqual({ Answered: 768 })
@@ -356,7 +356,7 @@ describe("what keeps the system alive", () => {
   it("timers get half of the time in a rush", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)
-      yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, patienceMillis: 2000 }))
+      yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
       yield* Effect.delay(
         mill.Schedule({ id: -100, count: 50, millis: 10, replyBytes: 0, command: "Work" }),
         500

@@ -47,8 +47,8 @@ type Rush = Extract<Fault, { readonly _tag: "Rush" }>
 const rush =
   (at: Rush["at"], hasSessions: boolean) =>
   (rng: Rng): Script => {
-    // A forwarded command waits for a handler at each step, so a caller must have the patience for some dozens of them.
-    const [handlerMillis, patienceMillis] = rng.oneOf([
+    // A forwarded command waits for a handler at each step, so a caller must wait for some dozens of them.
+    const [handlerMillis, timeoutMillis] = rng.oneOf([
       [20, 1_000],
       [20, 2_000],
       [40, 2_000]
@@ -56,14 +56,14 @@ const rush =
     const capacity = 1_000 / handlerMillis
     const perSecond = rng.oneOf([2, 3, 3]) * capacity
     // Any queue answers its first callers, so the goodput counts from when those would have given up.
-    const steadyMillis = startMillis + 1.5 * patienceMillis
+    const steadyMillis = startMillis + 1.5 * timeoutMillis
     const endMillis = steadyMillis + 4_000
     return {
       endMillis,
       faults: [
         withHandlers(endMillis + recoveryMillis + normalMillis, handlerMillis),
         during(startMillis, endMillis, { _tag: "Holders", at, count: 30, withinMillis: 600 }),
-        during(startMillis, endMillis, { _tag: "Rush", at, hasSessions, perSecond, patienceMillis })
+        during(startMillis, endMillis, { _tag: "Rush", at, hasSessions, perSecond, timeoutMillis })
       ],
       expectations: [
         noElection(endMillis),
@@ -83,8 +83,8 @@ const mixedCallers = (rng: Rng): Script => {
     at: Rush["at"],
     hasSessions: boolean,
     count: number,
-    patienceMillis: number | null = null
-  ) => during(startMillis, untilMillis, { _tag: "Workers", at, hasSessions, count, patienceMillis })
+    timeoutMillis: number | null = null
+  ) => during(startMillis, untilMillis, { _tag: "Workers", at, hasSessions, count, timeoutMillis })
   const anywhere = () => rng.oneOf(["leader", "followers", "client"] as const)
   const endMillis = untilMillis + 4_000
   return {
@@ -95,8 +95,8 @@ const mixedCallers = (rng: Rng): Script => {
       workers("client", true, rng.within([40, 70])),
       // Nothing but the leader's notices keeps a single forwarded command from its timeout.
       workers("followers", rng.happens(0.25), 2),
-      ...[10, 300, rng.within([1_000, 3_000])].map((patienceMillis) =>
-        workers(anywhere(), rng.happens(0.5), 2, patienceMillis)
+      ...[10, 300, rng.within([1_000, 3_000])].map((timeoutMillis) =>
+        workers(anywhere(), rng.happens(0.5), 2, timeoutMillis)
       )
     ],
     expectations: [noElection(endMillis)]
@@ -164,12 +164,12 @@ const pausedLeader = (rng: Rng): Script => {
 }
 
 /** Callers that the cluster has the capacity for. Unlike the plan's clients, they are not held up by a slow node. */
-const lightRush = (at: Rush["at"], perSecond: number, patienceMillis = 1_000): Fault => ({
+const lightRush = (at: Rush["at"], perSecond: number, timeoutMillis = 1_000): Fault => ({
   _tag: "Rush",
   at,
   hasSessions: false,
   perSecond,
-  patienceMillis
+  timeoutMillis
 })
 
 /** All disks become slower than the election timeout, as when they share a busy device. */
@@ -272,7 +272,7 @@ export const amongFaults = (plan: Plan): Plan => {
       at: rng.oneOf(["leader", "followers", "client"] as const),
       hasSessions: rng.happens(0.5),
       perSecond: rng.oneOf([30, 100]),
-      patienceMillis: rng.oneOf([100, 500, 2_000, 5_000])
+      timeoutMillis: rng.oneOf([100, 500, 2_000, 5_000])
     })
     if (rng.happens(0.5)) add(at + rng.within([0, 2_000]), 2_000, commonPause(rng, plan.size, 800))
     if (rng.happens(0.3))

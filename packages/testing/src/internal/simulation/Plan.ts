@@ -57,14 +57,14 @@ export const Fault = Schema.TaggedUnion({
     at: Processes,
     hasSessions: Schema.Boolean,
     perSecond: Schema.Finite,
-    patienceMillis: Schema.Int
+    timeoutMillis: Schema.Int
   },
   /** A fixed number of further callers, each with one command at a time. If they never give up, all their commands must succeed. */
   Workers: {
     at: Processes,
     hasSessions: Schema.Boolean,
     count: Schema.Int,
-    patienceMillis: Schema.NullOr(Schema.Int)
+    timeoutMillis: Schema.NullOr(Schema.Int)
   },
   /** Further callers renew a session once a second, as holders of a lease do. Each renewal must succeed in this time. */
   Holders: { at: Processes, count: Schema.Int, withinMillis: Schema.Int },

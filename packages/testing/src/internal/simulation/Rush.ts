@@ -53,7 +53,7 @@ export const make = (options: Options): ((rush: Rush, millis: number) => Effect.
   const rng = makeRng(`${plan.seed}/rush`)
   let nextClient = plan.clients
 
-  const call = (send: Send, patienceMillis: number | null): Effect.Effect<void> => {
+  const call = (send: Send, timeoutMillis: number | null): Effect.Effect<void> => {
     const client = nextClient++
     const input = drawCommand(load, rng, client)
     if (input === undefined) return Effect.void
@@ -65,11 +65,11 @@ export const make = (options: Options): ((rush: Rush, millis: number) => Effect.
       output: ({ index, reply }) => ({ ...machine.decodeReply(input._tag, reply), index }),
       didNotHappen: (error) => error.outcome === "none"
     })
-    return Effect.match(Effect.timeout(recorded, patienceMillis ?? Infinity), {
+    return Effect.match(Effect.timeout(recorded, timeoutMillis ?? Infinity), {
       onSuccess: () => void (counters.rushCallsAnswered += 1),
       onFailure: (error) => {
         if (error._tag === "TimeoutError") counters.rushCallsAbandoned += 1
-        else if (patienceMillis === null)
+        else if (timeoutMillis === null)
           onUnmet(`the command of a patient caller has failed: ${error.message}`)
       }
     })
@@ -113,11 +113,11 @@ export const make = (options: Options): ((rush: Rush, millis: number) => Effect.
     )
     if (rush._tag === "Workers")
       return yield* inParallel(rush.count, senders, (send) =>
-        repeat(() => call(send, rush.patienceMillis), 10)
+        repeat(() => call(send, rush.timeoutMillis), 10)
       )
     const callers: Array<Fiber.Fiber<void>> = []
     while (callers.length < (rush.perSecond * millis) / 1_000) {
-      callers.push(yield* Effect.forkChild(call(rng.oneOf(senders), rush.patienceMillis)))
+      callers.push(yield* Effect.forkChild(call(rng.oneOf(senders), rush.timeoutMillis)))
       yield* Effect.sleep(1_000 / rush.perSecond)
     }
     return yield* Fiber.joinAll(callers)

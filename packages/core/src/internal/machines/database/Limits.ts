@@ -10,7 +10,7 @@ const mebibyte = 1024 * 1024
 export const maxPartBytes = ({ maxCommandBytes }: MachineConfig): number =>
   Math.min(31 * mebibyte, Math.max(4 * mebibyte, 2 * maxCommandBytes))
 
-/** The leader sends no heartbeat while a handler runs. Nobody can depose the only voter, so there only the callers' patience counts. */
+/** The leader sends no heartbeat while a handler runs. Nobody can depose the only voter, so there only the callers' timeout counts. */
 export const maxMillis = (config: MachineConfig, isOnlyVoter: boolean): number =>
   isOnlyVoter ? config.requestTimeoutMillis : config.electionTimeoutMillis / 2
 

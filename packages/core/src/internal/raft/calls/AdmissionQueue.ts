@@ -4,7 +4,7 @@
  *
  * Calls are served in the order of their arrival, however long the queue is, as long as their callers wait for the answers.
  * When more calls arrive than can be served, that order is the worst: the wait grows until it is as long as the callers'
- * patience, and then each call starts just before its caller gives up. So each caller who gives up near the front passes a few
+ * timeout, and then each call starts just before its caller gives up. So each caller who gives up near the front passes a few
  * turns to the newest calls, which can still be answered in time. This is known as adaptive LIFO.
  *
  * The queue cannot know who is patient, so the calls that are passed over stay. One that has outlasted the others twice over makes
@@ -28,7 +28,7 @@ export interface Place<A> {
 }
 
 /** A caller who leaves sooner than this says nothing about the queue. */
-const minPatienceMillis = 100
+const minTimeoutMillis = 100
 
 /** With this many turns for each lost call, at most a fifth of the turns go to callers who are about to leave. */
 const turnsPerLoss = 4
@@ -91,7 +91,7 @@ export class AdmissionQueue<A> {
     return place
   }
 
-  /** Removes a call without a conclusion about its caller's patience. Returns `false` if it does not wait any more. */
+  /** Removes a call without a conclusion about its caller's timeout. Returns `false` if it does not wait any more. */
   remove(place: Place<A>): boolean {
     const { isWaiting, newer, older } = place
     if (!isWaiting) return false
@@ -113,7 +113,7 @@ export class AdmissionQueue<A> {
     const longestMillis = nowMillis - (this.oldest?.arrivedMillis ?? Number.NEGATIVE_INFINITY)
     const hasWaited = this.remove(place)
     if (hasWaited && this.size === 0) this.flood.untilMillis = Number.NEGATIVE_INFINITY
-    if (waitedMillis < Math.max(minPatienceMillis, longestMillis / 2)) return hasWaited
+    if (waitedMillis < Math.max(minTimeoutMillis, longestMillis / 2)) return hasWaited
     this.passTurns(1)
     if (this.turnsOfNewest >= floodTurns) {
       const { flood } = this

@@ -3,7 +3,7 @@
  * way as were answered in the last period. More would only wait further on, where they cost more and can't be taken back.
  */
 
-/** Longer than a commit takes between regions, and short compared with a caller's patience. */
+/** Longer than a commit takes between regions, and short compared with a caller's timeout. */
 const periodMillis = 300
 
 /**

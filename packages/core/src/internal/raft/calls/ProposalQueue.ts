@@ -31,7 +31,7 @@ export interface QueueingNode {
 export const maxWaitTimeouts = 4
 
 /** The answer for a remote caller that has given up. Nobody reads it, but the protocol has an answer for each request. */
-export const callerGaveUp = new Overloaded({ bound: "callerPatience", limit: 0 })
+export const callerGaveUp = new Overloaded({ bound: "callerTimeout", limit: 0 })
 
 /** An error costs more than the rest of a refusal, so all queues share this one in a flood (see `AdmissionQueue`). */
 export const flooded = new Overloaded({ kind: "Flood", bound: "flood", limit: 0 })

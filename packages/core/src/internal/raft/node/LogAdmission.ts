@@ -20,7 +20,7 @@ import type { Turn } from "./Turn.ts"
 /** Takes a proposal on its way to the log, or returns why it is refused. */
 export type Offer = (proposal: PendingProposal) => Reason | undefined
 
-/** How much work the log may hold: enough for a round trip between regions, and little compared with a caller's patience. */
+/** How much work the log may hold: enough for a round trip between regions, and little compared with a caller's timeout. */
 const targetMillis = 150
 
 /** One entry can be replicated while another is applied. */
