@@ -5,7 +5,7 @@ import { type KeyboardEvent, memo, useState } from "react"
 import { deleteMessage, messages, sendMessage } from "./atoms.ts"
 import type { Message } from "./contract.ts"
 
-const Row = memo(({ channel, message: { author, id, text } }: { channel: string; message: Message }) => {
+const Row = memo(({ message: { author, channel, id, text } }: { message: Message }) => {
   const remove = useAtomValue(deleteMessage)
   return (
     <li>
@@ -35,10 +35,14 @@ export const Channel = ({ channel }: { channel: string }) => {
       <input aria-label="Message" onKeyDown={(event) => void onKeyDown(event)} /> {problem}
       <ul>
         {list.value.items.map((message) => (
-          <Row key={message.id} channel={channel} message={message} />
+          <Row key={message.id} message={message} />
         ))}
       </ul>
-      {!list.value.done && <button onClick={() => loadMore()}>Older messages</button>}
+      {!list.value.done && (
+        <button disabled={list.value.isLoadingMore} onClick={() => loadMore()}>
+          Older messages
+        </button>
+      )}
     </section>
   )
 }

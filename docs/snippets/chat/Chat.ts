@@ -20,8 +20,9 @@ const handlers = SqlMachine.implement(contract, {
     }
   },
   Delete: {
-    allow: (sql, { id }, caller) =>
-      sql.get`SELECT 1 FROM messages WHERE id = ${id} AND author = ${caller.id}` !== undefined,
+    allow: (sql, { channel, id }, caller) =>
+      sql.get`SELECT 1 FROM messages WHERE id = ${id} AND channel = ${channel} AND author = ${caller.id}` !==
+      undefined,
     apply: (sql, { id }) => {
       sql.run`DELETE FROM messages WHERE id = ${id}`
       sql.run`DELETE FROM words WHERE rowid = ${id}`
@@ -31,7 +32,7 @@ const handlers = SqlMachine.implement(contract, {
     allow,
     // The newest message comes first, so the messages after a cursor have lower ids. LIMIT -1 is no limit.
     read: (sql, { after = Number.MAX_SAFE_INTEGER, channel, limit = -1, through = 0 }) => sql.all<Message>`
-      SELECT id, author, text FROM messages
+      SELECT id, channel, author, text FROM messages
       WHERE channel = ${channel} AND id < ${after} AND id >= ${through}
       ORDER BY id DESC LIMIT ${limit}`
   },
@@ -41,7 +42,7 @@ const handlers = SqlMachine.implement(contract, {
       // In quotes, nothing that the user types is an operator. The star also finds longer words.
       const phrase = `"${text.replaceAll('"', '""')}"*`
       return sql.all<Message>`
-        SELECT id, author, messages.text FROM words JOIN messages ON id = words.rowid
+        SELECT id, channel, author, messages.text FROM words JOIN messages ON id = words.rowid
         WHERE words MATCH ${phrase} ORDER BY rank LIMIT 20`
     }
   }

@@ -13,7 +13,7 @@ export const messages = chat.list("Messages", { cursor: ({ id }) => id, pageSize
 let lastDraftId = 0
 
 export const sendMessage = chat.command("Send", ({ channel, text }, update) => {
-  const draft = { id: --lastDraftId, author: "you", text }
+  const draft = { id: --lastDraftId, channel, author: "you", text }
   update("Messages", { channel }, (all) => [draft, ...all])
 })
 

@@ -4,7 +4,7 @@ const channel = Schema.NonEmptyString.check(Schema.isMaxLength(40))
 const text = Schema.NonEmptyString.check(Schema.isMaxLength(2000))
 const bound = Schema.optionalKey(Schema.Natural)
 
-export const Message = Schema.Struct({ id: Schema.Int, author: Schema.String, text })
+export const Message = Schema.Struct({ id: Schema.Int, channel, author: Schema.String, text })
 export type Message = typeof Message.Type
 
 export const contract = {

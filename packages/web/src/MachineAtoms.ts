@@ -62,20 +62,18 @@ export interface List<Row> {
   readonly items: ReadonlyArray<Row>
   /** Whether `items` reaches to the end of the list. */
   readonly done: boolean
+  /** Whether the next page has been asked for, and has not arrived yet. */
+  readonly isLoadingMore: boolean
 }
 
 type Bounds = "after" | "through" | "limit"
 type RowOf<Query> = Success<Query> extends ReadonlyArray<infer Row> ? Row : never
 type CursorOf<Query> = Input<Query> extends { readonly after?: infer Cursor } ? NonNullable<Cursor> : never
 
-/** The queries that answer with an array, and take the bounds of a page. */
-type ListName<Q> = {
-  [Name in keyof Q]: Bounds extends keyof Input<Q[Name]>
-    ? Success<Q[Name]> extends ReadonlyArray<unknown>
-      ? Name
-      : never
-    : never
-}[keyof Q]
+/** The text is what the compiler shows for a query that cannot be a list. */
+type OptionsOf<Query> = [Bounds, Success<Query>] extends [keyof Input<Query>, ReadonlyArray<unknown>]
+  ? ListOptions<RowOf<Query>, CursorOf<Query>>
+  : "a list's query needs an array as its success, and after, through and limit in its payload"
 
 /**
  * The atoms of the commands `C` and the queries `Q`. Each registry opens one socket when it first needs it, and closes it ten seconds
@@ -105,7 +103,7 @@ export interface MachineAtoms<C, Q> {
   ) => Atom.Atom<AsyncResult.AsyncResult<Success<Q[Name]>, Failure<Q[Name]> | ApiError>>
   /**
    * A live list that grows page by page. Call this once, outside of components. The result gives the atom for a payload, and setting
-   * that atom loads the next page: `const [result, loadMore] = useAtom(messages({ channel }))`. It is `waiting` meanwhile.
+   * that atom loads the next page: `const [result, loadMore] = useAtom(messages({ channel }))`.
    *
    * The query answers with an array, and its payload has three optional fields. It must return all rows that come `after` one cursor
    * in its order, up to and including the cursor `through`, and at most `limit` of them. An absent field does not restrict the rows.
@@ -114,9 +112,10 @@ export interface MachineAtoms<C, Q> {
    * last page, and all rows that are inserted before that end appear. Each page is one live query, and grows with the rows that are
    * inserted into it. If one fails, the list shows its error, and setting the atom then begins anew with the first page.
    */
-  readonly list: <Name extends ListName<Q>>(
+  readonly list: <Name extends keyof Q>(
     name: Name,
-    options: ListOptions<RowOf<Q[Name]>, CursorOf<Q[Name]>>
+    // Without NoInfer, a tuple would be widened to an array.
+    options: NoInfer<OptionsOf<Q[Name]>>
   ) => (
     payload: Omit<Input<Q[Name]>, Bounds>
   ) => Atom.Writable<AsyncResult.AsyncResult<List<RowOf<Q[Name]>>, Failure<Q[Name]> | ApiError>, void>
@@ -227,7 +226,8 @@ export const make = <C extends Contract>(
  * ```
  *
  * While that atom has no result, the returned one shows the last atom that had an answer, as `waiting`. That atom stays in use
- * meanwhile, so a live answer still belongs to the page's state, and no answer outlasts a logout.
+ * meanwhile, so a live answer still belongs to the page's state, and no answer outlasts a logout. Its rows belong to the previous
+ * payload, so a command about a row should take what it needs from that row.
  *
  * @category combinators
  * @since 0.1.0

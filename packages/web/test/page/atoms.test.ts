@@ -185,14 +185,30 @@ it("a page replaces its socket before the server ends it, and shows nothing of t
   assert.isEmpty(seen)
 })
 
+it("a page uses its old socket while the new one opens, and keeps it if that fails", async () => {
+  ScriptedSocket.renewAfterMillis = 60_000
+  const { isConnected, shown } = await openPage()
+  const old = socket()
+  ScriptedSocket.openMillis = () => 3_600_000
+  await advance(61_000)
+  await old.answer("Cards", ["y"])
+  await advance(10_000)
+  assert.deepEqual([shown, isConnected()], [["x", "y"], true])
+  assert.deepEqual(
+    ScriptedSocket.all.map(({ readyState }) => readyState),
+    [1, 3]
+  )
+})
+
 it.each([
-  { fault: "the server is down", isDown: true, millis: 0 },
-  { fault: "the new socket gets no answers", isDown: false, millis: 3_000 }
-])("a renewal counts as an outage if $fault", async ({ isDown, millis }) => {
+  { fault: "the new socket ends", fail: () => dropSocket() },
+  { fault: "the new socket gets no answers", fail: () => advance(3_000) }
+])("a renewal counts as an outage if $fault", async ({ fail }) => {
   ScriptedSocket.renewAfterMillis = 60_000
   const { isConnected, registry } = await openPage()
-  ScriptedSocket.isDown = isDown
-  await advance(60_200 + millis)
+  await advance(60_200)
+  assert.isTrue(isConnected())
+  await fail()
   assert.deepEqual([isConnected(), registry.get(board.live("Cards", {})).waiting], [false, true])
 })
 

@@ -1,6 +1,7 @@
 /** A list is a row of ranges, which together have each row once. The simulation checks that under faults. */
-import { assert, it } from "vitest"
-import type * as MachineAtoms from "../../src/MachineAtoms.ts"
+import { Schema } from "effect"
+import { assert, it, onTestFinished, vi } from "vitest"
+import * as MachineAtoms from "../../src/MachineAtoms.ts"
 import { dropSocket, socket, useScriptedSockets } from "../support/Board.ts"
 import { chat, listOpen, makeRegistry, watch } from "../support/Chat.ts"
 import { advance, toApiError } from "../support/ScriptedSocket.ts"
@@ -15,8 +16,8 @@ interface Bounds {
 
 const messages = chat.list("Messages", { cursor: ({ id }) => id, pageSize: 2 })
 
-const describe = ({ done, items }: MachineAtoms.List<{ readonly id: number }>) =>
-  items.map(({ id }) => id).join(" ") + (done ? "." : "")
+const describe = ({ done, isLoadingMore, items }: MachineAtoms.List<{ readonly id: number }>) =>
+  items.map(({ id }) => id).join(" ") + (done ? "." : isLoadingMore ? "+" : "")
 
 /** Answers all open calls from these ids, of which the highest comes first. */
 const serve = (ids: ReadonlyArray<number>, options?: { readonly includes: boolean }) =>
@@ -56,10 +57,10 @@ it("a list keeps its rows while others are inserted and deleted, also the row at
     "loading",
     "60 50",
     "70 60 50",
-    "70 60 50…",
+    "70 60 50+",
     "70 60 45 40",
     "70 60 48 47 45",
-    "70 60 48 47 45…",
+    "70 60 48 47 45+",
     "30.",
     "80 30 20 10."
   ])
@@ -123,7 +124,20 @@ it("a list keeps its rows if the next page fails, shows the error of a loaded on
   await socket().state({ Messages: { error: toApiError(400), hasEnded: true } })
   await loadMore()
   assert.deepEqual(listOpen("Messages"), [{ room: "a", limit: 2 }])
-  assert.deepEqual(seen, ["loading", "4 3", "4 3…", "4 3 2 1", "400 none", "loading"])
+  assert.deepEqual(seen, ["loading", "4 3", "4 3+", "4 3 2 1", "400 none", "loading"])
+})
+
+it("a handler that compares with a cursor wrongly causes a warning", async () => {
+  const log = vi.spyOn(console, "log").mockImplementation(() => {})
+  onTestFinished(() => log.mockRestore())
+  const listWarnings = () => log.mock.calls.map((call) => /cursor `(\w+)`/.exec(call.join())?.[1])
+  const { loadMore } = await openList()
+  for (const _ of ["probe", "range"]) await serve([6, 5, 4, 3])
+  assert.isEmpty(listWarnings())
+  await loadMore()
+  await socket().answer("Messages", [{ id: 5 }, { id: 4 }])
+  await socket().answer("Messages", [{ id: 5 }])
+  assert.deepEqual(listWarnings(), ["after", "through"])
 })
 
 it("a cursor that the contract does not allow is an error of the list", async () => {
@@ -143,3 +157,15 @@ it("a query without the bounds of a page is no list", () => {
 
 // @ts-expect-error a cursor of the wrong type
 chat.list("Messages", { cursor: ({ id }) => `${id}` })
+
+// A tuple needs no `as const`.
+const pair = Schema.optionalKey(Schema.Tuple([Schema.Int, Schema.String]))
+const payload = { after: pair, through: pair, limit: Schema.optionalKey(Schema.Int) }
+MachineAtoms.make(
+  {
+    queries: {
+      Top: { payload, success: Schema.Array(Schema.Struct({ votes: Schema.Int, id: Schema.String })) }
+    }
+  },
+  { urls: ["ws://a"] }
+).list("Top", { cursor: ({ id, votes }) => [votes, id] })

@@ -3,10 +3,9 @@ import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Predicate from "effect/Predicate"
-import * as Scope from "effect/Scope"
 import type { ApiError } from "../../ApiError.ts"
 import * as OpenSocket from "./OpenSocket.ts"
 
@@ -148,10 +147,10 @@ export const make = (
    */
   const open = Effect.fnUntraced(
     function* (url: string) {
-      const [token, scope] = [yield* fetchToken(false), yield* Scope.fork(yield* Effect.scope)]
-      const socket = yield* Scope.provide(openWith(url, token), scope)
+      const token = yield* fetchToken(false)
+      const socket = yield* openWith(url, token)
       if (token === undefined || socket?.caller !== null) return socket
-      yield* Scope.close(scope, Exit.void)
+      yield* socket.close
       return yield* openWith(url, yield* fetchToken(true))
     },
     Effect.catch((error) => Effect.as(Effect.logWarning("The page has not got its token", error), undefined))
@@ -180,37 +179,49 @@ export const make = (
     onRenewalEnd()
   })
 
-  /** Ends the previous renewal, and later begins the next one. */
-  const renew = Effect.fnUntraced(function* ({ renewAfterMillis }: OpenSocket.OpenSocket) {
+  /**
+   * Ends the previous renewal, and later returns the socket that replaces this one. The page goes on using the old socket while
+   * the new one opens, and if that fails, until the server ends it.
+   */
+  const renew = Effect.fnUntraced(function* (url: string, { renewAfterMillis }: OpenSocket.OpenSocket) {
     const settleMillis = Math.min(renewalMillis, renewAfterMillis)
     yield* Effect.delay(endRenewal, settleMillis)
-    yield* Effect.sleep(renewAfterMillis - settleMillis)
-    return (isRenewing = true)
+    const next = yield* Effect.delay(open(url), renewAfterMillis - settleMillis)
+    if (next === undefined) return yield* Effect.never
+    isRenewing = true
+    return next
   })
 
-  /** Returns whether the socket has ended only to be renewed. */
-  const connect = Effect.fnUntraced(function* (url: string) {
-    const socket = yield* open(url)
-    if (socket === undefined) return false
+  /** Uses a socket until it ends. Returns its replacement if it was renewed. */
+  const use = Effect.fnUntraced(function* (url: string, socket: OpenSocket.OpenSocket) {
     if (current !== undefined && current.caller !== socket.caller) onCallerChange()
     current = socket
-    yield* Effect.forkScoped(Effect.andThen(awaitNewLogin(url, socket.caller), socket.ended.open), {
-      startImmediately: true
-    })
+    const loginCheck = yield* Effect.forkChild(
+      Effect.andThen(awaitNewLogin(url, socket.caller), socket.ended.open),
+      {
+        startImmediately: true
+      }
+    )
     yield* Deferred.succeed(firstCaller, socket.caller)
     yield* available.release
     onChange()
-    const isRenewed = yield* Effect.raceFirst(Effect.as(socket.ended.await, false), renew(socket))
+    const next = yield* Effect.raceFirst(Effect.as(socket.ended.await, undefined), renew(url, socket))
     yield* socket.ended.open
     onChange()
-    return isRenewed
+    yield* Fiber.interrupt(loginCheck)
+    yield* socket.close
+    return next
+  })
+
+  const connect = Effect.fnUntraced(function* (url: string) {
+    for (let socket = yield* open(url); socket !== undefined;) socket = yield* use(url, socket)
   }, Effect.scoped)
 
   const run = Effect.gen(function* () {
     let failures = 0
     for (let attempt = 0; ; attempt++) {
       const startMillis = yield* Clock.currentTimeMillis
-      yield* Effect.repeat(connect(urls[attempt % urls.length]!), { while: (isRenewed) => isRenewed })
+      yield* connect(urls[attempt % urls.length]!)
       yield* endRenewal
       if (attempt === urls.length - 1) yield* Deferred.fail(firstCaller, neverConnected)
       failures = (yield* Clock.currentTimeMillis) - startMillis >= stableMillis ? 0 : failures + 1

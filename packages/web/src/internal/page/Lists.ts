@@ -8,6 +8,8 @@
  * A *probe* with a `limit` finds where a new page ends. Its first answer is also the answer of that range in the same state. So the
  * range takes the probe's place at once, and the view keeps that state until the range has an answer of its own.
  */
+import * as Effect from "effect/Effect"
+import * as Equal from "effect/Equal"
 import * as Exit from "effect/Exit"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
 import type { LiveQueries } from "./LiveQueries.ts"
@@ -38,6 +40,8 @@ export const open = (
   let probe: Followed | undefined
   /** The cursor at which the last range ends. */
   let end: unknown
+  /** The last range, until its own first answer has been checked. */
+  let unchecked: View.Query | undefined
   /** Whether the last range has no end. */
   let done = false
   /** A mistake of the application, such as a cursor that the contract does not allow. */
@@ -50,22 +54,42 @@ export const open = (
     return undefined
   }
 
+  /** A wrong comparison in the handler would silently lose or double one row of each page. */
+  const warn = (problem: string) =>
+    void Effect.runFork(
+      Effect.logWarning(`The list ${name} ${problem}. Check how its handler compares the cursors`)
+    )
+
   const addRange = (rows: ReadonlyArray<unknown>): void => {
+    if (rows.length > 0 && Equal.equals(cursor(rows[0]), end))
+      warn("has repeated the row of its cursor `after`")
     const through = rows.length < pageSize ? undefined : cursor(rows.at(-1))
     const range = follow({ through }, AsyncResult.success(rows))
     if (range !== undefined) ranges.push(range)
+    unchecked = through === undefined ? undefined : range?.query
     end = through
     done = through === undefined
   }
 
+  const checkEnd = (rows: ReadonlyArray<unknown>): void => {
+    unchecked = undefined
+    if (rows.length === 0 || !Equal.equals(cursor(rows.at(-1)), end))
+      warn(
+        "does not end a page with the row of its cursor `through`. That is right only if the row has just moved or was deleted"
+      )
+  }
+
   const onResult = (query: View.Query): void => {
-    if (query !== probe?.query || !AsyncResult.isSuccess(query.shown)) return
+    if (!AsyncResult.isSuccess(query.shown)) return
+    const [rows, isProbe] = [query.shown.value as ReadonlyArray<unknown>, query === probe?.query]
     try {
-      addRange(query.shown.value as ReadonlyArray<unknown>)
+      if (query === unchecked) checkEnd(rows)
+      if (isProbe) addRange(rows)
     } catch (defect) {
       mistake = AsyncResult.fromExit(Exit.die(defect))
     }
-    probe.remove()
+    if (!isProbe) return
+    probe?.remove()
     probe = undefined
   }
 
@@ -77,10 +101,11 @@ export const open = (
     const missing = results.find(AsyncResult.isFailure) ?? results.find(AsyncResult.isInitial)
     if (missing !== undefined) return missing
     const rows = results.flatMap((result) => AsyncResult.getOrThrow(result) as ReadonlyArray<unknown>)
-    return AsyncResult.success(rows, { waiting: probe !== undefined })
+    return AsyncResult.success(rows)
   }
 
-  const toShown = (result: View.Result) => AsyncResult.map(result, (items) => ({ items, done }))
+  const toShown = (result: View.Result) =>
+    AsyncResult.map(result, (items) => ({ items, done, isLoadingMore: probe !== undefined }))
   const answer: View.Answer = {
     key,
     queries: new Set(),

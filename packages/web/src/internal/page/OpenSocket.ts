@@ -4,9 +4,10 @@
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
-import type * as Scope from "effect/Scope"
+import * as Scope from "effect/Scope"
 import * as RpcClient from "effect/rpc/RpcClient"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import { constPong } from "effect/rpc/RpcMessage"
@@ -25,6 +26,8 @@ export interface OpenSocket extends Rpcs.Hello {
   /** Completes at the next sign that a large message is moving, in either direction. */
   readonly awaitProgress: Effect.Effect<void>
   readonly closeCode: () => number | undefined
+  /** Closes the socket before its Scope does, and interrupts its calls. */
+  readonly close: Effect.Effect<void>
 }
 
 const pingTimeoutMillis = 5_000
@@ -82,13 +85,12 @@ const makeSerialization = (
   }
 })
 
-/** Returns `undefined` if the server cannot be reached, or refuses. A browser does not say which. */
-export const open = Effect.fnUntraced(function* (
+const connect = Effect.fnUntraced(function* (
   group: Group,
   url: string,
   token: string | undefined,
   timeoutMillis: number
-): Effect.fn.Return<OpenSocket | undefined, never, Scope.Scope> {
+): Effect.fn.Return<Omit<OpenSocket, "close"> | undefined, never, Scope.Scope> {
   const [ended, progress] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
   const opened = Latch.makeUnsafe()
   let closeCode: number | undefined
@@ -133,4 +135,14 @@ export const open = Effect.fnUntraced(function* (
     }),
     Effect.raceFirst(Effect.as(ended.await, undefined))
   )
+})
+
+/** Returns `undefined` if the server cannot be reached, or refuses. A browser does not say which. */
+export const open = Effect.fnUntraced(function* (
+  ...args: Parameters<typeof connect>
+): Effect.fn.Return<OpenSocket | undefined, never, Scope.Scope> {
+  const scope = yield* Scope.fork(yield* Effect.scope)
+  const [socket, close] = [yield* Scope.provide(connect(...args), scope), Scope.close(scope, Exit.void)]
+  if (socket === undefined) yield* close
+  return socket && { ...socket, close }
 })

@@ -108,7 +108,7 @@ export const make = ({ batch, isRenewing }: Options) => {
     )
     try {
       const value = updates.reduce((updated, { apply }) => apply(updated, read), shown.value)
-      const waiting = shown.waiting || updates.length > 0 || Array.from(answer.queries).some(isStale)
+      const waiting = updates.length > 0 || Array.from(answer.queries).some(isStale)
       return AsyncResult.success(value, { waiting })
     } catch (defect) {
       return AsyncResult.failure(Cause.die(defect))
