@@ -95,7 +95,8 @@ export interface MachineAtoms<C, Q> {
    * again with backoff, at least once a minute.
    *
    * An answer, and each row of an array in it, stays the same object for as long as it does not change. A query that is no longer
-   * used stays live for ten seconds, so it has its answer at once if it is used again. That holds for the latest 256 such queries.
+   * used stays live for ten seconds, so it has its answer at once if it is used again. That holds for the latest 256 such queries,
+   * and not while a slow query holds the page back.
    */
   readonly live: <Name extends keyof Q>(
     name: Name,

@@ -6,6 +6,9 @@ import * as Fragments from "../src/internal/Fragments.ts"
 import * as Rpcs from "../src/internal/Rpcs.ts"
 import * as WebServer from "../src/WebServer.ts"
 import { serve } from "./support/Served.ts"
+import { once } from "node:events"
+import { WebSocket } from "ws"
+import * as Tokens from "../src/internal/Tokens.ts"
 
 const [ann, bob] = [{ user: "ann" }, { user: "bob" }]
 const key = "3b0c6c1e-8f0b-4b53-9d0e-6f1d6a2c7e55"
@@ -233,5 +236,23 @@ it.effect("a server that cannot listen names the option and the cause", () =>
     expect((yield* start("127.0.0.1")).message).toMatch(/^port: .*already in use 127.0.0.1/)
     // This address is reserved for documentation.
     expect((yield* start("192.0.2.1")).message).toMatch(/^host: .*an address of this machine/)
+  })
+)
+
+it.effect("a token in the subprotocols replaces no header, and has only what a header could have", () =>
+  Effect.gen(function* () {
+    const seen: Array<string | undefined> = []
+    const { url } = yield* serve({
+      caller: ({ headers }) => Effect.sync(() => (seen.push(headers["authorization"]), Caller.web(null)))
+    })
+    for (const [token, headers] of [
+      ["admin", { authorization: "Bearer ann" }],
+      ["a\r\nb", {}]
+    ] as const) {
+      const socket = new WebSocket(`${url}/notes`, Tokens.toProtocols(token), { headers })
+      yield* Effect.promise(() => once(socket, "open"))
+      socket.terminate()
+    }
+    expect(seen).toEqual(["Bearer ann", undefined])
   })
 )

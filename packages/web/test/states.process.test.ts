@@ -15,10 +15,11 @@ describe.each(["node", "client"] as const)("through a %s", (via) => {
       const { interrupt, next, request, startRequest, states, subscribe } = yield* connect(ann)
       expect(yield* subscribe("Mine")).toEqual({ id: 0, value: [] })
       // A refusal neither ends the first stream nor makes room for a third.
-      for (const refusal of yield* Effect.replicateEffect(request(Rpcs.states, { after: 0 }), 2))
+      for (const refusal of yield* Effect.replicateEffect(request(Rpcs.states, { after: 0, keys: ["k"] }), 2))
         expect(refusal).toMatchObject(failure(400))
-      yield* add("a", ann)
+      yield* add("a", { ...ann, "idempotency-key": "k" })
       expect(yield* next(0)).toEqual({ id: 0, value: ["a"] })
+      expect(states.flatMap(({ includedKeys = [] }) => includedKeys)).toEqual([])
 
       yield* interrupt(PageSocket.statesId)
       yield* add("b", ann)

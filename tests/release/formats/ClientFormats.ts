@@ -140,6 +140,7 @@ const setItems: Each<ReturnType<typeof RemoteQuerySet.item.decode>> = {
       { id: 2, reason: new AccessDenied({ kind: "PermissionDenied", detail: "no" }), hasEnded: false }
     ],
     index: 12,
+    isSlow: true,
     includedKey: "order-1"
   },
   KeyUnused: { _tag: "KeyUnused", key: "order-1" }

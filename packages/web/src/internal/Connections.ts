@@ -118,7 +118,8 @@ export const make = Effect.fnUntraced(function* (
     setBusy(request, constTrue)
     // Middleware and the option `caller` then find a page's token where they find that of any other request.
     const token = Tokens.fromProtocols(request.headers["sec-websocket-protocol"])
-    if (token !== undefined) request.headers.authorization = `Bearer ${token}`
+    // A header that is there already may be from a gateway, which the application trusts.
+    if (token !== undefined) request.headers.authorization ??= `Bearer ${token}`
   }
 
   const checkBuffers = Effect.gen(function* () {

@@ -59,6 +59,8 @@ export const State = Schema.Struct({
   index: Schema.Natural,
   /** The earlier results no longer count. Each query gets a new one, in this state or a later one. */
   isFirst: Schema.optionalKey(Schema.Boolean),
+  /** One of the queries is slow, and has held this state back. */
+  isSlow: Schema.optionalKey(Schema.Boolean),
   /** The keys of the page's commands that this state is the first to include. */
   includedKeys: Schema.optionalKey(Schema.Array(Schema.String)),
   results: Schema.Array(

@@ -33,8 +33,8 @@ export interface SharedQuerySet<Label, A> {
   readonly add: (name: string, payload: object, label: Label) => Effect.Effect<void, RaftError, Scope.Scope>
   /** Call it before the command with this key is sent. Then no state includes that command without saying so. */
   readonly watchKey: (key: string) => void
-  /** Ends the watch of all keys. Call it only while the set is not open. */
-  readonly forgetKeys: () => void
+  /** Watches only these keys. Call it only while the set is not open. */
+  readonly replaceKeys: (keys: ReadonlyArray<string>) => void
   /** Opens the set for `Caller.Current`. Only one such stream may run at a time. A slow consumer skips states. */
   readonly states: (after: number) => Stream.Stream<State<Label, A>, RaftError>
 }
@@ -121,14 +121,19 @@ export const make = <A>(
         for (const key of watchedKeys) change({ _tag: "WatchKey", key })
         for (const [id, { query }] of queries) change({ _tag: "Add", id, query })
       }
-      const toState = ({ includedKeys, index, ...transition }: QuerySet.Transition): State<Label, A> => {
+      const toState = ({
+        includedKeys,
+        index,
+        isSlow,
+        ...transition
+      }: QuerySet.Transition): State<Label, A> => {
         const results: Array<Result<Label, A>> = []
         for (const [id, result] of transition.results) {
           const query = queries.get(id)
           if (query !== undefined) results.push(toResult(query, result))
         }
         for (const key of includedKeys) watchedKeys.delete(key)
-        const state = { index, includedKeys, isFirst, results }
+        const state = { index, includedKeys, isFirst, isSlow, results }
         isFirst = false
         return state
       }
@@ -138,6 +143,11 @@ export const make = <A>(
       )
     }
 
-    return { add, watchKey, forgetKeys: () => watchedKeys.clear(), states }
+    const replaceKeys = (keys: ReadonlyArray<string>): void => {
+      watchedKeys.clear()
+      keys.forEach(watchKey)
+    }
+
+    return { add, watchKey, replaceKeys, states }
   }
 }

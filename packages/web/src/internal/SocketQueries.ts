@@ -83,9 +83,9 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
         sent.delete(label)
       }
     }
-    const { index, isFirst } = state
+    const [isFirst, isSlow] = [state.isFirst || undefined, state.isSlow || undefined]
     const includedKeys = state.includedKeys.length > 0 ? state.includedKeys : undefined
-    const fields = JSON.stringify({ index, isFirst: isFirst || undefined, includedKeys }).slice(1, -1)
+    const fields = JSON.stringify({ index: state.index, isFirst, isSlow, includedKeys }).slice(1, -1)
     return `{${fields},"results":[${rendered.join(",")}]}`
   })
 
@@ -116,9 +116,9 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
       },
       watchKey: set.watchKey,
       states: ({ after, keys = [] }: typeof Rpcs.StatesRequest.Type): Stream.Stream<string, ApiError> => {
-        // Before the wait for a time slice, during which the page may send its next command.
-        if (!isOpen) set.forgetKeys()
-        keys.forEach(set.watchKey)
+        // Before the wait for a time slice, during which the page may send its next command. A request that will be refused
+        // must not reach the node, because no limit counts it.
+        if (!isOpen) set.replaceKeys(keys)
         const sent = new WeakMap<Label, Patches.Answer>()
         const states = set.states(after).pipe(
           Stream.mapEffect((state) => renderState(state, sent)),

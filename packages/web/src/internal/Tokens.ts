@@ -13,7 +13,8 @@ export const toProtocols = (token: string): Array<string> => ["effect-raft", pre
 /** Finds the token in the header `Sec-WebSocket-Protocol`. */
 export const fromProtocols = (header: string | undefined): string | undefined => {
   const offered = header?.split(",", 2)[1]?.trim()
-  return offered?.startsWith(prefix) === true
-    ? Result.getOrUndefined(Base64Url.decodeString(offered.slice(prefix.length)))
-    : undefined
+  if (offered?.startsWith(prefix) !== true) return undefined
+  const token = Result.getOrElse(Base64Url.decodeString(offered.slice(prefix.length)), () => "")
+  // Only what a header could have had.
+  return /^[ -~]+$/.test(token) ? token : undefined
 }

@@ -1,7 +1,9 @@
 /** Which atom a payload gets, how long its answer is kept, and which of its objects stay the same. */
+import { Equal, Hash } from "effect"
 import { AsyncResult, Atom } from "effect/reactivity"
 import { assert, it } from "vitest"
 import * as MachineAtoms from "../../src/MachineAtoms.ts"
+import { reuseResult } from "../../src/internal/page/Reuse.ts"
 import { dropSocket, socket, useScriptedSockets } from "../support/Board.ts"
 import { chat, listOpen, makeRegistry, watch } from "../support/Chat.ts"
 import { advance, ScriptedSocket, toApiError } from "../support/ScriptedSocket.ts"
@@ -60,6 +62,29 @@ it("a patch changes an answer, and the rows that it has not changed stay the sam
   assert.strictEqual(read(), third)
 })
 
+it("a change is shown even if Effect's Equal does not see it", () => {
+  class Row {
+    readonly likes: bigint
+    constructor(likes: bigint) {
+      this.likes = likes
+    }
+    [Equal.symbol] = () => true;
+    [Hash.symbol] = () => 0
+  }
+  const cycle: Array<unknown> = []
+  cycle.push(cycle)
+  const entries = Object.entries({ a: 1, b: 2 })
+  for (const [before, after] of [
+    [new Row(1n), new Row(2n)],
+    [new Map(entries), new Map(entries.toReversed())],
+    [{ at: new Date(0) }, { at: new Date(0).toJSON() }],
+    [[], cycle]
+  ]) {
+    const reused = reuseResult(AsyncResult.success([before]), AsyncResult.success([after]))
+    assert.strictEqual((AsyncResult.getOrThrow(reused) as Array<unknown>)[0], after)
+  }
+})
+
 it("a query that was just left stays live, and ends after ten seconds", async () => {
   const registry = makeRegistry()
   const first = await watch(registry, count("a"))
@@ -77,6 +102,7 @@ it("a query that was just left stays live, and ends after ten seconds", async ()
 
 it.each([
   { when: "its socket is lost", fault: () => dropSocket() },
+  { when: "a slow query holds the page back", fault: () => socket().state({}, { isSlow: true }) },
   { when: "it is denied", fault: () => socket().deny("Count", 403) }
 ])("a query that was left ends when $when", async ({ fault }) => {
   const registry = makeRegistry()

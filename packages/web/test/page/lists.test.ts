@@ -4,7 +4,7 @@ import { assert, it, onTestFinished, vi } from "vitest"
 import * as MachineAtoms from "../../src/MachineAtoms.ts"
 import { dropSocket, socket, useScriptedSockets } from "../support/Board.ts"
 import { chat, listOpen, makeRegistry, watch } from "../support/Chat.ts"
-import { advance, toApiError } from "../support/ScriptedSocket.ts"
+import { advance, ScriptedSocket, toApiError } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
 
@@ -111,6 +111,15 @@ it("a list keeps its pages through a lost socket, and when its user returns", as
   leave()
   await advance(5_000)
   assert.deepEqual((await watch(registry, messages({ room: "a" }), describe)).seen, ["6 5 4 3 2 1"])
+})
+
+it("a list begins with its first page when the login changes", async () => {
+  const { seen } = await openList()
+  for (const _ of ["probe", "range"]) await serve([4, 3, 2, 1])
+  ScriptedSocket.login = "bob"
+  await dropSocket()
+  await serve([90, 80, 70, 60])
+  assert.deepEqual(seen.slice(-2), ["loading", "90 80"])
 })
 
 it("a list keeps its rows if the next page fails, shows the error of a loaded one, and can then begin anew", async () => {

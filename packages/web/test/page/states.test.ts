@@ -172,6 +172,17 @@ it("a server that does not reach a command in five seconds is left, and the comm
   assert.deepEqual(shown, ["x", "x a?", "x a"])
 })
 
+it("a page whose states are slow everywhere waits longer after each move, also for its later commands", async () => {
+  const { add } = await openPage()
+  for (let second = 0; second < 34; second++) {
+    void add("a")
+    await advance()
+    while (socket().open("Add").length > 0) await socket().reply("Add", { count: 1 })
+    await advance(1_000)
+  }
+  assert.lengthOf(ScriptedSocket.all, 3)
+})
+
 it("a command that has run resolves with its reply when no server is left, and its update stays", async () => {
   const { add, shown } = await openPage()
   const result = track(add("a"))

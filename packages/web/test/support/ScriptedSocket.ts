@@ -27,6 +27,7 @@ type Result =
 interface StateOptions {
   readonly includes?: boolean | number
   readonly isFirst?: boolean
+  readonly isSlow?: boolean
 }
 
 export const toApiError = (status: number) => ({ _tag: "ApiError", status, outcome: "none", message: "" })
@@ -131,13 +132,14 @@ export class ScriptedSocket extends EventTarget {
 
   results(
     results: ReadonlyArray<Result & { readonly id: number }>,
-    { includes = false, isFirst = false }: StateOptions = {}
+    { includes = false, isFirst = false, isSlow = false }: StateOptions = {}
   ) {
     const keys = new Set(this.sent.flatMap(({ payload }) => payload?.key ?? []))
     const stream = this.requests(Rpcs.states).at(-1)!
     const state = {
       index: ++ScriptedSocket.index,
       isFirst: isFirst || this.answeredStream !== stream,
+      isSlow,
       includedKeys: Array.from(keys).slice(0, includes === true ? undefined : Number(includes)),
       results
     }

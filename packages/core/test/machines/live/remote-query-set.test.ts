@@ -62,6 +62,7 @@ it("a node splits a large transition into items that fit, and an answer that can
   const transitions = [
     {
       index: 5,
+      isSlow: false,
       includedKeys: ["j", "k"].map((letter) => letter.repeat(255)),
       results: new Map<number, QueryResult>(sizes.map((size, id) => [id, new Uint8Array(size)]))
     }

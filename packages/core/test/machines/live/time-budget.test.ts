@@ -57,7 +57,7 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
   const nodeId = yield* cluster.awaitLeader()
   const { Add, Ban } = cluster.at(nodeId)
   const { changes } = (via === "remote" ? cluster.remote(Counter, nodeId) : cluster.at(nodeId)).Get
-  const asAnn = Effect.provideService(Caller.Current, Caller.web("ann"))
+  const login = { user: "ann" }
 
   /** Opens a query set. Each of its `states` has the results of all queries. */
   const openPage = Effect.fnUntraced(function* (...queries: ReadonlyArray<Query>) {
@@ -69,7 +69,9 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
       for (const [id, query] of queries.entries())
         change({ _tag: "Add", id, query: machine.query.encode({ _tag: "Get", ...query }) })
     }
-    const show = ({ results }: Transition) => {
+    const slowness: Array<boolean> = []
+    const show = ({ isSlow, results }: Transition) => {
+      slowness.push(isSlow)
       for (const [id, result] of results)
         shown[id] =
           result instanceof Uint8Array ? machine.decodeAnswer("Get", result).value : result.reason._tag
@@ -77,9 +79,13 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
     }
     const transitions = Answers.followSet(Answers.sourceOf(changes as never)!.channel, { after: 0, onOpen })
     const fiber = yield* Effect.forkScoped(
-      asAnn(Stream.runForEach(transitions, (each) => Effect.sync(() => show(each))))
+      Effect.provideService(
+        Stream.runForEach(transitions, (each) => Effect.sync(() => show(each))),
+        Caller.Current,
+        Caller.web(login.user)
+      )
     )
-    return { fiber, shown, states, remove: (id: number) => change({ _tag: "Remove", id }) }
+    return { fiber, shown, slowness, states, remove: (id: number) => change({ _tag: "Remove", id }) }
   })
 
   /** Repeats `step` with pauses of 10 ms. Returns the share of that time that queries and rules have taken. */
@@ -103,7 +109,7 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
     return pages
   })
 
-  return { Add, Ban, changes, openPage, openSearches, repeatFor, work, writeFor }
+  return { Add, Ban, changes, login, openPage, openSearches, repeatFor, work, writeFor }
 })
 
 type Started = Effect.Success<ReturnType<typeof start>>
@@ -126,6 +132,20 @@ const simulate = (via: Via, body: Body) => () => {
 }
 
 describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
+  it(
+    "one caller's slow queries do not make another caller's new query wait, and only their own states say that they are slow",
+    simulate(via, function* (node) {
+      const [search] = yield* node.openSearches
+      for (let id = 20; id < 30; id++) yield* node.openPage({ id, millis: 100 })
+      yield* Effect.sleep(500)
+      node.login.user = "bob"
+      const { shown, slowness } = yield* node.openPage({ id: 0, millis: 4 })
+      yield* Effect.sleep(120)
+      assert.lengthOf(shown, 1)
+      assert.deepEqual([slowness, search!.slowness.at(-1)], [[false], true])
+    })
+  )
+
   it(
     "ten searches take turns in a quarter of the time, and a cheap page sees every write",
     simulate(via, function* (node) {

@@ -18,8 +18,11 @@ import type { OpenSocket } from "./OpenSocket.ts"
 import * as View from "./View.ts"
 
 const attemptMillis = 20_000
-/** How long a server may take to reach a command that has run, before the page moves to the next one. It doubles with each move. */
-const catchUpMillis = 5_000
+/**
+ * How long a server may take to send a state with a command that has run, before the page moves to the next one. The time doubles
+ * with each move, also for later commands: a page with a slow query waits as long everywhere, and each move costs it its turn.
+ */
+const catchUp = { minMillis: 5_000, maxMillis: 80_000, forgottenAfterMillis: 300_000 }
 const maxPending = 1_000
 const messageTooBig = 1009
 /** More than a frame needs beside the input of its command. */
@@ -177,11 +180,17 @@ export const make = (
   const pending = new Set<Command>()
   const changed = Latch.makeUnsafe()
   let lastNumber = 0
+  let [catchUpMillis, movedMillis] = [catchUp.minMillis, -Infinity]
 
   const moveUntilIncluded = Effect.gen(function* () {
-    for (let millis = catchUpMillis; ; millis *= 2) {
+    while (true) {
       const socket = yield* connection.awaitSocket
-      yield* Effect.raceFirst(awaitSilence(socket, millis), socket.ended.await)
+      const nowMillis = yield* Clock.currentTimeMillis
+      if (nowMillis - movedMillis > catchUp.forgottenAfterMillis) catchUpMillis = catchUp.minMillis
+      yield* Effect.raceFirst(awaitSilence(socket, catchUpMillis), socket.ended.await)
+      if (Latch.isOpen(socket.ended)) continue
+      catchUpMillis = Math.min(catchUp.maxMillis, 2 * catchUpMillis)
+      movedMillis = nowMillis
       yield* socket.ended.open
     }
   })

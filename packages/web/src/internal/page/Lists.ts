@@ -111,6 +111,11 @@ export const open = (
     queries: new Set(),
     read,
     onResult,
+    // The cursors of one user's pages may span none or all of another user's rows.
+    onReset: () => {
+      close()
+      probe = follow({ limit: pageSize })
+    },
     onChange: (result) => onChange(toShown(result))
   }
 

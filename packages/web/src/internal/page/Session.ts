@@ -68,7 +68,11 @@ export const open = (target: Connection.Target, decoders: LiveQueries.Decoders, 
     if (isDenied()) connection.checkLogin()
   }
 
-  const view: View.View = View.make({ batch, isRenewing: () => connection.isRenewing() })
+  const view: View.View = View.make({
+    batch,
+    isRenewing: () => connection.isRenewing(),
+    onSlowState: () => subscriptions.endUnused()
+  })
   const connection: Connection.Connection = Connection.make(target, {
     onChange: () => {
       commands.wake()

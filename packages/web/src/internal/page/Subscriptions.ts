@@ -3,12 +3,9 @@
  * there when the user returns. A cached copy would cost the server less, but would not belong to the state of the other answers.
  */
 import * as Effect from "effect/Effect"
-import * as Equal from "effect/Equal"
 import type * as Fiber from "effect/Fiber"
-import * as MutableHashMap from "effect/MutableHashMap"
-import * as Option from "effect/Option"
-import * as Record from "effect/Record"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
+import { reuseResult } from "./Reuse.ts"
 import type * as View from "./View.ts"
 
 export const keepMillis = 10_000
@@ -32,30 +29,6 @@ interface Subscription {
   result: View.Result
   /** There are several if the application has made copies of the atom, as with `Atom.keepAlive`. */
   readonly listeners: Set<Listener>
-}
-
-const isPlain = (value: unknown): value is Record<string, unknown> =>
-  typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype
-
-/** Returns what equals `next`, with the rows and fields of `previous` that have not changed. Memoized components then skip those. */
-const reuse = (previous: unknown, next: unknown): unknown => {
-  if (Array.isArray(previous) && Array.isArray(next)) {
-    const known = MutableHashMap.fromIterable(previous.map((row: unknown) => [row, row]))
-    const rows = next.map((row: unknown) => Option.getOrElse(MutableHashMap.get(known, row), () => row))
-    return rows.length === previous.length && rows.every((row, at) => row === previous[at]) ? previous : rows
-  }
-  if (!isPlain(previous) || !isPlain(next)) return Equal.equals(previous, next) ? previous : next
-  const fields = Record.map(next, (field, key) => reuse(previous[key], field))
-  const [before, after] = [Object.entries(previous), Object.entries(fields)]
-  const isSame = after.every(([key, field], at) => key === before[at]?.[0] && field === before[at][1])
-  return isSame && before.length === after.length ? previous : fields
-}
-
-const reuseResult = (previous: View.Result, next: View.Result): View.Result => {
-  if (!AsyncResult.isSuccess(previous) || !AsyncResult.isSuccess(next)) return next
-  const value = reuse(previous.value, next.value)
-  const isSame = value === previous.value && next.waiting === previous.waiting
-  return isSame ? previous : AsyncResult.success(value, { waiting: next.waiting })
 }
 
 /** An error or a stale answer is not worth keeping, and its query would hold up the next state of all the others. */
@@ -120,6 +93,8 @@ export const make = () => {
     },
     leave,
     loadMore: (id: string) => subscriptions.get(id)?.source.loadMore?.(),
+    /** A search that was typed letter by letter has left slow queries behind, each of which holds the page back. */
+    endUnused: () => Array.from(unused.keys()).forEach(end),
     close: () => Array.from(subscriptions.keys()).forEach(end)
   }
 }

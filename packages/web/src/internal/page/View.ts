@@ -24,6 +24,8 @@ export interface Answer {
   readonly read: () => Result
   /** One of the queries has a new result, which is about to be shown. This function may replace that query. */
   readonly onResult?: (query: Query) => void
+  /** The page has a different caller from now on. */
+  readonly onReset?: () => void
   readonly onChange: (result: Result) => void
 }
 
@@ -76,9 +78,11 @@ interface Options {
   readonly batch: (changes: () => void) => void
   /** While this is true, a stale answer does not count as such. */
   readonly isRenewing: () => boolean
+  /** A slow query has held a state back. */
+  readonly onSlowState: () => void
 }
 
-export const make = ({ batch, isRenewing }: Options) => {
+export const make = ({ batch, isRenewing, onSlowState }: Options) => {
   const queries = new Set<Query>()
   /** The commands that the shown state may lack, in their order. */
   const commands = new Set<Command>()
@@ -226,6 +230,7 @@ export const make = ({ batch, isRenewing }: Options) => {
         }
         for (const [query, result] of results) Object.assign(query, { isCurrent: true, next: result })
         advance()
+        if (state.isSlow === true) onSlowState()
       }
       return { request: { after: index, keys }, receive }
     },
@@ -240,7 +245,9 @@ export const make = ({ batch, isRenewing }: Options) => {
     reset: (): void => {
       forgetResults()
       for (const command of commands) command.updates = []
-      show(Array.from(queries, (query) => showInstead(query, AsyncResult.initial(true))))
+      const answers = new Set(Array.from(queries, (query) => showInstead(query, AsyncResult.initial(true))))
+      for (const answer of answers) answer.onReset?.()
+      show(answers)
     },
 
     addCommand: (command: Command): void => {

@@ -57,6 +57,8 @@ interface Computation {
   stopTracking?: (() => void) | undefined
 }
 
+const maxFirstCosts = 4096
+
 /** The result of an access check that has passed. */
 const allowed = new Uint8Array()
 
@@ -115,7 +117,7 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
   let noticed: StateAt<unknown> | undefined
   /** How often each query has run for subscribers, by its name. */
   const runs = new Map<string, number>()
-  /** A search box makes a new query at each keystroke. So a first run is expected to cost as much as the last with its name. */
+  /** A search box makes a new query at each keystroke. So a first run is expected to cost as much as its caller's last with that name. */
   const firstCosts = new Map<string, TimeBudget.Cost>()
   let stopListening = constVoid
 
@@ -123,6 +125,7 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     if (computations.size === 0) stopListening = applied.onChange(onChange)
     const cost = firstCosts.get(name) ?? new TimeBudget.Cost()
     firstCosts.set(name, cost)
+    if (firstCosts.size > maxFirstCosts) firstCosts.delete(firstCosts.keys().next().value!)
     const computation = computations.get(key) ?? { key, compute, cost, subscribers: 0, waiting: new Map() }
     computations.set(key, computation)
     computation.subscribers += 1
@@ -228,9 +231,10 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
       throw withoutStack(new Error(`${asked._tag} cannot be a live query; call it as an ordinary query`))
     const key = Hex.encode(query)
     const callerKey = JSON.stringify([key, caller?.kind, caller?.id, caller?.via])
+    const name = `${asked._tag} ${caller?.id}`
     const permission =
       caller &&
-      acquire(`allow ${callerKey}`, `allow ${asked._tag}`, (at) => checkAccess(machine, at, caller, asked))
+      acquire(`allow ${callerKey}`, `allow ${name}`, (at) => checkAccess(machine, at, caller, asked))
     const answerShared: Computation["compute"] = (at) => {
       countRun(asked)
       return applied.measure(asked._tag, () => answerForAll(machine, at, asked))
@@ -290,9 +294,9 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
       return outcome
     }
     const takeAnswer = (): Uint8Array => {
-      const answer = take((shared ??= acquire(key, asked._tag, answerShared)))
+      const answer = take((shared ??= acquire(key, name, answerShared)))
       if (answer === dependsOnCaller)
-        return take((personal ??= acquire(callerKey, asked._tag, answerPersonal))) as Uint8Array
+        return take((personal ??= acquire(callerKey, name, answerPersonal))) as Uint8Array
       personal = leave(personal)
       return answer as Uint8Array
     }

@@ -278,7 +278,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     if (results.size === 0 && includedKeys.size === 0) return undefined
     if (members.size > 1) limitRepeats()
     const index = isConfirmed ? host.view().appliedIndex : after
-    const transition = { index, results, includedKeys: Array.from(includedKeys) }
+    const transition = { index, results, includedKeys: Array.from(includedKeys), isSlow: budget.isTurn() }
     results = new Map()
     transition.includedKeys.forEach(forgetKey)
     return transition

@@ -37,8 +37,9 @@ const Part = Schema.TaggedStruct("Part", {
       hasEnded: Schema.Boolean
     })
   ),
-  /** Present in the last part of a transition. */
+  /** These two are only in the last part of a transition. */
   index: Schema.optionalKey(Schema.Natural),
+  isSlow: Schema.optionalKey(Schema.Boolean),
   /** One of the transition's `includedKeys`. */
   includedKey: Schema.optionalKey(Schema.String)
 })
@@ -67,7 +68,10 @@ const toPart = (results: ReadonlyArray<readonly [number, QueryResult]>): Part =>
   failures: results.flatMap(([id, failure]) => (failure instanceof Uint8Array ? [] : [{ id, ...failure }]))
 })
 
-function* encodeParts({ includedKeys, index, results }: Transition, maxBytes: number): Generator<Uint8Array> {
+function* encodeParts(
+  { includedKeys, index, isSlow, results }: Transition,
+  maxBytes: number
+): Generator<Uint8Array> {
   const [includedKey, ...otherKeys] = includedKeys
   for (const other of otherKeys) yield item.encode({ ...toPart([]), includedKey: other })
   let part: Array<readonly [number, QueryResult]> = []
@@ -81,7 +85,12 @@ function* encodeParts({ includedKeys, index, results }: Transition, maxBytes: nu
     part.push(result)
     bytes += sizeOf(result[1])
   }
-  yield item.encode({ ...toPart(part), index, ...(includedKey !== undefined && { includedKey }) })
+  yield item.encode({
+    ...toPart(part),
+    index,
+    ...(isSlow && { isSlow }),
+    ...(includedKey !== undefined && { includedKey })
+  })
 }
 
 export interface ServeOptions {
@@ -155,7 +164,7 @@ const makeReceiver = () => {
   const awaitedKeys = new Set<string>()
   const latestKeys: Array<string> = []
 
-  const addPart = ({ answers, failures, includedKey, index }: Part): void => {
+  const addPart = ({ answers, failures, includedKey, index, isSlow = false }: Part): void => {
     for (const { answer, id } of answers) incomplete.set(id, answer)
     for (const { id, ...failure } of failures) incomplete.set(id, failure)
     if (includedKey !== undefined) incompleteKeys.push(includedKey)
@@ -164,7 +173,7 @@ const makeReceiver = () => {
     for (const [id, result] of incomplete) results.set(id, result)
     for (const key of incompleteKeys) awaitedKeys.delete(key)
     const includedKeys = [...(complete?.includedKeys ?? []), ...incompleteKeys].slice(-maxWatchedKeys)
-    complete = { index, results, includedKeys }
+    complete = { index, results, includedKeys, isSlow }
     incomplete = new Map()
     incompleteKeys = []
   }

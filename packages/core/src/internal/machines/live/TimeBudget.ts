@@ -48,7 +48,9 @@ export const make = (
     cost.isSlow = !isCheap && beganMillis - cost.cheapSinceMillis < trustedAfterMillis
     cost.cheapSinceMillis = isCheap ? Math.min(cost.cheapSinceMillis, beganMillis) : Infinity
     if (!cost.isSlow) return
-    restUntilMillis = Math.max(restUntilMillis, endMillis - tookMillis) + tookMillis / share
+    const dueMillis = Math.max(restUntilMillis, endMillis - tookMillis) + tookMillis / share
+    // Hundreds of queries can turn slow at once, outside of any turn. The others must not pay for that for minutes.
+    restUntilMillis = Math.min(dueMillis, endMillis + maxRunMillis / share)
     servedMillis += tookMillis / Math.max(1, waiting.size)
   }
 
