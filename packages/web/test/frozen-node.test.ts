@@ -15,7 +15,7 @@ const failures = Failures.make(() => Effect.void)
 
 it.effect("a page's states end with 503, so the page keeps its answers and asks again", () =>
   Effect.gen(function* () {
-    const shown = yield* Effect.flip(failures.failPublicly("states", stalled))
+    const shown = yield* Effect.flip(failures.failStates(stalled))
     expect(shown).toMatchObject({ status: 503, outcome: "none" })
     expect(shown.message).not.toContain("10.0.0.1")
   })

@@ -139,7 +139,8 @@ const web: ReadonlyArray<Group> = [
     ["web/src/WebServer.ts", "readonly limits?:"]
   ],
   ["Static files", "The options of `StaticFiles`", ["web/src/StaticFiles.ts", "Options"]],
-  ["Atoms in a page", "The options of `MachineAtoms`", ["web/src/MachineAtoms.ts", "Options"]]
+  ["Atoms in a page", "The options of `MachineAtoms`", ["web/src/MachineAtoms.ts", "Options"]],
+  ["Lists in a page", "The options of `list`", ["web/src/MachineAtoms.ts", "ListOptions"]]
 ]
 
 const backups: ReadonlyArray<Group> = [

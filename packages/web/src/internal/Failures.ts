@@ -6,6 +6,7 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { ApiError } from "../ApiError.ts"
 import * as Errors from "./Errors.ts"
 import type * as Refusals from "./Refusals.ts"
+import * as Rpcs from "./Rpcs.ts"
 
 /** The name of the node's limit that has refused a call, if one has. */
 const findLimit = (reason: AnyReason): string | undefined => {
@@ -35,8 +36,6 @@ const toApiError = (error: AnyRaftError): ApiError => {
       400,
       "The command needs more time, rows or bytes than one command may have. It had no effect."
     )
-  // A silent node is usually frozen or cut off. A 500 would replace a page's answers, and would not keep it from asking again.
-  if (reason._tag === "QueryStalled") return Errors.make(503)
   const status = JsonCall.toStatus(error)
   const migration = migrationOf(reason)
   if (migration !== undefined) {
@@ -70,7 +69,7 @@ export const toResponse = (error: ApiError) =>
 
 export type Failures = ReturnType<typeof make>
 
-/** In both functions, `name` says what has failed, and must not come from the request. */
+/** `name` says what has failed, and must not come from the request. */
 export const make = (report: Refusals.Report) => {
   const logError = BoundedLog.make("Error")
 
@@ -83,6 +82,13 @@ export const make = (report: Refusals.Report) => {
     return yield* Effect.fail(shown)
   })
 
+  /**
+   * For the stream of a page's states. A query that may have stalled its node is not retryable elsewhere. But a page asks again after
+   * any error, so a 500 would protect no node, and would replace all its answers when a node was only frozen.
+   */
+  const failStates = (error: AnyRaftError) =>
+    error.reason._tag === "QueryStalled" ? Effect.fail(Errors.make(503)) : failPublicly(Rpcs.states, error)
+
   /** The socket would send a defect to the page as it is. */
   const hideDefect = (name: string, defect: unknown): Effect.Effect<never, ApiError> =>
     Effect.andThen(
@@ -90,5 +96,5 @@ export const make = (report: Refusals.Report) => {
       Effect.fail<ApiError>({ ...Errors.make(500), outcome: "unknown" })
     )
 
-  return { failPublicly, hideDefect }
+  return { failPublicly, failStates, hideDefect }
 }

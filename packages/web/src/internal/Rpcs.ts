@@ -54,6 +54,9 @@ export const StatesRequest = Schema.Struct({
   keys: Schema.optionalKey(Schema.Array(Schema.String).check(Schema.isMaxLength(maxSentCommands)))
 })
 
+/** A page trusts its server, and decodes the patched answer anyway. */
+const AnyPatch: Schema.Codec<Patch> = Schema.Any
+
 /** What has changed since the previous state. Together, the latest results of all queries describe the machine at `index`. */
 export const State = Schema.Struct({
   index: Schema.Natural,
@@ -67,7 +70,7 @@ export const State = Schema.Struct({
     Schema.Union([
       Schema.Struct({ id: Schema.Int, value: Schema.Any }),
       // A `Patch` for the previous answer of this query in this stream.
-      Schema.Struct({ id: Schema.Int, patch: Schema.Any as Schema.Codec<Patch> }),
+      Schema.Struct({ id: Schema.Int, patch: AnyPatch }),
       // A denial or a declared error is a part of the state. After any other error, the query has ended.
       Schema.Struct({ id: Schema.Int, error: Schema.Any, hasEnded: Schema.Boolean })
     ])

@@ -91,7 +91,7 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
 
   const failStates = (cause: Cause.Cause<RaftError>) =>
     Effect.failCause(cause).pipe(
-      Effect.catch((error) => failures.failPublicly(Rpcs.states, error)),
+      Effect.catch(failures.failStates),
       Effect.catchDefect((defect) => failures.hideDefect(Rpcs.states, defect)),
       Stream.fromEffect
     )
