@@ -86,7 +86,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     file: "machines/recovery/MachineRecovery.ts",
     find: "  const { address, attributes, clusterName,",
     replace:
-      '  const kept = (yield* Effect.context()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Options["machines"][number]["interceptors"][number]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, interceptors: [...machine.interceptors, (backend) => (kept[options.nodeId] ??= backend)] })) }\n  const { address, attributes, clusterName,'
+      '  const survivors = (yield* Effect.context()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Options["machines"][number]["interceptors"][number]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, interceptors: [...machine.interceptors, (backend) => (survivors[options.nodeId] ??= backend)] })) }\n  const { address, attributes, clusterName,'
   },
   {
     name: "a read runs before the state is fresh enough",

@@ -76,7 +76,7 @@ export interface Options<R = never> {
    * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused. Never make an id of an
    * unverified token: whoever can invent ids escapes all limits for a caller.
    *
-   * The `token` of a page is in the header `authorization`, as "Bearer <token>", if the server is a `WebServer`.
+   * The `token` of a page is in the header `authorization`, as `Bearer TOKEN`, if the server is a `WebServer`.
    *
    * It may query the machine. At most 256 run at a time. After a `RaftError` or 5 seconds, the request gets a 503.
    */

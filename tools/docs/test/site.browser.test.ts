@@ -55,7 +55,7 @@ describe.each([1440, 390])("the site at %i px", (width) => {
     expect(problems).toEqual([])
   })
 
-  it("shows the figures beside PostgreSQL there, each with its ratio and result", async () => {
+  it("shows the README's figures there, each with its ratio and result", async () => {
     const [heading, ...rows] = await page.locator(".landing tr").allInnerTexts()
     expect(heading).toContain("PostgreSQL")
     expect(rows).not.toEqual([])
