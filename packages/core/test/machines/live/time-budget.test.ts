@@ -2,15 +2,19 @@
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
 import { assert, describe, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import { constVoid } from "effect/Function"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as TestClock from "effect/testing/TestClock"
 import * as Caller from "../../../src/Caller.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as Answers from "../../../src/internal/machines/live/Answers.ts"
+import * as TimeBudget from "../../../src/internal/machines/live/TimeBudget.ts"
 import type { OpenOptions, Transition } from "../../../src/internal/machines/model/QuerySet.ts"
 
 /** What a query costs, and what its `allow` rule does. Queries with the same `id` and costs share their runs. */
@@ -282,3 +286,27 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
     })
   )
 })
+
+it.effect("after hundreds of slow runs outside of any turn, the next turn comes within four seconds", () =>
+  Effect.gen(function* () {
+    const clock = yield* Clock.Clock
+    const nowMillis = () => clock.currentTimeMillisUnsafe()
+    const budget = TimeBudget.make(nowMillis, Effect.runForkWith(yield* Effect.context()), (_, step) =>
+      step()
+    )
+    const cost = new TimeBudget.Cost()
+    for (let run = 0; run < 300; run++) {
+      const beganMillis = nowMillis()
+      yield* TestClock.adjust(20)
+      budget.recordRun(cost, beganMillis)
+    }
+    const next = () => {
+      if (budget.isTurn()) return "answer"
+      throw cost
+    }
+    const paced = budget.pace({ next, close: constVoid }, constVoid)
+    assert.isUndefined(paced.next())
+    yield* TestClock.adjust("4 seconds")
+    assert.equal(paced.next(), "answer")
+  })
+)

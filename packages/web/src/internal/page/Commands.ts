@@ -2,7 +2,7 @@
  * The commands of a page. Each has its own idempotency key, and names the caller under whom it was made. A command that has run ends
  * when the page's live queries include it.
  *
- * Commands are sent at once, each naming the one that it follows, and the server keeps that order (`SocketQueue.ts`). This goes on
+ * Commands are sent at once, each naming the one that it follows, and the server keeps that order (`SocketQueue.ts`). This continues
  * until one has not run. The server then skips those behind it, and the page begins a new *round* with the oldest command that is left.
  */
 import * as Clock from "effect/Clock"

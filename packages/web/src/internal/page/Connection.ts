@@ -180,7 +180,7 @@ export const make = (
   })
 
   /**
-   * Ends the previous renewal, and later returns the socket that replaces this one. The page goes on using the old socket while
+   * Ends the previous renewal, and later returns the socket that replaces this one. The page keeps using the old socket while
    * the new one opens, and if that fails, until the server ends it.
    */
   const renew = Effect.fnUntraced(function* (url: string, { renewAfterMillis }: OpenSocket.OpenSocket) {
