@@ -21,6 +21,9 @@ const Filter = {
   limit: Schema.Int,
   prefix: Schema.optional(Schema.String),
   since: Schema.optionalKey(Schema.BigInt),
+  until: Schema.optional(Schema.Date),
+  cursor: Schema.optionalKey(Schema.Uint8Array),
+  order: Schema.optionalKey(Schema.Enum({ Up: "up", Down: "down" })),
   ranges: Schema.Array(Range)
 }
 
@@ -141,13 +144,26 @@ it.effect("a `_tag` in the input of a method without fields does not select anot
   }).pipe(Effect.provide(Names.layerMemory))
 )
 
+it.effect("a parameter that is a string in JSON needs no quotes", () =>
+  Effect.gen(function* () {
+    const fetch = yield* makeFetch(yield* Names)
+    const texts = { name: "12", since: "5", until: "2026-01-31T12:00:00.000Z", cursor: "+/8=", order: "up" }
+    const parameters = new URLSearchParams({ ...texts, limit: "3", ranges: "[]" })
+    expect(yield* fetch(`Echo?${parameters.toString()}`)).toEqual({
+      status: 200,
+      body: { ...texts, limit: 3, ranges: [] }
+    })
+  }).pipe(Effect.provide(Names.layerMemory))
+)
+
 it.effect("the typed client sends any field of a query, and may leave out a default", () =>
   Effect.gen(function* () {
     const client = yield* makeClient(yield* Names)
     const least = { name: "12", limit: 3, ranges: [] }
     for (const payload of [
       least,
-      { ...least, prefix: "a&b", since: 2n ** 70n, ranges: [{ from: 1, to: 2 }] }
+      { ...least, prefix: "a&b", since: 2n ** 70n, ranges: [{ from: 1, to: 2 }] },
+      { ...least, until: new Date(5), cursor: Uint8Array.of(251, 255), order: "down" as const }
     ])
       expect(yield* client.Echo({ payload })).toEqual(payload)
     const index: number = yield* client.Add({ headers: {}, payload: { name: "ann" } })

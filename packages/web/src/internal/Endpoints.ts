@@ -24,18 +24,24 @@ const mapFields = (fields: Fields, f: (field: Field) => Schema.Top): Fields =>
 
 const toBody = (fields: Fields): Fields => mapFields(fields, (field) => field)
 
+/** Whether each value of a field is a string in JSON, as a `Date` is. Such a parameter of a URL needs no quotes. */
+export const isText = (ast: SchemaAST.AST): boolean => {
+  const encoded = SchemaAST.toEncoded(ast)
+  // The members are asked one by one, because in JSON the `undefined` of an optional field is `null`.
+  if (SchemaAST.isUnion(encoded))
+    return encoded.types.every((member) => SchemaAST.isUndefined(member) || isText(member))
+  if (SchemaAST.isEnum(encoded)) return encoded.enums.every(([, value]) => typeof value === "string")
+  const json = SchemaAST.toEncoded(Schema.toCodecJson(Schema.make<Schema.Top>(encoded)).ast)
+  return (
+    SchemaAST.isString(json) ||
+    SchemaAST.isTemplateLiteral(json) ||
+    (SchemaAST.isLiteral(json) && typeof json.literal === "string")
+  )
+}
+
 /** A URL has only strings, so any other value is written as JSON. */
 const toParameters = (fields: Fields): Fields =>
-  mapFields(fields, (field) =>
-    isText(SchemaAST.toEncoded(field.ast)) ? field : Schema.fromJsonString(Schema.toCodecJson(field))
-  )
-
-export const isText = (ast: SchemaAST.AST): boolean =>
-  SchemaAST.isUnion(ast)
-    ? ast.types.every((member) => SchemaAST.isUndefined(member) || isText(member))
-    : SchemaAST.isString(ast) ||
-      SchemaAST.isTemplateLiteral(ast) ||
-      (SchemaAST.isLiteral(ast) && typeof ast.literal === "string")
+  mapFields(fields, (field) => (isText(field.ast) ? field : Schema.fromJsonString(Schema.toCodecJson(field))))
 
 /** `HttpApi` takes one status from each Schema, so the members of a union are listed. */
 const withStatus = (ast: SchemaAST.AST, status: number): ReadonlyArray<Schema.Top> => {

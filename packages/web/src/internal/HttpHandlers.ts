@@ -6,7 +6,6 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
-import * as SchemaAST from "effect/SchemaAST"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { HttpServerRequest, ParsedSearchParams } from "effect/http/HttpServerRequest"
@@ -28,7 +27,7 @@ const isApiError = Schema.is(ApiError)
 /** Reads the parameters of the URL as the JSON that a body would have. */
 const readParameters = (method: Method) => {
   const fields = Record.map(payloadOf(method).fields, ({ ast }) =>
-    Schema.optionalKey(isText(SchemaAST.toEncoded(ast)) ? Schema.String : JsonText)
+    Schema.optionalKey(isText(ast) ? Schema.String : JsonText)
   )
   const parse = Payloads.makeParser(Schema.Struct(fields))
   return Effect.flatMap(ParsedSearchParams, (parameters) =>
