@@ -75,14 +75,16 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
     cluster.finish("the sessions close", Scope.close(opened, Exit.void))
   )
-  const connectTo = (select: () => NodeId, exactlyOnce: boolean) =>
-    cluster.time.track(
-      connect(
-        machine,
-        delegate(() => cluster.hosted(select(), name).channel),
-        { exactlyOnce }
-      )
-    )
+  const { seeded } = cluster.testbed
+  const connectTo = Effect.fnUntraced(function* (select: () => NodeId, exactlyOnce: boolean) {
+    const toNode = delegate(() => cluster.hosted(select(), name).channel)
+    const opened = yield* cluster.time.track(seeded(connect(machine, toNode, { exactlyOnce })))
+    return {
+      ...opened,
+      propose: (command, options) => seeded(opened.propose(command, options)),
+      query: (query, options) => seeded(opened.query(query, options))
+    } satisfies Channel
+  })
   const open = Effect.fnUntraced(function* (select: () => NodeId, exactlyOnce: boolean) {
     const channel = yield* Scope.provide(connectTo(select, exactlyOnce), scope)
     const methods = makeMethods(channel) as Methods

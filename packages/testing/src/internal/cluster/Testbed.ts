@@ -1,7 +1,9 @@
 /** What clusters that run beside each other have in common: the seed, the trace, the failures, and the addresses of their nodes. */
 import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
+import * as Random from "effect/Random"
 import type { Host, Network } from "../network/Rpc.ts"
 import { defectsOf } from "./AppFailures.ts"
 import { Failures } from "./Failures.ts"
@@ -17,12 +19,21 @@ export class Testbed {
   readonly clients = new Map<string, Network["Service"]>()
   /** Each reports what can be judged only when a moment is over, or with `isLast` only at the end. */
   readonly reviews = new Set<(isLast: boolean) => void>()
+  private readonly random: Context.Context<never>
 
-  constructor(seed: string, trace: TraceLog) {
+  constructor(seed: string, trace: TraceLog, random: Context.Context<never>) {
+    this.random = random
     this.seed = seed
     this.trace = trace
     this.failures = new Failures(seed, trace)
   }
+
+  /**
+   * Gives a call of the test a `Random` from the seed, unless the test has provided its own. The pauses between retries are
+   * random, and they are drawn in the caller's fiber.
+   */
+  readonly seeded = <A, E, R>(call: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+    Effect.updateContext(call, (own: Context.Context<R>) => Context.merge(this.random, own))
 
   readonly hasFailed = (): boolean => {
     for (const review of this.reviews) review(false)
@@ -46,8 +57,9 @@ export class Testbed {
   }
 }
 
-export const make = (seed: string, isTraced: boolean): Effect.Effect<Testbed> =>
-  Clock.clockWith((clock) => {
-    const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
-    return Effect.succeed(new Testbed(seed, new TraceLog(nowMillis, isTraced)))
-  })
+export const make = Effect.fnUntraced(function* (seed: string, isTraced: boolean) {
+  const clock = yield* Clock.Clock
+  const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
+  const random = Context.make(Random.Random, yield* Random.withSeed(Random.Random, `${seed}/test`))
+  return new Testbed(seed, new TraceLog(nowMillis, isTraced), random)
+})

@@ -40,7 +40,7 @@ export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits
 
   // Detached, because the end of the test would wait for a child, without letting the time pass that its finalizers need.
   const fork = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
-    Effect.forkDetach(time.track(effect), { startImmediately: true })
+    Effect.forkDetach(time.track(testbed.seeded(effect)), { startImmediately: true })
 
   const finish: Waits["finish"] = Effect.fnUntraced(function* (what, effect) {
     const fiber = yield* fork(effect)
