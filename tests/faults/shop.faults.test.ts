@@ -285,7 +285,7 @@ scenario("up --program: the shop gets a fourth node, and its processes end when 
     const hold = yield* Http.logInToShop(url(304))
     expect(yield* hold("A1")).toBe("204 ")
     // On a real socket, the response arrives although the body is not read to its end.
-    expect(yield* hold("x".repeat(2_000_000))).toMatch(/^413 .*"field":"seat"/)
+    expect(yield* hold("x".repeat(2_000_000))).toMatch(/^413 .*The body is too large/)
 
     up.kill("SIGKILL")
     yield* until(Effect.map(Ports.taken(ClusterPlan.portsFrom(base, 4)), (taken) => taken.length === 0))

@@ -22,7 +22,7 @@ export const ApiError = Schema.TaggedStruct("ApiError", {
   /** "unknown" if the command may have been applied. */
   outcome: Schema.Literals(["none", "unknown"]),
   message: Schema.String,
-  /** With 400, the path of the invalid field, such as "items.0.count". With 413, the largest field, if the body could be read. */
+  /** With 400, the path of the invalid field, such as "items.0.count". */
   field: Schema.optionalKey(Schema.String),
   /** With 503: the server works, but has too much to do. Wait at least a second before a retry, and longer each time. */
   isOverloaded: Schema.optionalKey(Schema.Boolean)

@@ -175,7 +175,7 @@ it.effect("the typed client sends any field of a query, and may leave out a defa
 )
 
 it.effect(
-  "invalid or oversized input is rejected with the name of its field, and never reaches the log",
+  "invalid input is rejected with the name of its field, and neither it nor oversized input reaches the log",
   () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Names, { size: 1, config: { maxCommandBytes: "4 KiB" } })
@@ -190,7 +190,7 @@ it.effect(
         ["Keep", { from: 2, to: 1 }, 400, "to"],
         ["At?index=one", undefined, 400, "index"],
         ["At/changes", undefined, 400, "index"],
-        ["Add", { name: 'a",{', suffix: "x".repeat(5000), unknown: "x".repeat(9000) }, 413, "suffix"],
+        ["Add", { name: "ann", suffix: "x".repeat(5000) }, 413, undefined],
         ["Add", { name: "x".repeat(700_000), suffix: "x".repeat(2_000_000) }, 413, undefined]
       ] as const) {
         const response = yield* fetch(path, body)

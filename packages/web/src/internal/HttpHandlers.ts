@@ -10,7 +10,6 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { HttpServerRequest, ParsedSearchParams } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import { ApiError } from "../ApiError.ts"
 import { type Admission, maxBodyBytes } from "./Admission.ts"
 import * as Calls from "./Calls.ts"
 import { isText, payloadOf, toStreamError } from "./Endpoints.ts"
@@ -22,7 +21,6 @@ export type Handler = (
 
 const JsonText = Schema.fromJsonString(Schema.Unknown)
 const parseBody = Payloads.makeParser(JsonText)
-const isApiError = Schema.is(ApiError)
 
 /** Reads the parameters of the URL as the JSON that a body would have. */
 const readParameters = (method: Method) => {
@@ -69,11 +67,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
       const json = yield* Effect.mapError(parseBody(body), Calls.toBadRequest)
       // The IETF's draft puts the key in quotes, and most clients do not.
       const key = request.headers["idempotency-key"]?.replace(/^"(.*)"$/, "$1")
-      return yield* Effect.mapError(
-        admission.runCommand(caller, Buffer.byteLength(body), call(caller, json, key)),
-        (error) =>
-          isApiError(error) && error.status === 413 ? toTooLarge(method, json, error.message) : error
-      )
+      return yield* admission.runCommand(caller, Buffer.byteLength(body), call(caller, json, key))
     })
   }
   for (const [name, method] of Object.entries(queries)) {
@@ -142,16 +136,5 @@ const readBody = Effect.fnUntraced(function* (
     )
   )
   if (bytes <= maxBytes) return text
-  // The rest of the body is unread, so it is not known which field is the largest.
   return yield* Effect.fail(Errors.make(413, `The body is too large; at most ${maxBytes} bytes are allowed`))
 })
-
-/** Names the largest field of a command that the node has refused. Unknown fields were dropped, so they do not count. */
-const toTooLarge = (method: Method, json: unknown, message: string): ApiError => {
-  let [field, maxLength]: [string | undefined, number] = [undefined, 0]
-  for (const name of Object.keys(payloadOf(method).fields)) {
-    const { length } = JSON.stringify((json as Record<string, unknown>)[name] ?? null)
-    if (length > maxLength) [field, maxLength] = [name, length]
-  }
-  return Errors.make(413, field === undefined ? message : `${field}: ${message}`, field)
-}
