@@ -21,6 +21,6 @@ it("the warning about a slow step advises less work only if the step is the appl
   const backend = Replica.makeBackend(SlowSteps.timed(Counter.internals.machine, time))
   backend.digest()
   time("a read", () => {})
-  assert.match(warnings[0]!, /^test.Counter: a digest step blocked .* more CPU time, .* very large value/)
+  assert.match(warnings[0]!, /^test.Counter: a digest step blocked .* more CPU time, .* very large Record/)
   assert.match(warnings[1]!, /^a read blocked .*: do less work in it, or raise electionTimeout$/)
 })

@@ -12,9 +12,9 @@ const quietMillis = 60_000
 
 const lessWork = "do less work in it"
 
-/** The library chooses the size of a step of a snapshot, restore or digest, but cannot divide one value of the state. */
-const smallerValues =
-  "give the process more CPU time, look for one very large value in the state, such as an array that could be a HashMap"
+/** The library chooses the size of a step of a snapshot, restore or digest, but cannot divide some values of a state in memory. */
+const moreCpuTime = "give the process more CPU time"
+const smallerValues = `${moreCpuTime}, look in the state for a very large Record (use a HashMap) or Schema.Json value`
 
 /** Runs `step`. The warning has the name of the handler that it has called, or else `name`, and advises `cure`. */
 type Timer = <A>(name: string, step: () => A, cure?: string) => A
@@ -65,7 +65,8 @@ export const make = (
 
 /** Times the migrations, snapshots and digests of a machine's replicas. The applier times the commands. */
 export const timed = (machine: Machine, timeAny: Timer): Machine => {
-  const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step, smallerValues)
+  const cure = machine.kind === "Disk" ? moreCpuTime : smallerValues
+  const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step, cure)
   return intercept(machine, ({ digest, restore, snapshot, upgrade }) => ({
     upgrade: (to, clock) =>
       timeAny(`${machine.name}: the upgrade to version ${to}`, () => upgrade(to, clock)),
