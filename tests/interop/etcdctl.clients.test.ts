@@ -258,6 +258,10 @@ scenario(
       expect(watch.stdout().replaceAll(/progress notify.*\n/g, "")).toBe(
         "PUT\nconfig/a\n1\nPUT\nconfig/b\n2\n"
       )
+      // Each client reconnects after its own backoff. Without history, the waiter can resume only while its key is unchanged.
+      yield* eventually(Http.request("GET", `${follower.place.url}/metrics`), ({ text }) =>
+        /^kv_watches\{.*\} 2$/m.test(text)
+      )
       expect(waiter.stdout()).toBe("")
       holder.kill("SIGINT")
       yield* waiter.waitForOutput(/inside/)
