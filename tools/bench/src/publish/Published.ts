@@ -30,6 +30,7 @@ const formatOverload = (all: Recorded) =>
       "capacity per second",
       "goodput, %",
       "floor",
+      "worst second, %",
       "p50 ms",
       "elections",
       "largest server, MB",
@@ -42,8 +43,27 @@ const formatOverload = (all: Recorded) =>
         `\`${door}\``,
         ...["capacity", "goodputPercent"].map((figure) => Runs.formatRange(valuesOf(figure))),
         door === "etcd" ? "" : Runs.formatVerdict(valuesOf("goodputPercent"), { atLeast: minGoodputPercent }),
-        ...["p50Millis", "elections", "peakMegabytes", "recoverySeconds", "punctualPercent"].map((figure) =>
-          Runs.formatRange(valuesOf(figure))
+        ...[
+          "worstSecondPercent",
+          "p50Millis",
+          "elections",
+          "peakMegabytes",
+          "recoverySeconds",
+          "punctualPercent"
+        ].map((figure) => Runs.formatRange(valuesOf(figure)))
+      ]
+    })
+  )
+
+const formatMixedRush = ({ overload }: Recorded) =>
+  Runs.markdown(
+    ["door", "goodput, %", "errors of the patient callers", "elections"],
+    Object.keys(doors).map((door) => {
+      const rushes = overload.filter((one) => one.case["door"] === door && "patient" in one.case)
+      return [
+        `\`${door}\``,
+        ...["goodputPercent", "patientErrors", "elections"].map((figure) =>
+          Runs.formatRange(Runs.valuesOf(rushes, figure))
         )
       ]
     })
@@ -67,21 +87,20 @@ const formatOverview = (all: Recorded) => {
     const of = (subject: string) => Measurement.select(all.compare, subject, measured)
     return toOverviewRow(title, of("now"), of("etcd"), figure)
   }
-  const [cpu, transfer] = ["serverCpuMicrosPerOp", { operation: "transfer", clients: 64 }]
+  const [cpu, gap] = ["serverCpuMicrosPerOp", "longestGapMillis"]
+  const transfer = { operation: "transfer", clients: 64 }
   return Runs.markdown(
     ["", "effect-raft", "etcd or PostgreSQL", "ours ÷ theirs"],
     [
       toStoreRow("store: puts per second, 64 callers in one client", Budget.cases.put64, "perSecond"),
-      toStoreRow("… through etcd's API", Budget.cases.etcdPut, "perSecond"),
-      toStoreRow("… with only one caller", Budget.cases.put1, "perSecond"),
-      toStoreRow(
-        "store: failover after `kill -9` of the leader, ms",
-        Budget.cases.failover,
-        "longestGapMillis"
-      ),
-      toSqlRow("SQL: a bank transfer over HTTP, 64 callers, µs of CPU time", transfer, cpu),
-      toSqlRow("… against a stored function", transfer, cpu, stored),
-      toSqlRow("… with only one caller", { ...transfer, clients: 1 }, cpu),
+      toStoreRow("store: puts per second, 64 callers through etcd's API", Budget.cases.etcdPut, "perSecond"),
+      toStoreRow("store: puts per second, one caller", Budget.cases.put1, "perSecond"),
+      toStoreRow("store: failover after `kill -9` of the leader, ms", Budget.cases.failover, gap),
+      toStoreRow("store: failover from a leader that falls silent, ms", Budget.cases.frozenLeader, gap),
+      toStoreRow("store: memory of three idle servers, MB", Budget.cases.idle, "serverResidentMb"),
+      toSqlRow("SQL: µs of CPU time for a bank transfer over HTTP, 64 callers", transfer, cpu),
+      toSqlRow("SQL: the same, with a stored function in PostgreSQL", transfer, cpu, stored),
+      toSqlRow("SQL: µs of CPU time for a transfer, one caller", { ...transfer, clients: 1 }, cpu),
       toSqlRow("SQL: from a restart to the first write, ms", { operation: "restart" }, "restartMillis")
     ]
   )
@@ -132,6 +151,7 @@ const toTables = (all: Recorded): Readonly<Record<string, string>> => ({
   ...Report.formatTables(all.postgres),
   etcd: Budget.table(all.compare),
   overload: formatOverload(all),
+  "mixed rush": formatMixedRush(all),
   "region latencies": formatRegionLatencies(all),
   "region failovers": formatRegionFailovers(all),
   overview: formatOverview(all)

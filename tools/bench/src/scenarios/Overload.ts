@@ -19,6 +19,8 @@ import * as WarmUp from "../WarmUp.ts"
 
 const patientCallers = 256
 
+const maxCapacityPeriods = 4
+
 /** The last case of each door is a rush with so many patient callers in it. */
 const mixedCallers = 32
 
@@ -57,7 +59,10 @@ const warmUp = Effect.fnUntraced(function* (servers: Doors.Servers, answers: num
   }
 })
 
-/** The CPU limit begins after the warm-up, and stays until the scope closes. */
+/**
+ * The CPU limit begins after the warm-up, and stays until the scope closes. A period with an election understates the
+ * capacity, and would make the rush too easy. So it is followed by another one, and the best period counts.
+ */
 const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door, servers: Doors.Servers) {
   yield* warmUp(servers, bench.isQuick ? 8000 : WarmUp.minOperations.first)
   yield* CpuLimit.start(
@@ -65,17 +70,20 @@ const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.D
     door.shareOfCore
   )
   const seconds = Figures.leadInSeconds + (bench.isQuick ? 4 : 6)
-  const termBefore = yield* readTerm(servers)
-  const results = yield* servers.run({ _tag: "Patient", callers: patientCallers, seconds })
-  yield* printDetails(`door ${door.name}, patient callers`, results)
-  const capacity = Figures.computeGoodput(results, seconds)
-  if (capacity === 0)
-    return yield* new BenchFailed({ message: `Door ${door.name} has answered no patient caller` })
-  return {
-    capacity,
-    patientElections: (yield* readTerm(servers)) - termBefore,
-    patientErrors: countPatientErrors(results)
+  const figures = { capacity: 0, patientElections: 0, patientErrors: 0 }
+  for (let period = 1; period <= maxCapacityPeriods; period++) {
+    const termBefore = yield* readTerm(servers)
+    const results = yield* servers.run({ _tag: "Patient", callers: patientCallers, seconds })
+    yield* printDetails(`door ${door.name}, patient callers`, results)
+    const elections = (yield* readTerm(servers)) - termBefore
+    figures.capacity = Math.max(figures.capacity, Figures.computeGoodput(results, seconds))
+    figures.patientElections += elections
+    figures.patientErrors += countPatientErrors(results)
+    if (elections === 0) break
   }
+  if (figures.capacity === 0)
+    return yield* new BenchFailed({ message: `Door ${door.name} has answered no patient caller` })
+  return figures
 })
 
 const measureRush = Effect.fnUntraced(function* (
