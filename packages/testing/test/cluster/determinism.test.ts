@@ -42,7 +42,7 @@ it.effect("the retries of `client` follow the seed too", () =>
 
 it.effect("the retries of a call that is not driven take no number from the unseeded `Random`", () =>
   Effect.gen(function* () {
-    const cluster = yield* TestCluster.make(Journal, { size: 3 })
+    const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "1" })
     const leader = yield* cluster.awaitLeader()
     const journal = yield* cluster.connect(leader)
     cluster.network.isolate(leader)

@@ -80,7 +80,8 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   const routes = Layer.provide(HttpApiBuilder.layer(Api), [handlers, HttpServer.layerServices])
   const handle = HttpEffect.toWebHandler(yield* HttpRouter.toHttpEffect(routes))
   const body = `{"${field}":${json}}`
-  const search = `${field}=${encodeURIComponent(field === "embedded" ? (JSON.parse(json) as string) : json)}`
+  // In a URL, a field that is always a string has no quotes.
+  const search = `${field}=${encodeURIComponent(json.startsWith('"') ? (JSON.parse(json) as string) : json)}`
   for (const request of [
     new Request("http://test/store/Put", {
       method: "POST",
