@@ -82,7 +82,9 @@ export const derive = (
   const requests = calls.map(({ input, tag }) => {
     if (tag in commands) return toRequest(`POST /${id}/${tag}`, {}, toJson(input))
     const fields = Object.entries(Predicate.isObject(input) ? input : {})
-    const query = fields.map(([name, value]) => `${name}=${encodeURIComponent(toJson(value, 1000))}`)
+    // In a URL, a string has no quotes.
+    const toText = (value: unknown) => toJson(value, 1000).replace(/^"(.*)"$/, "$1")
+    const query = fields.map(([name, value]) => `${name}=${encodeURIComponent(toText(value))}`)
     return toRequest(`GET /${id}/${tag}${values.pick(["", "/changes"])}?${query.join("&")}`)
   })
   const toCall = (tag: string, payload: unknown, requestId = 1) =>
