@@ -64,7 +64,7 @@ type Queries<Id extends string, All> = {
  *
  * - A command is `POST /<id>/<Name>`, with its payload as a JSON object; `{}` if it has none. With the header
  *   `Idempotency-Key`, a retry gets the first reply and is not applied again.
- * - A query is `GET /<id>/<Name>`, with a parameter for each field: a string of JSON (also a `Date`) without its quotes, any other value as JSON.
+ * - A query is `GET /<id>/<Name>`, with a parameter for each field: its JSON, but a string (also a `Date`) without its quotes.
  * - A live query, "Name.changes", is `GET /<id>/<Name>/changes`: server-sent events, each with a whole answer. It continues
  *   through a change of leader. It fails with 503 when it expires, or its node stops or has not been up to date for 10 seconds.
  * - `GET /<id>` is the WebSocket of `MachineAtoms`.
