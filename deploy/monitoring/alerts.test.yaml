@@ -40,6 +40,16 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{alertname="NodeBehind",node="n2"}', value: 1 }]
 
+  - name: a node with writes that the leader lacks is reported
+    interval: 15s
+    input_series:
+      - { series: 'raft_contradicted{job="effect-raft",node="n1"}', values: 1x8 }
+      - { series: 'raft_contradicted{job="effect-raft",node="n2"}', values: 0x8 }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="CommittedWritesLost",node="n1"}', value: 1 }]
+
   - name: a node whose backup is damaged is reported until it has a sound one
     interval: 15s
     input_series:

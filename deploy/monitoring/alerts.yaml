@@ -44,6 +44,13 @@ groups:
         annotations:
           summary: Another member of {{ $labels.job }} has a different state than {{ $labels.node }}
 
+      - alert: CommittedWritesLost
+        expr: raft_contradicted == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} has committed writes that a leader lacks. Copy its directory before you do anything else"
+
       - alert: ReplayDiffers
         # Like StateDiffers, it ends when the node restarts.
         expr: raft_replay_differences_total > 0

@@ -15,6 +15,7 @@ import { nodeBugs } from "./NodeBugs.ts"
 import { onDiskBugs } from "./OnDiskBugs.ts"
 import { overloadBugs } from "./OverloadBugs.ts"
 import { pageBugs } from "./PageBugs.ts"
+import { repairBugs } from "./RepairBugs.ts"
 import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
 import { sessionBugs } from "./SessionBugs.ts"
@@ -33,6 +34,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...leaseBugs,
   ...membershipBugs,
   ...autopilotBugs,
+  ...repairBugs,
   ...storageBugs,
   ...callerBugs,
   ...migrationBugs,

@@ -176,7 +176,8 @@ export class RaftNode extends Context.Service<
     /**
      * Succeeds when this node can answer a linearizable query, for a readiness probe. Unlike `catchUp` it does not wait for a
      * running SQL migration, as long as queries are answered from the state before it. A node whose own release needs
-     * that migration fails with `RolloutPending`, and one that is being removed, or was, with `NodeStopped`.
+     * that migration fails with `RolloutPending`, and one that is being removed, or was, with `NodeStopped`. A node that is being
+     * added or rebuilt fails with `Lagging` until it is a voter; a learner without `autoPromote` is ready.
      */
     readonly ready: Effect.Effect<void, RaftError>
 

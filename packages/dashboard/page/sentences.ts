@@ -79,7 +79,9 @@ const healthProblems: Readonly<Record<string, string>> = {
   MigrationPending: "waits for its migrations",
   Migrating: "runs a migration",
   Checking: "is checking its state",
-  WrongStore: "has a different directory than its vote, and counts for no majority"
+  WrongStore: "has a different directory than its vote, and counts for no majority",
+  Joining: "is not a voter yet",
+  Contradicted: "has writes that the others have lost"
 }
 
 /** What is wrong with a node that runs, as a predicate; `undefined` if nothing is. A missing leader has other sentences. */

@@ -42,7 +42,8 @@ const machines = Effect.gen(function* () {
     }
   })
   const stop = (nodeId: NodeId) => Scope.close(scopes.get(nodeId)!, Exit.void)
-  return { start, stop }
+  const wipe = (nodeId: NodeId) => disk.wipe({ clusterName: "effect-raft", groupId: "default", nodeId })
+  return { addressOf, start, stop, wipe }
 })
 
 const put = (raft: KvMachine["Service"], key: string) => raft.Put({ key, value: Uint8Array.of(1) })
@@ -84,4 +85,19 @@ it.live(
       yield* stop(n3)
       yield* put(yield* start(n3, [4, 5, 3]), "with wrong addresses of the others")
     }).pipe(Effect.scoped, Effect.provideService(References.MinimumLogLevel, "Warn"))
+)
+
+it.live("an empty replacement at a new address gets the data after its member is moved there", () =>
+  Effect.gen(function* () {
+    const { addressOf, start, stop, wipe } = yield* machines
+    const n3 = ids[2]!
+    const started = yield* Effect.forEach(ids, (id) => start(id, [0, 1, 2]), { concurrency: "unbounded" })
+    yield* put(started[0]!, "before")
+    yield* Effect.andThen(stop(n3), wipe(n3))
+    yield* put(started[0]!, "while it is down")
+    const replacement = yield* start(n3, [0, 1, 3])
+    const move = { _tag: "Move", nodeId: n3, address: addressOf(3) } as const
+    yield* Effect.firstSuccessOf(started.map((raft) => raft.changeMembership(move)))
+    expect(yield* replacement.read((view) => view.get("before") !== undefined)).toBe(true)
+  }).pipe(Effect.provideService(References.MinimumLogLevel, "None"))
 )

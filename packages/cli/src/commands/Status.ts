@@ -91,7 +91,7 @@ export const status = Command.make(
 ).pipe(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
-      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending, WrongStore or Diverged (docs/guides/operate/monitoring.md); " +
+      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending, Joining, WrongStore, Diverged or Contradicted (docs/guides/operate/monitoring.md); " +
       "a node that runs a migration in another state shows both, as in Migrating+Checking. " +
       "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
       "Then, from the leader, the index up to which each other member has stored and applied the log, and how many entries it is behind. " +

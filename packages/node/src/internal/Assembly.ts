@@ -17,6 +17,7 @@ import type { AnyNode } from "./AnyNode.ts"
 import * as Archived from "./Archived.ts"
 import * as ClientMemory from "./ClientMemory.ts"
 import type { Options, ServiceOptions } from "./Options.ts"
+import * as SoleMember from "./SoleMember.ts"
 import * as V8Heap from "./V8Heap.ts"
 import * as HttpSettings from "./http/Settings.ts"
 
@@ -37,7 +38,7 @@ export const withMachines = (
           layerClients(clients, options)
         ]),
       options,
-      peers
+      { hasArchive: archive !== undefined, peers }
     )
   )
 
@@ -50,7 +51,7 @@ const assemble = <Id, E>(
   running: Effect.Effect<AnyNode, never, Id>,
   layerCore: (options: Raft.Options) => Layer.Layer<Id, E, RaftStorage | RaftTransport>,
   { autopilot = false, directory, http, insecure, listen, mapTransport, tls, ...options }: ServiceOptions,
-  peers?: Layer.Layer<RaftTransport>
+  { hasArchive = false, peers }: { hasArchive?: boolean; peers?: Layer.Layer<RaftTransport> | undefined } = {}
 ): Layer.Layer<Id, E | Raft.StartError> =>
   Layer.unwrap(
     Effect.gen(function* () {
@@ -85,10 +86,22 @@ const assemble = <Id, E>(
         autopilot === false
           ? core
           : Layer.provideMerge(Autopilot.layer(running, autopilot === true ? {} : autopilot), core)
-      if (settings === undefined) return node
-      const serve = yield* Effect.promise(() => import("./http/Serve.ts"))
-      return Layer.provideMerge(Layer.unwrap(Effect.map(running, (own) => serve.layer(settings, own))), node)
+      const served = settings === undefined ? node : Layer.provideMerge(layerHttp(running, settings), node)
+      const [sole, ...others] = Object.values(options.members ?? {})
+      if (hasArchive || isDeclaredLater || sole === undefined || others.length > 0) return served
+      const warning = Effect.flatMap(running, (own) => Effect.forkScoped(SoleMember.warnOfOthers(own)))
+      const warned = Layer.provideMerge(Layer.effectDiscard(warning), served)
+      return autopilot === false ? warned : SoleMember.listenFirst(warned, running, sole)
     })
+  )
+
+const layerHttp = <Id>(running: Effect.Effect<AnyNode, never, Id>, settings: HttpSettings.Settings) =>
+  Layer.unwrap(
+    Effect.zipWith(
+      Effect.promise(() => import("./http/Serve.ts")),
+      running,
+      (serve, own) => serve.layer(settings, own)
+    )
   )
 
 const withListen = <A extends { readonly listen: string }>(option: string | A) =>

@@ -14,6 +14,7 @@
  * | status watch | a change of role, term or leader, for calls that wait for a leader |
  * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's chunks |
  * | peer directory, cluster | a change of members or addresses; the bootstrap members, and nodes that join |
+ * | contradiction | a leader that lacks committed entries, to store that (see Contradiction) |
  * | pauses | its next tick, whose lateness shows that the process did not run |
  * | health | the next check of the lag and the disk |
  *

@@ -26,7 +26,7 @@ import type { ForwardReply } from "./model/RaftMessage.ts"
 import type { ResolvedConfig } from "./model/ResolvedConfig.ts"
 import type { Calls } from "./node/Calls.ts"
 import type { Supervisor } from "./node/Supervisor.ts"
-import type { LogStore, SnapshotStore, StoreOwner } from "./ports/RaftStorage.ts"
+import type { SnapshotStore, StorageError, StoreOwner } from "./ports/RaftStorage.ts"
 import type { Endpoint } from "./ports/RaftTransport.ts"
 import type { Raft } from "./Raft.ts"
 import type { HealthMonitor } from "./trace/Health.ts"
@@ -99,8 +99,10 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly setDiverged: (isDiverged: boolean) => void
   /** Lets the application add to the errors of writes that wait what holds them up. */
   readonly explainWaits: (explain: ExplainWait) => void
-  /** Saves the application's fields, such as digests for its next start. All others must be those of `identity`. */
-  readonly saveIdentity: LogStore["saveIdentity"]
+  /** Changes and saves the application's fields of `identity`, such as digests for its next start. All others must stay. */
+  readonly updateIdentity: (
+    change: (current: StoredIdentity) => StoredIdentity
+  ) => Effect.Effect<void, StorageError>
   /** The node is about to stop: from now on it refuses new proposals whenever it leads. */
   readonly refuseProposals: () => void
 }
@@ -214,7 +216,7 @@ export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => 
     setCheckHeldUp: node.health.setCheckHeldUp,
     setDiverged: node.health.setDiverged,
     explainWaits: (explain) => void (node.waits.explain = explain),
-    saveIdentity: (identity) => node.store.saveIdentity(identity),
+    updateIdentity: peers.handshakes.updateIdentity,
     refuseProposals: calls.refuseProposals
   }
   // Inside Raft a reply is opaque, and so is a reason of the application: it only passes them on. Here they get their types back.

@@ -1,4 +1,5 @@
 /** Members whose states differ at the same index detect it, and the one that differs from the majority stops. */
+import * as Build from "@effect-raft/scripted/Build"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -9,7 +10,6 @@ import * as TestClock from "effect/testing/TestClock"
 import * as MachineMetrics from "../../../src/internal/machines/model/MachineMetrics.ts"
 import type { EntryKind } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
-import * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import type { Steps } from "../../../src/internal/machines/model/StateDigest.ts"
 import * as Term from "../../../src/internal/raft/model/Term.ts"
@@ -18,11 +18,9 @@ import * as DigestComparison from "../../../src/internal/machines/checks/DigestC
 import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((id) => NodeId.make(id)) as [NodeId, NodeId, NodeId]
-const votersOf = (count: number) =>
-  Membership.ofVoters(
-    Object.fromEntries(Array.from({ length: count }, (_, at) => [`n${at + 1}`, `memory:${at}`]))
-  )
-const membership = votersOf(3)
+const votersOf = (count: number) => ({ membership: Build.membership({ voters: count }), stores: new Map() })
+const three = votersOf(3)
+const withEmptied = (nodeId: NodeId) => ({ ...three, stores: new Map([[nodeId, Build.storeOf(nodeId, 1)]]) })
 const at = (index: number) => LogIndex.plus(LogIndex.zero, index)
 const digestsOf = (digest: number) => [
   { machine: "Same", digest: 0 },
@@ -35,7 +33,7 @@ const reportsOf = (reports: ReadonlyArray<DigestComparison.Report>) =>
   new Map(reports.map((report, position) => [NodeId.make(`n${position + 2}`), report]))
 
 describe("a node with the digest 1", () => {
-  const compare = (digests: ReadonlyArray<number>, among = membership) =>
+  const compare = (digests: ReadonlyArray<number>, among = three) =>
     DigestComparison.compare(n1, digestsOf(1), reportsOf(digests.map(checked)), among)
 
   it("is confirmed by a majority, although one member differs", () => {
@@ -57,6 +55,19 @@ describe("a node with the digest 1", () => {
     assert.isUndefined(compare([2], votersOf(2)).outvotedBy, "two members")
   })
 
+  it("is neither outvoted nor confirmed by a voter's id on a different store", () => {
+    assert.isUndefined(compare([2, 2], withEmptied(n3)).outvotedBy)
+    assert.isFalse(compare([2, 1], withEmptied(n3)).isConfirmed)
+  })
+
+  it("passes its start on a different store only when a majority of the voters agrees", () => {
+    const judge = (...reports: ReadonlyArray<DigestComparison.Report>) =>
+      DigestComparison.judgeStart(n1, digestsOf(1), reportsOf(reports), withEmptied(n1), true)?.isSame
+    assert.isUndefined(judge(checked(1)), "the silence of the third is no evidence")
+    assert.isFalse(judge(checked(1), checked(2)))
+    assert.isTrue(judge(checked(1), checked(1)))
+  })
+
   it("does not compare a machine of which a peer has no digest", () => {
     assert.isUndefined(DigestComparison.findDifference(digestsOf(1), digestsOf(2).slice(0, 1)))
   })
@@ -74,7 +85,7 @@ describe("a node with the digest 1", () => {
     ["all have started with different states", [unchecked(2), unchecked(3)], false, false],
     ["nobody answers", [], true, undefined]
   ])("at its start: %s", (_, reports, isOver, isSame) => {
-    const verdict = DigestComparison.judgeStart(n1, digestsOf(1), reportsOf(reports), membership, isOver)
+    const verdict = DigestComparison.judgeStart(n1, digestsOf(1), reportsOf(reports), three, isOver)
     assert.strictEqual(verdict?.isSame, isSame)
   })
 
@@ -101,7 +112,7 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
     requestCheck: () => {},
     compareV8: () => undefined,
     replayedIndex: 0,
-    membership: () => membership,
+    voters: () => three,
     isChecked: () => true,
     broadcast: ({ index }) => void sent.push(index),
     onConfirmed: ({ index }) => void confirmed.push(index),

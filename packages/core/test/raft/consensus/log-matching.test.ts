@@ -81,19 +81,6 @@ describe("conflicts (section 5.3)", () => {
     expect(node.actionsOf("Persist")).toEqual([])
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 3 })]])
   })
-
-  it.each([
-    ["that removes a committed entry", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [3] })],
-    ["after an entry that conflicts with a committed one", Build.appendEntries({ term: 3, prev: at(2, 3) })]
-  ])("an append %s is dropped and changes nothing (State Machine Safety)", (_, impossible) => {
-    const node = follower({ term: 2, log: [1, 1] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(2, 1), commit: 2 }))
-    const before = node.state
-    expect(node.receives("n3", impossible).actions).toEqual([
-      { _tag: "MessageDropped", from: "n3", message: "AppendEntries", reason: "Impossible" }
-    ])
-    expect(node.state).toBe(before)
-  })
 })
 
 describe("invalid appends", () => {

@@ -245,7 +245,7 @@ describe("appends that start before the beginning of the log", () => {
       "n2",
       Build.appendEntries({ term: 3, prev: at(3, 2), entries: [3] })
     )
-    expect(node.actionsOf("MessageDropped")).toMatchObject([{ reason: "Impossible" }])
+    expect(node.actionsOf("MessageDropped")).toMatchObject([{ reason: "Contradicted" }])
     expect([node.sent, node.log]).toEqual([[], [1]])
   })
 

@@ -52,6 +52,14 @@ it("a node whose own store is not the voter's starts no election, even as the on
   expect(node.timesOut().role).toBe("Follower")
 })
 
+it("a node that installs the snapshot from which its cluster was restored keeps the stores of the voters", () => {
+  const node = follower({ term: 1 })
+  const named = node.state.membership
+  const membership = { ...named, voters: named.voters.map(({ address, id }) => ({ address, id })) }
+  node.hasReceived("n2", { index: 9, term: 1 }, { membership })
+  expect(node.state).toMatchObject({ commitIndex: 9, membership: named })
+})
+
 describe("a leader whose voter comes with a different store", () => {
   it("commits nothing and confirms no read with it, and does again when the right store is back", () => {
     const node = settled().meets("n3", 1).proposes("a").reads(1)

@@ -91,9 +91,10 @@ describe("the address of a peer", () => {
     assert.strictEqual(directory.peers().get(n4), "newest:n4")
   })
 
-  it("comes from the log if the member was moved after the start", () => {
+  it("comes from the log if the member was moved after the start and after its last connection", () => {
     let state = restarted
     const directory = addressAt(() => state)
+    directory.onAddress(n4, "newest:n4")
     const moved = {
       index: LogIndex.LogIndex.make(4),
       membership: Membership.ofVoters({ n1: "n1", n4: "moved:n4" })
@@ -104,6 +105,7 @@ describe("the address of a peer", () => {
       membership: moved.membership,
       configurations: { ...configurations, later: [...configurations.later, moved] }
     }
+    directory.onTurn(restarted, state)
     assert.strictEqual(directory.peers().get(n4), "moved:n4")
   })
 })

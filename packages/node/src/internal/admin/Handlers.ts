@@ -123,7 +123,7 @@ const serving = ({
           `the cluster is created when all bootstrap members have answered; missing: ${missingBootstrapMembers.join(", ")}` +
             reasonsOf(refusals)
         )
-      : leader === null && health.state !== "DiskStalled"
+      : leader === null && health.state !== "DiskStalled" && health.state !== "Contradicted"
         ? unhealthy(
             null,
             "the node knows no leader" +

@@ -31,7 +31,7 @@ export interface Target {
   /** Sets the members in a node's options for its next start; `undefined` restores the original ones. */
   readonly setMembers: (nodeId: NodeId, members: ReadonlyArray<string> | undefined) => void
   readonly stores: Stores
-  /** Whether somebody makes a node a voter again when it has a different disk. */
+  /** Whether somebody makes a node a voter again when it has a different disk. Otherwise the nodes have the autopilot. */
   readonly hasOperator: boolean
   /** Takes a backup at a node, as soon as that is possible. Only state machines have backups and rushes. */
   readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
@@ -271,16 +271,18 @@ const isRunningFreely = ({ cluster, processOf }: Target, nodeId: NodeId): boolea
 
 /**
  * Whether the cluster must stay the only one after the loss of these disks (docs/decisions/cluster-identity.md): all its bootstrap
- * members have known that it was created, and one of them keeps its data.
+ * members have known that it was created, and one of them keeps its data. With the autopilot, a sole bootstrap member listens before
+ * it creates a cluster, so it is enough that a peer keeps its data, and dials it.
  */
 const mayWipe = (target: Target, nodes: ReadonlyArray<NodeId>): boolean => {
-  const { bootstrapMembers, cluster, stores } = target
+  const { bootstrapMembers, cluster, hasOperator, stores } = target
+  const keepsData = (nodeId: NodeId) =>
+    !nodes.includes(nodeId) && stores.hasData(nodeId) && cluster.isRunning(nodeId)
+  const listens = !hasOperator && bootstrapMembers.length === 1
   return (
     nodes.every((nodeId) => isRunningFreely(target, nodeId)) &&
     bootstrapMembers.every((nodeId) => stores.disksOf(nodeId).length > 0) &&
-    bootstrapMembers.some(
-      (nodeId) => !nodes.includes(nodeId) && stores.hasData(nodeId) && cluster.isRunning(nodeId)
-    )
+    (listens ? cluster.nodeIds : bootstrapMembers).some(keepsData)
   )
 }
 

@@ -17,9 +17,9 @@ import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { StateDiverged } from "../../../RaftError.ts"
+import { countsAsVoter, type Voters } from "../../raft/consensus/NodeState.ts"
 import type { EntryId, LogEntry } from "../../raft/model/LogEntry.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
-import * as Membership from "../../raft/model/Membership.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { Captured, MachineDigests, RecordedDigests } from "../model/StateDigest.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
@@ -51,7 +51,7 @@ export interface Options {
   /** The entries up to this index were committed before this node started, so its peers no longer have digests for them. */
   readonly replayedIndex: number
   readonly nowMillis: () => number
-  readonly membership: () => Membership.Membership
+  readonly voters: () => Voters
   readonly isChecked: () => boolean
   /** Sends the digests to every other member. */
   readonly broadcast: (report: ReportAt) => void
@@ -150,7 +150,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
       self,
       digests,
       DigestComparison.onlyChecked(reports),
-      options.membership()
+      options.voters()
     )
     if (isConfirmed && index > confirmedIndex) {
       confirmedIndex = index
@@ -159,7 +159,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     }
     if (isConfirmed) reportOutvoted(round)
     if (machine === undefined) return
-    if (index > confirmedIndex && differing.some((peer) => Membership.isVoter(options.membership(), peer)))
+    if (index > confirmedIndex && differing.some((peer) => countsAsVoter(options.voters(), peer)))
       disputed ??= round
     const unlogged = differing.filter((peer) => (logged.get(peer) ?? 0) < index)
     for (const peer of unlogged) logged.set(peer, index)

@@ -4,7 +4,11 @@
  * A member that has started is *unchecked* until its state is found to be the cluster's. Its digests cannot stop a checked
  * member: two nodes that have replayed the log with the same edited handler would otherwise outvote the last correct one.
  * No handler runs when a database is replayed, so there an unchecked majority is right, also against a checked member.
+ *
+ * Only voters are witnesses, and only with their own stores. Any other node has got its state from the leader, so it would
+ * repeat the leader's damage.
  */
+import { countsAsVoter, type Voters } from "../../raft/consensus/NodeState.ts"
 import * as Quorum from "../../raft/consensus/Quorum.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
@@ -25,12 +29,12 @@ export const compare = (
   self: NodeId,
   own: MachineDigests,
   reports: ReadonlyMap<NodeId, Report>,
-  membership: Membership.Membership
+  voters: Voters
 ) => {
   const peersWith = (digests: MachineDigests) =>
     Array.from(reports.keys()).filter((peer) => !findDifference(digests, reports.get(peer)!.digests))
   const isMajority = (members: ReadonlyArray<NodeId>) =>
-    Quorum.isWon(membership, new Map(members.map((member) => [member, true])))
+    Quorum.isQuorum(voters, (voter) => members.includes(voter))
   const agreeing = peersWith(own)
   const differing = Array.from(reports.keys()).filter((peer) => !agreeing.includes(peer))
   /** The members that share another state, if they are a majority. */
@@ -60,13 +64,13 @@ export const judgeStart = (
   self: NodeId,
   own: MachineDigests,
   all: ReadonlyMap<NodeId, Report>,
-  membership: Membership.Membership,
+  voters: Voters,
   isOver: boolean,
   database?: string
 ) => {
-  const voters = Membership.sortedVoterIds(membership)
-  const reports = new Map(Array.from(all).filter(([peer]) => voters.includes(peer)))
-  const comparison = compare(self, own, reports, membership)
+  const witnesses = Membership.sortedVoterIds(voters.membership).filter((id) => countsAsVoter(voters, id))
+  const reports = new Map(Array.from(all).filter(([peer]) => witnesses.includes(peer)))
+  const comparison = compare(self, own, reports, voters)
   const { agreeing, differing, isConfirmed, outvotedBy } = comparison
   const hasChecked = (peers: ReadonlyArray<NodeId>) => peers.some((peer) => reports.get(peer)!.isChecked)
   const verdict = (isSame: boolean) => ({ ...comparison, isSame })
@@ -74,12 +78,14 @@ export const judgeStart = (
   if (outvotedBy !== undefined) return verdict(false)
   if (isConfirmed && hasChecked(agreeing)) return verdict(true)
   // A majority of unchecked nodes must first hear the others, of which one may be checked.
-  if (!isOver && voters.some((voter) => voter !== self && !reports.has(voter))) return undefined
+  if (!isOver && witnesses.some((voter) => voter !== self && !reports.has(voter))) return undefined
   const inMemory = own.filter(({ machine }) => machine !== database)
   const objecting = isConfirmed
     ? differing.filter((peer) => findDifference(inMemory, reports.get(peer)!.digests))
     : differing
   if (hasChecked(objecting)) return verdict(false)
   if (isConfirmed) return verdict(true)
-  return reports.size === 0 ? undefined : verdict(differing.length === 0)
+  if (differing.length > 0) return verdict(false)
+  // A node that passes may be promoted, and is a witness from then on. So the silence of the other voters is not enough for it.
+  return reports.size > 0 && witnesses.includes(self) ? verdict(true) : undefined
 }

@@ -23,10 +23,10 @@ import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { HistoryChanged, type SpecificReason, StateDiverged } from "../../../RaftError.ts"
 import { until } from "../../util/Condition.ts"
+import * as Quorum from "../../raft/consensus/Quorum.ts"
 import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
-import * as Membership from "../../raft/model/Membership.ts"
 import type { Captured, MachineDigests, RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
@@ -105,19 +105,18 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
     )
   })
 
-  const isOnlyVoter = () => Membership.isOnlyVoter(node.state().membership, owner.nodeId)
+  const isOnlyVoter = () => Quorum.isAlone(node.state())
 
   const isOver = (round: ConsistencyCheck.Round) =>
     ConsistencyCheck.isOver(round, nowMillis(), config.electionTimeoutMillis)
 
   const judge = (round: ConsistencyCheck.Round, database: string | undefined) => {
     const { digests, index, reports } = round
-    const { membership } = node.state()
     const verdict = DigestComparison.judgeStart(
       owner.nodeId,
       digests,
       reports,
-      membership,
+      node.state(),
       isOver(round),
       database
     )
@@ -219,9 +218,14 @@ export const startRecording = Effect.fnUntraced(function* (
     Effect.logWarning(`The next start cannot check the last entries against this run: ${message}`)
 
   const save = (digests: RecordedDigests | undefined) => {
-    const { digests: _, ...identity } = node.identity()
     const accepted = recovered.history === "Accept" && { hasAcceptedHistory: true }
-    return Effect.catch(node.saveIdentity({ ...identity, ...(digests && { digests }), ...accepted }), warn)
+    return node
+      .updateIdentity(({ digests: _, ...identity }) => ({
+        ...identity,
+        ...(digests && { digests }),
+        ...accepted
+      }))
+      .pipe(Effect.catch(warn))
   }
   const record = (digests: RecordedDigests | undefined): void => {
     recordedIndex = digests?.index ?? 0

@@ -12,7 +12,7 @@ import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
 import { CommandDefect, type CommandResult, LimitExceeded, type Tagged } from "../model/Handler.ts"
 import { toCall, toId } from "../model/IdempotencyKey.ts"
-import * as Membership from "../../raft/model/Membership.ts"
+import * as Quorum from "../../raft/consensus/Quorum.ts"
 import { warningShare } from "../model/Monitor.ts"
 import * as Sender from "../model/Sender.ts"
 import type { SessionCommand } from "../model/SessionHeader.ts"
@@ -208,13 +208,12 @@ export const make = (node: Host, replica: DatabaseReplica) => {
 
   return (next: () => CheckedEntry | undefined, clock: LogClock): ReadonlyArray<CheckedEntry> => {
     const { state, version } = replica.view().current
-    const { membership, self } = node.state()
     const schedule = new PlannedSchedule(replica.schedule)
     const batch: Batch = {
       clock: { ...clock, machineVersion: version },
       planner: new Planner(machine, schedule),
       beganCpuMillis: cpuMillis(),
-      maxMillis: Limits.maxMillis(config, Membership.isOnlyVoter(membership, self)),
+      maxMillis: Limits.maxMillis(config, Quorum.isAlone(node.state())),
       stateName: replica.stateName()
     }
     const willRun = makePrediction(replica, schedule, batch.clock)

@@ -12,7 +12,6 @@ import { NotLeader } from "../../../RaftError.ts"
 import type { Proposal } from "../../raft/calls/Proposals.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { Machine } from "../definition/Machine.ts"
-import * as Membership from "../../raft/model/Membership.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { ForwardProposal } from "../../raft/model/RaftMessage.ts"
 import type { Term } from "../../raft/model/Term.ts"
@@ -40,7 +39,7 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
   const { forward, transferLeadership } = node.calls
   const { config, self } = state()
   const refused = yield* Queue.sliding<Refused>(maxRefused)
-  const isVoter = (nodeId: NodeId) => Membership.isVoter(state().membership, nodeId)
+  const isVoter = (nodeId: NodeId) => NodeState.countsAsVoter(state(), nodeId)
   const leads = (term: Term) => state().role._tag === "Leader" && state().currentTerm === term
 
   const checkExact: Check = (proposal, from) => {

@@ -48,7 +48,7 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
     electionTimeoutMillis: node.config.electionTimeoutMillis,
     replayedIndex: node.state().commitIndex,
     nowMillis: node.nowMillis,
-    membership: () => node.state().membership,
+    voters: node.state,
     isChecked: () => node.checked.isOpen(),
     broadcast: (report) => {
       const message = encode({ _tag: "StateDigest", ...report })
@@ -80,6 +80,8 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
     replayed: startCheck.replayed,
     /** Handles `RequestCheck` and `StateDigest` from a member. */
     onMessage: (from: NodeId, message: PeerMessage) => {
+      // The peers' digests belong to a different log, and must not stop the node that has the last copy of this one.
+      if (node.state().contradiction !== undefined) return
       if (message._tag === "StateDigest") consistencyCheck.onReport(from, message)
       else if (message._tag === "RequestCheck") Queue.offerUnsafe(requests, undefined)
     },

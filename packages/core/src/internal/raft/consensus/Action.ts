@@ -142,9 +142,15 @@ export interface PeerLostEntries {
 /**
  * Why a message was dropped. `NotAMember`: the sender is not a member of the cluster as far as this node knows.
  * `ReplyFromNonMember`: the same for a reply, such as a late one from a removed node. `TermTooFarAhead`: the term is
- * higher than any cluster can reach. `Impossible`: a correct node does not send this message.
+ * higher than any cluster can reach. `Impossible`: a correct node does not send this message. `Contradicted`: a leader
+ * lacks entries that are committed on this node.
  */
-export type DropReason = "NotAMember" | "ReplyFromNonMember" | "TermTooFarAhead" | "Impossible"
+export type DropReason =
+  | "NotAMember"
+  | "ReplyFromNonMember"
+  | "TermTooFarAhead"
+  | "Impossible"
+  | "Contradicted"
 
 /** A message was dropped without changing the state. */
 export interface MessageDropped {

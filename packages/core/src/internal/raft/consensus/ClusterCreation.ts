@@ -136,7 +136,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
     return refuse(
       `node ${member.nodeId} belongs to another cluster, ${id}, whose ${nodeId} is at ${peerAddress}, not at ${introduction.address}. ` +
         `Correct the address of ${member.nodeId} in the members of the new cluster. ` +
-        `To replace that ${nodeId} instead, remove it, start this one with join, and add it`
+        `If this node replaces that ${nodeId}, move the member to its new address (docs/guides/operate/members.md)`
     )
   // Without a leader the node stays empty, so that it can still join after a recovery or a restore.
   if (isPeerMember)

@@ -32,7 +32,7 @@ import * as Succession from "./Succession.ts"
  * cluster is known to be new.
  */
 export const atStart = (state: NodeState, context: Readings): NodeState =>
-  Quorum.isQuorum(state, (voter) => voter === state.self) &&
+  Quorum.isAlone(state) &&
   (state.commitIndex > 0 || state.isClusterNew) &&
   state.commitIndex >= Configurations.latest(state.configurations).index &&
   !Lease.hasPromisedNotToVote(state, context)

@@ -7,40 +7,50 @@
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { AppendEntries, AppendEntriesRejected, CommitNotice } from "../model/RaftMessage.ts"
 import type { Emit } from "./Action.ts"
 import * as ClockSkew from "./ClockSkew.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
-import type { NodeState, StepContext } from "./NodeState.ts"
+import { countsAsVoter, type NodeState, type StepContext } from "./NodeState.ts"
 import * as Quorum from "./Quorum.ts"
 import * as RaftLog from "./RaftLog.ts"
 import * as StableStorage from "./StableStorage.ts"
 import * as Unapplied from "./Unapplied.ts"
 import * as Term from "../model/Term.ts"
 
-/**
- * Whether a correct leader can have sent this message: its blocks are consecutive, their configurations can be
- * decoded, and it does not replace an entry that is committed on this node (Leader Completeness, section 5.4).
- */
-export const isPossible = (state: NodeState, message: AppendEntries): boolean =>
-  isConsecutive(message) &&
-  Configurations.areReadable(message.blocks) &&
-  !contradictsCommitted(state, message)
+/** Whether a correct leader can have sent this message: its blocks are consecutive, and their configurations can be decoded. */
+export const isPossible = (message: AppendEntries): boolean =>
+  isConsecutive(message) && Configurations.areReadable(message.blocks)
 
-const contradictsCommitted = (
+/** Whether the leader's log lacks an entry that is committed on this node (Leader Completeness, section 5.4). */
+export const contradictsCommitted = (
   state: NodeState,
   { blocks, prevLogIndex, prevLogTerm }: AppendEntries
 ): boolean => {
   const { commitIndex, log } = state
-  if (prevLogIndex <= commitIndex && (RaftLog.termAt(log, prevLogIndex) ?? prevLogTerm) !== prevLogTerm)
-    return true
+  if (differsFromCommitted(state, prevLogIndex, prevLogTerm)) return true
   if (blocks.length === 0 || prevLogIndex >= commitIndex) return false
   const firstNew = firstNewIndex(state, blocks)
-  return firstNew !== undefined && firstNew <= commitIndex
+  if (firstNew !== undefined && firstNew <= commitIndex) return true
+  return blocks.some((block) => {
+    const compacted = LogIndex.min(LogEntry.lastIndex(block), log.base.index)
+    return (
+      compacted >= block.firstIndex &&
+      differsFromCommitted(state, compacted, LogEntry.termAt(block, compacted))
+    )
+  })
 }
+
+/** Whether this node has committed an entry of a different term at `index`. A compacted one has at most the term of the log's base. */
+export const differsFromCommitted = (
+  { commitIndex, log }: NodeState,
+  index: LogIndex.LogIndex,
+  term: Term.Term
+): boolean =>
+  index <= commitIndex &&
+  (index < log.base.index ? term > log.base.term : term !== RaftLog.termAt(log, index))
 
 /** An AppendEntries of the current term; MessageCheck and the term check have handled all others. */
 export const onAppendEntries = (
@@ -96,7 +106,7 @@ const isConsecutive = (message: AppendEntries): boolean => {
   return true
 }
 
-const lastIndexOf = (message: AppendEntries): LogIndex.LogIndex => {
+export const lastIndexOf = (message: AppendEntries): LogIndex.LogIndex => {
   const last = message.blocks.at(-1)
   return last === undefined ? message.prevLogIndex : LogEntry.lastIndex(last)
 }
@@ -180,7 +190,7 @@ const acknowledge = (
 ): void => {
   const { round, verifiedIndex, isNew } = request
   const { emit, isUnchecked } = context
-  const isUncheckedLearner = isUnchecked === true && !Membership.isVoter(state.membership, state.self)
+  const isUncheckedLearner = isUnchecked === true && !countsAsVoter(state, state.self)
   const appliedIndex = isUncheckedLearner ? LogIndex.zero : context.appliedIndex
   const isFull = Unapplied.isFull(state, context.appliedIndex)
   const wallMillis = ClockSkew.reportedMillis(context)

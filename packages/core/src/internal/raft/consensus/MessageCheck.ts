@@ -8,7 +8,7 @@
  *   a newer configuration with both nodes, because the sender may have joined while this node was behind (thesis,
  *   section 4.1);
  * - its term is not implausibly high, because a term is durable and never decreases;
- * - a correct node can have sent it.
+ * - a correct node can have sent it, and it leaves this node's committed entries as they are (see Contradiction).
  */
 import type { Configuration } from "../model/Membership.ts"
 import * as Membership from "../model/Membership.ts"
@@ -23,8 +23,10 @@ import {
 import * as Term from "../model/Term.ts"
 import type { DropReason } from "./Action.ts"
 import * as Configurations from "./Configurations.ts"
+import * as Contradiction from "./Contradiction.ts"
 import * as LogMatching from "./LogMatching.ts"
 import { type Leader, leaderOf, type NodeState } from "./NodeState.ts"
+import * as RaftLog from "./RaftLog.ts"
 import * as Snapshotting from "./Snapshotting.ts"
 
 /**
@@ -47,7 +49,11 @@ export const dropReasonOf = (
   if (isTooFarAhead(state.currentTerm, message.term)) return "TermTooFarAhead"
   // A message of an old term is handled by the term check in Transition, a pre-vote by `Election.onPreVote`.
   if (message.term < state.currentTerm) return undefined
-  return isPossible(state, from, message) ? undefined : "Impossible"
+  if (!isPossible(state, from, message)) return "Impossible"
+  if (!Contradiction.isShownBy(state, message))
+    return Contradiction.forbids(state, message) ? "Contradicted" : undefined
+  // A crash can leave a snapshot without the term in which it arrived. A leader of an earlier term need not have its entries.
+  return message.term < RaftLog.termAt(state.log, state.commitIndex)! ? "Impossible" : "Contradicted"
 }
 
 /**
@@ -95,7 +101,7 @@ const isPossible = (state: NodeState, from: NodeId, message: RaftMessage): boole
       // The candidate has just entered this term, or not yet, so its log cannot contain entries of it (section 5.2).
       return message.lastLogTerm < message.term
     case "AppendEntries":
-      return !isSecondLeader(state, message) && LogMatching.isPossible(state, message)
+      return !isSecondLeader(state, message) && LogMatching.isPossible(message)
     case "CommitNotice":
       return !isSecondLeader(state, message)
     case "InstallSnapshot":

@@ -7,6 +7,7 @@
  */
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { HardState } from "../ports/RaftStorage.ts"
+import type { Contradiction } from "../model/ClusterIdentity.ts"
 import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
@@ -207,6 +208,8 @@ export interface NodeState {
   readonly snapshot: SnapshotMeta | undefined
   /** Never falls while the node runs; `commitIndex <= log.lastIndex`. The entries up to it leave the log only by compaction. */
   readonly commitIndex: LogIndex.LogIndex
+  /** A leader has lacked entries that are committed here (see `Contradiction`). It is stored with the node's ids. */
+  readonly contradiction: Contradiction | undefined
   readonly durability: Durability
   /** How long the last two writes took, and when the last one ended (see `SlowDisk`). */
   readonly recentWrites: {
@@ -268,6 +271,7 @@ export const initial = (options: {
   readonly blocks: ReadonlyArray<EntryBlock>
   /** The commit index that an earlier run stored. */
   readonly committed: LogIndex.LogIndex
+  readonly contradiction?: Contradiction | undefined
   readonly snapshot: SnapshotMeta | undefined
   readonly firstRequestId: number
   readonly readings: Readings
@@ -296,6 +300,7 @@ export const initial = (options: {
     snapshot: options.snapshot,
     // A committed entry stays committed in all later terms (section 5.4), and a snapshot covers only committed entries.
     commitIndex: LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed),
+    contradiction: options.contradiction,
     durability: {
       lastTicket: 0,
       durableTicket: 0,
@@ -358,11 +363,14 @@ export const peersOf = (state: NodeState): ReadonlyArray<NodeId> =>
 export const replicationTargets = ({ role }: NodeState): ReadonlyArray<NodeId> =>
   role._tag === "Leader" ? role.progress.peers : []
 
+/** What it takes to count voters: the members, and the stores with which they run. */
+export type Voters = Pick<NodeState, "membership" | "stores">
+
 /**
  * Whether the node with this id is a voter with the store that it runs with. A different store is a different server, which lacks
  * the voter's votes and entries (docs/decisions/cluster-identity.md). A peer that has not introduced itself has sent nothing to count.
  */
-export const countsAsVoter = (state: NodeState, id: NodeId, membership = state.membership): boolean => {
+export const countsAsVoter = (state: Voters, id: NodeId, membership = state.membership): boolean => {
   const voter = Membership.findVoter(membership, id)
   return voter !== undefined && (!state.stores.has(id) || state.stores.get(id) === voter.storeId)
 }

@@ -5,7 +5,7 @@
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import { countsAsVoter, type NodeState, type Readings } from "./NodeState.ts"
+import { countsAsVoter, type NodeState, type Readings, type Voters } from "./NodeState.ts"
 import * as RaftLog from "./RaftLog.ts"
 
 /** The voters of one set that count (see `countsAsVoter`), and how many are a majority of the whole set. */
@@ -17,7 +17,7 @@ interface VotingSet {
 /** Cached by a node's `stores`, because a leader needs the sets for every reply of a peer. */
 const cache = new WeakMap<NodeState["stores"], readonly [Membership.Membership, ReadonlyArray<VotingSet>]>()
 
-const votingSetsOf = (state: NodeState): ReadonlyArray<VotingSet> => {
+const votingSetsOf = (state: Voters): ReadonlyArray<VotingSet> => {
   const known = cache.get(state.stores)
   if (known?.[0] === state.membership) return known[1]
   const sets = Membership.votingSets(state.membership).map((set) => ({
@@ -35,7 +35,7 @@ export const majority = (size: number): number => (size === 0 ? 0 : Math.floor(s
  * The largest value that a majority of every set has reached. Applied to match indexes it is the last entry on a
  * quorum; to rounds, the last round that a quorum confirmed; to contact times, when a quorum was last in contact.
  */
-export const reachedByMajority = (state: NodeState, valueOf: (voter: NodeId) => number): number => {
+export const reachedByMajority = (state: Voters, valueOf: (voter: NodeId) => number): number => {
   let reached = Number.POSITIVE_INFINITY
   for (const set of votingSetsOf(state)) {
     if (set.majority === 0) continue
@@ -44,9 +44,15 @@ export const reachedByMajority = (state: NodeState, valueOf: (voter: NodeId) => 
   return reached
 }
 
-/** Whether the voters for which `holds` is true are a majority of every set. */
-export const isQuorum = (state: NodeState, holds: (voter: NodeId) => boolean): boolean =>
+/**
+ * Whether the voters for which `holds` is true are a majority of every set. A node with a voter's id and a different store is not
+ * asked. Whatever needs a majority, inside Raft or outside, must ask here, and not count ids.
+ */
+export const isQuorum = (state: Voters, holds: (voter: NodeId) => boolean): boolean =>
   reachedByMajority(state, (voter) => (holds(voter) ? 1 : 0)) === 1
+
+/** Whether this node is the only voter, with the store that the membership names. */
+export const isAlone = (state: NodeState): boolean => isQuorum(state, (voter) => voter === state.self)
 
 /** Equal values are compared first, because `Infinity - Infinity` is `NaN`. */
 const sortedDown = (set: ReadonlyArray<NodeId>, valueOf: (voter: NodeId) => number): ReadonlyArray<number> =>
@@ -54,7 +60,8 @@ const sortedDown = (set: ReadonlyArray<NodeId>, valueOf: (voter: NodeId) => numb
 
 /**
  * Whether a majority of each set has granted its vote. There is no counterpart for a majority of refusals: a candidate
- * then waits for its election timeout, as it does without answers.
+ * then waits for its election timeout, as it does without answers. Only for elections: a vote names its store, so
+ * `Election.countVote` has checked that already.
  */
 export const isWon = (membership: Membership.Membership, votes: ReadonlyMap<NodeId, boolean>): boolean =>
   Membership.votingSets(membership).every((set) => {

@@ -142,7 +142,11 @@ export const onSnapshotReceived = (
     : RaftLog.empty({ index: lastIndex, term: lastTerm })
   const cutFrom = isInLog ? undefined : LogIndex.plus(state.log.base.index, 1)
   const based = StableStorage.setLogBase(current, log, cutFrom, emit)
-  const first = { index: lastIndex, membership }
+  // The snapshot from which a cluster was restored is older than its stores. The members of the creation name them.
+  const first = Configurations.beginWith(
+    Configurations.beginning({ index: lastIndex, membership }),
+    state.configurations.first.membership
+  ).first
   const kept = RaftLog.blocksBetween(log, LogIndex.plus(lastIndex, 1), log.lastIndex)
   const installed = StableStorage.withConfigurations(
     { ...based, snapshot, commitIndex: lastIndex },

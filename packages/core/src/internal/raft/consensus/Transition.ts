@@ -9,6 +9,7 @@ import type { RaftMessage } from "../model/RaftMessage.ts"
 import type { Emit } from "./Action.ts"
 import * as ClockSkew from "./ClockSkew.ts"
 import * as ClusterCreation from "./ClusterCreation.ts"
+import * as Contradiction from "./Contradiction.ts"
 import * as Election from "./Election.ts"
 import type { Event, Persisted } from "./Event.ts"
 import * as FirstElection from "./FirstElection.ts"
@@ -36,7 +37,7 @@ export const apply = (state: NodeState, event: Event, context: StepContext): Nod
   const committed =
     next.commitIndex === state.commitIndex
       ? next
-      : Reconfiguration.onCommitted(state.commitIndex, next, context)
+      : Reconfiguration.onCommitted(state.commitIndex, Contradiction.onCommitted(next), context)
   const after = LeadershipTransfer.proceed(committed, context)
   Invariants.check(state, after)
   return after
@@ -111,7 +112,7 @@ const onReceived = (
   const reason = MessageCheck.dropReasonOf(state, from, message)
   if (reason !== undefined) {
     context.emit({ _tag: "MessageDropped", from, message: message._tag, reason })
-    return state
+    return reason === "Contradicted" ? Contradiction.record(state, from) : state
   }
   const current = checkTerm(state, from, message, context)
   return current === undefined ? state : onMessage(current, from, message, context)

@@ -45,7 +45,7 @@ export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
 
 /**
  * A stream has ended because its node has contact with a leader, but has not applied what was committed four election
- * timeouts ago. Continue at another node, or later.
+ * timeouts ago. Continue at another node, or later. `ready` also fails with it while the node is being rebuilt.
  *
  * @category errors
  * @since 0.1.0
@@ -53,9 +53,12 @@ export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
 export class Lagging extends Temporary<Lagging>()("Lagging", {
   appliedIndex: Schema.Natural,
   /** The commit index of the leader. */
-  commitIndex: Schema.Natural
+  commitIndex: Schema.Natural,
+  /** Why the node is not ready, if that is not its lag. */
+  detail: Schema.optionalKey(Schema.String)
 }) {
   override get message() {
+    if (this.detail !== undefined) return `This node is not ready: ${this.detail}`
     return `This node lags behind: it has applied index ${this.appliedIndex}, but the leader has committed ${this.commitIndex}. Use another node, or try again later`
   }
 }

@@ -118,6 +118,7 @@ export const register = Effect.fnUntraced(function* (raft: Raft, sources: Source
   gauge(RaftMetrics.appliedIndex, appliedIndex)
   gauge(RaftMetrics.unappliedBytes, () => Unapplied.bytes(state(), appliedIndex()))
   gauge(RaftMetrics.healthy, () => (isRunning() && isServing() ? 1 : 0))
+  gauge(RaftMetrics.contradicted, () => (state().contradiction === undefined ? 0 : 1))
   gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000)
   gauge(RaftMetrics.oldestUnflushedSeconds, () => health.current().unflushedMillis / 1000)
   counter(RaftMetrics.pausedSeconds, () => health.pausedMillis() / 1000)

@@ -128,12 +128,13 @@ const makeSnapshot = ({ node, snapshotter }: Raft.Raft, deliveredIndex: () => nu
   let savedIndex = LogIndex.zero
 
   const save = (index: LogIndex.LogIndex, chunks: ReadonlyArray<Uint8Array>): Reason | undefined => {
-    const { configurations, log, snapshot } = node.state()
+    const { configurations, contradiction, log, snapshot } = node.state()
     if (index <= Math.max(savedIndex, snapshot?.lastIndex ?? 0)) return undefined
     if (index > deliveredIndex()) {
       const detail = `applyCh has not delivered index ${index} yet. Pass the index of the last message that the service has applied`
       return new InvalidArgument({ method: "snapshot", detail })
     }
+    if (contradiction !== undefined) return undefined
     savedIndex = index
     const last = RaftLog.entryAt(log, index)
     const meta = Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last)

@@ -9,6 +9,7 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
 import { withApplicationFields } from "./ApplicationFields.ts"
+import { LogIndex } from "./LogIndex.ts"
 import { Membership, PeerAddress } from "./Membership.ts"
 import { isId, NodeId, StoreId } from "./NodeId.ts"
 
@@ -31,6 +32,10 @@ export const StoredCluster = Schema.Struct({
 })
 export type StoredCluster = typeof StoredCluster.Type
 
+/** `leader` lacked some of the entries up to `index`, which are committed and durable on this node. */
+export const Contradiction = Schema.Struct({ leader: NodeId, index: LogIndex })
+export type Contradiction = typeof Contradiction.Type
+
 /**
  * What a store contains besides the log and snapshots. The application may add fields.
  *
@@ -41,6 +46,8 @@ export const StoredIdentity = withApplicationFields({
   storeId: StoreId,
   /** `null` while the node belongs to no cluster. */
   cluster: Schema.NullOr(StoredCluster),
+  /** Present while the node keeps committed entries that a leader lacks. */
+  contradiction: Schema.optionalKey(Contradiction),
   /** Each state machine with which the node has run. Empty for a node of the `Raft` service. */
   machines: Schema.optionalKey(Schema.Array(withApplicationFields({ name: Schema.String })))
 })

@@ -131,11 +131,6 @@ export const sortedVoterIds = (membership: Membership): ReadonlyArray<NodeId.Nod
 /** Cached, because a follower needs it for every message of its leader. */
 const knownVotersByName = new WeakMap<Membership, ReadonlyArray<NodeId.NodeId>>()
 
-export const isOnlyVoter = (membership: Membership, id: NodeId.NodeId): boolean => {
-  const voters = sortedVoterIds(membership)
-  return voters.length === 1 && voters[0] === id
-}
-
 /**
  * The voter with this id, in either set. An id has the same store in both.
  *

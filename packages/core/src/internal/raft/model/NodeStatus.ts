@@ -25,6 +25,8 @@ export const Health = Schema.Struct({
    * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
    * voter, and no majority has confirmed it.
    * `WrongStore`: it is up to date, but the membership names a different store for its id, so it counts for no majority.
+   * `Joining`: it is up to date, but still a learner that waits for its promotion. `Contradicted`: it has committed entries that a
+   * leader lacks, and keeps them.
    */
   state: Schema.Literals([
     "Healthy",
@@ -33,7 +35,9 @@ export const Health = Schema.Struct({
     "DiskStalled",
     "Checking",
     "Diverged",
-    "WrongStore"
+    "WrongStore",
+    "Joining",
+    "Contradicted"
   ]),
   /**
    * The age of the applied state: this node has applied everything that a leader had reported as committed so long ago.
@@ -53,6 +57,11 @@ export const Health = Schema.Struct({
   logAheadSeconds: Schema.Natural
 })
 export type Health = typeof Health.Type
+
+export const describeContradiction =
+  "this node has committed entries that a leader lacks, most likely because a node was started on an old copy of its directory. " +
+  "It may have the only copy of acknowledged writes, so it keeps its data. Copy its directory before you do anything else. " +
+  'Then see "When a node has writes that the others have lost" in docs/guides/operate/repair.md'
 
 /** The health of a node as a phrase for operators, such as "a write has waited for fsync for 5000 ms". */
 export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): string => {
@@ -77,6 +86,10 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
         "its directory is not the one with which it became a voter, so it does not count for a majority. Unless the autopilot " +
         "makes it a voter again, start it on the right directory, or add it again"
       )
+    case "Joining":
+      return "it is being added or rebuilt, and the leader has not made it a voter yet"
+    case "Contradicted":
+      return describeContradiction
     case "Checking":
       return "it has not yet compared its state with that of its peers"
   }

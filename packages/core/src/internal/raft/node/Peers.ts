@@ -2,6 +2,7 @@
  * Connects a node to its peers. What arrives for the rules goes into the mailbox, and all other messages into `inbox`.
  */
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import type { PeerLost, Received } from "../consensus/Event.ts"
@@ -133,6 +134,13 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
 
   yield* supervisor.fork("peerDirectory", directory.run(endpoint))
   yield* supervisor.fork("cluster", handshakes.run(endpoint))
+  const contradictionChanged = Latch.makeUnsafe(false)
+  const saveContradiction = handshakes.updateIdentity(({ contradiction: _, ...identity }) => {
+    contradictionChanged.closeUnsafe()
+    const { contradiction } = node.state()
+    return { ...identity, ...(contradiction && { contradiction }) }
+  })
+  yield* supervisor.fork("contradiction", Effect.forever(contradictionChanged.whenOpen(saveContradiction)))
   if (node.recovered.snapshotIndex > 0) {
     const report = Effect.sync(() => connected.size > 0 && reportPeers())
     yield* supervisor.fork("firstElection", Effect.andThen(until(node.applied, isRestored), report))
@@ -156,6 +164,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     onTurn: (turn: Turn): Effect.Effect<void> => {
       const { after, before } = turn
       directory.onTurn(before, after)
+      if (after.contradiction !== before.contradiction) contradictionChanged.openUnsafe()
       const logs = actionLog.onTurn(turn)
       if (after.role._tag !== "Leader") return logs
       const isHeartbeat =

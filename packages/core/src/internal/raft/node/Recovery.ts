@@ -93,6 +93,8 @@ export const recover = Effect.fnUntraced(function* (
 ) {
   const owner = { clusterName, groupId, nodeId }
   const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
+  const { contradiction } = stored
+  const committed = Math.max(store.recovered.committed, prepared.committed, contradiction?.index ?? 0)
   const initial = NodeState.initial({
     ...store.recovered,
     self: nodeId,
@@ -100,7 +102,8 @@ export const recover = Effect.fnUntraced(function* (
     config,
     succession: { groupId, preferredLeader },
     membership: stored.cluster?.membership ?? membership,
-    committed: LogIndex.LogIndex.make(Math.max(store.recovered.committed, prepared.committed)),
+    committed: LogIndex.LogIndex.make(committed),
+    contradiction,
     snapshot: prepared.snapshot ?? store.recovered.snapshot,
     firstRequestId,
     readings,
@@ -116,7 +119,8 @@ export const recover = Effect.fnUntraced(function* (
   const identity: ClusterIdentity.StoredIdentity = {
     ...prepared.identity,
     storeId: stored.storeId,
-    cluster: stored.cluster ?? created ?? null
+    cluster: stored.cluster ?? created ?? null,
+    ...(contradiction && { contradiction })
   }
   // It is durable before the node sends any message.
   if (!isSameIdentity(store.recovered.identity, identity)) yield* store.saveIdentity(identity)

@@ -72,7 +72,7 @@ const takeWhenDue = Effect.fnUntraced(function* (
     return snapshot(Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last))
   }
   const offerState = (consider: (state: Snapshotter.SnapshotSource) => void) => (): void => {
-    if (!node.checked.isOpen()) return
+    if (!node.checked.isOpen() || node.state().contradiction !== undefined) return
     consider({
       log: node.state().log,
       index: applier.appliedIndex(),

@@ -15,7 +15,7 @@ import type {
 } from "../consensus/Action.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import { formatSkew } from "../model/NodeStatus.ts"
+import { describeContradiction, formatSkew } from "../model/NodeStatus.ts"
 import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Step } from "../trace/RaftTrace.ts"
@@ -39,7 +39,7 @@ export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
     const { reason } = dropped
     countDrop(reason)
     if (reason === "ReplyFromNonMember" || throttleDrops(reason, nowMillis()) === undefined) return undefined
-    return Effect.logWarning(describeDrop(dropped))
+    return (reason === "Contradicted" ? Effect.logError : Effect.logWarning)(describeDrop(dropped))
   }
 
   /** Rejected appends and installed snapshots are normal after a restart or an election, so they are not warnings. */
@@ -116,6 +116,8 @@ const describeDrop = ({ reason, from, message }: MessageDropped): string => {
         `${dropped}: it contradicts the state of this node. The data of ${from} or of this node is damaged, or belongs to ` +
         "another cluster: compare the two before you empty one of them"
       )
+    case "Contradicted":
+      return `${dropped}: ${describeContradiction}`
     case "ReplyFromNonMember":
       return `${dropped}: it does not belong to a request of this node`
   }

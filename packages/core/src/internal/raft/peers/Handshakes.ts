@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
+import * as Semaphore from "effect/Semaphore"
 import * as ClusterIdentity from "../model/ClusterIdentity.ts"
 import type { Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
 import * as ClusterCreation from "../consensus/ClusterCreation.ts"
@@ -99,10 +100,20 @@ export const make = (options: Options) => {
   /** Opened when a peer has introduced itself or reconnected, so that creating the cluster is tried again. */
   const changed = Latch.makeUnsafe(true)
   const refusals = makeRefusals(options.state)
-  /** Opens when the node meets a created cluster that it may join. */
+  /** Opens when the node meets a created cluster that it may join, or that expects it. */
   const metCluster = Latch.makeUnsafe(false)
   let creationObstacle: string | null = null
   const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
+
+  /** The creation, the application and a contradiction each change their own fields, so they must not overwrite each other's. */
+  const saving = Semaphore.makeUnsafe(1)
+  const updateIdentity = (change: (current: StoredIdentity) => StoredIdentity) =>
+    saving.withPermit(
+      Effect.suspend(() => {
+        const next = change(identity)
+        return Effect.map(options.store.saveIdentity(next), () => void (identity = next))
+      })
+    )
 
   const isCreated = () => identity.cluster?.isCreated === true
 
@@ -164,7 +175,10 @@ export const make = (options: Options) => {
       introductions.delete(peer)
       if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
     }
-    const hasMetCluster = introduction.cluster?.isCreated === true && refusal?.isTemporary !== false
+    // An empty node that a cluster counts as a member has lost its data, even if the two refuse each other for now.
+    const isExpected = introduction.isPeerMember && options.state().snapshot === undefined
+    const hasMetCluster =
+      introduction.cluster?.isCreated === true && (refusal?.isTemporary !== false || isExpected)
     if (hasMetCluster && refusal !== undefined) creationObstacle = refusal.detail
     // These two calls come last, because they can resume fibers that call this function again.
     if (hasMetCluster) metCluster.openUnsafe()
@@ -218,15 +232,17 @@ export const make = (options: Options) => {
         yield* changed.await
         continue
       }
-      const next = { ...identity, cluster }
-      if (guard !== undefined && identity.cluster === null && !ClusterIdentity.hasJoined(next)) {
+      if (
+        guard !== undefined &&
+        identity.cluster === null &&
+        !ClusterIdentity.hasJoined({ ...identity, cluster })
+      ) {
         const guarded = guard((reason) => void (creationObstacle = reason))
         yield* Effect.raceFirst(guarded, metCluster.await)
         guard = undefined
         continue
       }
-      yield* options.store.saveIdentity(next)
-      identity = next
+      yield* updateIdentity((current) => ({ ...current, cluster }))
       if (cluster.isCreated) options.onCreated(cluster)
       yield* endpoint.reintroduce
     }
@@ -274,6 +290,7 @@ export const make = (options: Options) => {
     /** Peers that are not connected because one of the two nodes refuses the other. */
     refusals: refusals.all,
     identity: (): StoredIdentity => identity,
+    updateIdentity,
     clusterId: () => identity.cluster?.id ?? null,
     /** Why a node without a cluster creates none: what the guard has last reported, or that it has met one. */
     creationObstacle: () => (isCreated() ? null : creationObstacle),

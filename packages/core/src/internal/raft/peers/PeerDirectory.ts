@@ -14,12 +14,14 @@ import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
-/** `configured`: the addresses from this node's options. They and those of introductions are newer than the log's. */
+/**
+ * A peer is dialled at the address that this node has learned last: from its options (`configured`) at the start, from the
+ * peer's introduction, or from a change in the log.
+ */
 export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>) => {
   const introduced = new Map<NodeId, PeerAddress>()
   const changed = Latch.makeUnsafe(true)
   const loggedAtStart = peers(state())
-  /** An address that was added to the log after the start is newer than the one in the node's options. */
   const addressOf = (peer: NodeId, logged: PeerAddress): PeerAddress =>
     introduced.get(peer) ?? (loggedAtStart.get(peer) === logged ? configured.get(peer) : undefined) ?? logged
   const current = () =>
@@ -38,7 +40,10 @@ export const make = (state: () => NodeState, configured: ReadonlyMap<string, Pee
   return {
     /** Call it after every turn. It is cheap if the membership has not changed. */
     onTurn: (before: NodeState, after: NodeState) => {
-      if (mayHaveChanged(before, after)) changed.openUnsafe()
+      if (!mayHaveChanged(before, after)) return
+      const logged = peers(after)
+      for (const [peer, address] of peers(before)) if (logged.get(peer) !== address) introduced.delete(peer)
+      changed.openUnsafe()
     },
     /** A peer has introduced itself with this address. */
     onAddress: (peer: NodeId, address: PeerAddress) => {

@@ -113,15 +113,18 @@ export const make = (node: Sources) => {
     const unflushedMillis = ranSince(unflushed.sinceMillis() ?? nowMillis, nowMillis)
     const isChecking = !node.isChecked() && !isCheckHeldUp()
     const state = node.state()
-    const hasWrongStore = isVoter(state.membership, state.self) && !countsAsVoter(state, state.self)
-    const ready = hasWrongStore ? "WrongStore" : "Healthy"
+    const ready = whyNotVoting(state) ?? "Healthy"
     const upToDate = isDiverged ? "Diverged" : isChecking ? "Checking" : ready
     const wallMillis = node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
     const isStalled = unflushedMillis > Math.max(limitMillis, SlowDisk.stallTimeoutMillis(state, nowMillis))
     return {
-      // A stalled disk is reported first, because it causes the other problems.
-      state: isStalled ? "DiskStalled" : (lagProblem()?._tag ?? upToDate),
+      // A contradiction and a stalled disk are reported first, because they cause the other problems.
+      state: state.contradiction
+        ? "Contradicted"
+        : isStalled
+          ? "DiskStalled"
+          : (lagProblem()?._tag ?? upToDate),
       lagMillis: Number.isFinite(ageMillis) ? Math.round(ageMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
       fsyncMillis: Math.round(fsyncMillis * 1000) / 1000,
@@ -202,9 +205,18 @@ export const make = (node: Sources) => {
   }
 }
 
+/** Why a node that is meant to vote does not count for a majority. A rollout must not go on to the next node before it does. */
+export const whyNotVoting = (state: NodeState): "WrongStore" | "Joining" | undefined => {
+  const { membership, self } = state
+  if (isVoter(membership, self)) return countsAsVoter(state, self) ? undefined : "WrongStore"
+  return membership.learners.some(({ autoPromote, id }) => id === self && autoPromote) ? "Joining" : undefined
+}
+
 /** After a join or a restart, it is normal that catching up and checking a large state take a while. */
 const logProblem = (health: Health, text: string): Effect.Effect<void> =>
-  health.state === "Checking" || (health.state === "Lagging" && health.lagMillis === null)
+  health.state === "Checking" ||
+  health.state === "Joining" ||
+  (health.state === "Lagging" && health.lagMillis === null)
     ? Effect.logInfo(`This node is not ready yet: ${text}`)
     : Effect.logWarning(`This node is unhealthy: ${text}`)
 

@@ -38,6 +38,10 @@ export const healthy = Metric.gauge("raft_healthy", {
   description: "1 if the node is up to date and its disk completes fsyncs, otherwise 0"
 })
 
+export const contradicted = Metric.gauge("raft_contradicted", {
+  description: "1 if the node has committed entries that a leader lacks, otherwise 0"
+})
+
 /** For a node that has not been up to date yet, the time since it started. */
 export const lagSeconds = Metric.gauge("raft_lag_seconds", {
   description: "Age of the applied state: the node has applied everything that was committed so long ago"

@@ -12,12 +12,13 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import * as Backup from "../../../Backup.ts"
 import * as Sender from "../../machines/model/Sender.ts"
-import { fromReason, InvalidArgument, NotLeader, ShuttingDown } from "../../../RaftError.ts"
+import { fromReason, InvalidArgument, Lagging, NotLeader, ShuttingDown } from "../../../RaftError.ts"
 import type { MachineNode, RaftNode } from "../../../RaftNode.ts"
 import { validate } from "./Parameters.ts"
 import type { Tagged } from "../../machines/model/Handler.ts"
 import type { RaftStatus } from "../../machines/model/RaftStatus.ts"
-import type { NodeStatus } from "../../raft/model/NodeStatus.ts"
+import { describeHealth, type NodeStatus } from "../../raft/model/NodeStatus.ts"
+import { whyNotVoting } from "../../raft/trace/Health.ts"
 import * as CommittedCommands from "../../machines/replica/CommittedCommands.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import type { LocalState } from "../../machines/sessions/Channel.ts"
@@ -95,6 +96,13 @@ export const toRaftNode = (
       { mayUseLease: false, machine: all.find(({ isInFiles }) => isInFiles)?.machine.id },
       () => {
         if (administration["~autopilot"].isLeaving()) return new ShuttingDown()
+        const state = node.state().contradiction ? "Contradicted" : whyNotVoting(node.state())
+        if (state !== undefined)
+          return new Lagging({
+            appliedIndex: node.appliedIndex(),
+            commitIndex: node.health.leaderCommitIndex(),
+            detail: describeHealth({ ...node.health.current(), state })
+          })
         // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
         return node.health.isMigrationPending() ? node.migrationGate.refusal() : undefined
       }
