@@ -4,6 +4,7 @@ import type { CompletedPart, S3 as S3Client, S3ServiceException } from "@aws-sdk
 import { messageOf } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { misconfigured, notFound, ObjectStoreError, withTimeout } from "./ObjectStoreError.ts"
 import { isInRange, type KeyRange, type ObjectInfo, type Service } from "./Service.ts"
@@ -18,6 +19,21 @@ export interface Location {
 
 /** S3 takes 10,000 parts, so an object can have 78 GiB. Some servers require parts of equal size. */
 const partBytes = 8 * 1024 * 1024
+
+/** The client library reads any answer with status 200 as a listing without objects, even an empty body or a proxy's page. */
+const isPage = Schema.is(
+  Schema.Struct({
+    IsTruncated: Schema.Boolean,
+    NextContinuationToken: Schema.optional(Schema.String),
+    Contents: Schema.optional(Schema.Array(Schema.Struct({ Key: Schema.String, Size: Schema.Natural })))
+  })
+)
+
+const invalidListing = (url: string, problem: string) =>
+  new ObjectStoreError({
+    reason: "Unavailable",
+    message: `The archive ${url} answered a listing with ${problem}. Check its endpoint, and any proxy in front of it.`
+  })
 
 const statusOf = (cause: unknown) => (cause as Partial<S3ServiceException>).$metadata?.httpStatusCode
 
@@ -180,14 +196,17 @@ const toStore = (url: string, { bucket: Bucket, prefix: root }: Location, client
     let token: string | undefined
     do {
       const request = { ...query, ContinuationToken: token }
-      const page = yield* send(prefix, (options) => client.listObjectsV2(request, options))
-      const found = (page.Contents ?? []).map(({ Key, Size }) => ({
-        key: Key!.slice(root.length),
-        sizeBytes: Size!
-      }))
+      const page: unknown = yield* send(prefix, (options) => client.listObjectsV2(request, options))
+      if (!isPage(page)) return yield* invalidListing(url, "something other than a list of objects")
+      const { Contents = [], IsTruncated, NextContinuationToken: next } = page
+      if (Contents.some(({ Key }) => !Key.startsWith(query.Prefix)))
+        return yield* invalidListing(url, "objects that were not asked for")
+      if (IsTruncated && (!next || next === token))
+        return yield* invalidListing(url, "a truncated list that cannot be continued")
+      const found = Contents.map(({ Key, Size }) => ({ key: Key.slice(root.length), sizeBytes: Size }))
       objects.push(...found.filter(({ key }) => isInRange(key, range)))
       const isPastRange = range !== undefined && found.some(({ key }) => key >= range.before)
-      token = page.IsTruncated && !isPastRange ? page.NextContinuationToken : undefined
+      token = IsTruncated && !isPastRange ? next : undefined
     } while (token !== undefined)
     return objects.toSorted((a, b) => (a.key < b.key ? -1 : 1))
   })

@@ -1,0 +1,55 @@
+/** Answers that have status 200, but are not a complete listing. tests/interop has the tests with a real server. */
+import { once } from "node:events"
+import { createServer } from "node:http"
+import type { AddressInfo } from "node:net"
+import { expect, it, onTestFinished, vi } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as ObjectStore from "../../src/ObjectStore.ts"
+
+const page = (body: string) =>
+  `<?xml version="1.0"?><ListBucketResult><Name>b</Name>${body}</ListBucketResult>`
+const object = (key: string) => `<Contents><Key>${key}</Key><Size>1</Size></Contents>`
+const complete = "<IsTruncated>false</IsTruncated>"
+const truncated = "<IsTruncated>true</IsTruncated>"
+const continued = page(`${truncated}<NextContinuationToken>t</NextContinuationToken>${object("shop/a")}`)
+
+/** The server gives these answers in order, and then repeats the last one. */
+const list = Effect.fnUntraced(function* (...answers: Array<string>) {
+  vi.stubEnv("AWS_ACCESS_KEY_ID", "test")
+  vi.stubEnv("AWS_SECRET_ACCESS_KEY", "test")
+  const server = createServer((_, reply) => reply.end(answers.length > 1 ? answers.shift() : answers[0]))
+  onTestFinished(() => {
+    vi.unstubAllEnvs()
+    server.close()
+  })
+  yield* Effect.promise(() => once(server.listen(0, "127.0.0.1"), "listening"))
+  const { port } = server.address() as AddressInfo
+  return yield* (yield* ObjectStore.open(`s3://b/shop?endpoint=http://127.0.0.1:${port}`)).list("")
+})
+
+it.live("an empty listing and one with two pages are accepted", () =>
+  Effect.gen(function* () {
+    expect(yield* list(page(complete))).toEqual([])
+    expect(yield* list(continued, page(complete + object("shop/b")))).toMatchObject([
+      { key: "a" },
+      { key: "b" }
+    ])
+  })
+)
+
+it.live.each([
+  ["an error", ["<Error><Code>InternalError</Code></Error>"]],
+  ["an empty body", [""]],
+  ["a proxy's page", ["<html><body>Back soon</body></html>"]],
+  ["a list of buckets", ["<ListAllMyBucketsResult><Buckets></Buckets></ListAllMyBucketsResult>"]],
+  ["XML that is cut off", [page(complete).replace("</ListBucketResult>", "")]],
+  ["an object without a key", [page(`${complete}<Contents><Size>1</Size></Contents>`)]],
+  ["the objects of another prefix", [page(complete + object("other/a"))]],
+  ["a truncated list without a token", [page(truncated + object("shop/a"))]],
+  ["the same token again", [continued]],
+  ["a proxy's page in place of the second page", [continued, "<html></html>"]]
+] as const)("a listing that is answered with %s fails", ([, answers]) =>
+  Effect.gen(function* () {
+    expect(yield* Effect.flip(list(...answers))).toMatchObject({ reason: "Unavailable" })
+  })
+)
