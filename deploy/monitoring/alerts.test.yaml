@@ -341,6 +341,25 @@ tests:
           - { labels: '{alertname="ArchiveFailing"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: [] }
 
+  - name: a restore of a running cluster's history is reported once, until its marker is deleted
+    interval: 30s
+    input_series:
+      - {
+          series: 'raft_archive_continued{job="effect-raft",group="default",node="n1"}',
+          values: 0x3 1x15 0x19
+        }
+      - {
+          series: 'raft_archive_continued{job="effect-raft",group="default",node="n2"}',
+          values: 0x4 1x15 0x18
+        }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="ArchiveContinued"}', value: 1 }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: [] }
+
   - name: an overdue item and a failed job are reported until they are gone
     interval: 30s
     input_series:

@@ -238,6 +238,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} in {{ $labels.job }} cannot use the archive, does not share it with the leader, or has found a fork in it"
 
+      - alert: ArchiveContinued
+        expr: max by (job, group) (raft_archive_continued) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Another cluster has restored the history of {{ $labels.job }}, which is still running
+
       - alert: ScheduleOverdue
         # A node that is cut off sees no item run, so its value grows. A job counts while it runs: raise the limit above the longest one.
         expr: max by (job, group, machine) (raft_schedule_overdue_seconds and on (job, group, node) raft_healthy == 1) > 600

@@ -72,6 +72,28 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     title: "when it is spent"
   },
   {
+    name: "a restore takes the history of a cluster that still writes to it",
+    claim: "a restore waits until its history has stopped growing (the module Guard)",
+    package: "archive",
+    file: "creation/Guard.ts",
+    find: "isWatched && previous.lastIndex === lastIndex",
+    replace: "isWatched",
+    unseen,
+    test: "archive/test/creation/running-cluster",
+    title: "waits while production writes"
+  },
+  {
+    name: "a running cluster looks only at its start for a restore of its history",
+    claim: "a cluster reports that another one has restored its history (docs/guides/operate/restore.md)",
+    package: "archive",
+    file: "archiver/Archiver.ts",
+    find: "Effect.forever(checkContinued)",
+    replace: "checkContinued",
+    unseen,
+    test: "archive/test/creation/running-cluster",
+    title: "an idle production"
+  },
+  {
     name: "a restored node starts before the archive has recorded the restore",
     claim: "the setting is spent before the first write is acknowledged (the module Restorer)",
     package: "archive",

@@ -90,6 +90,9 @@ const Archive = ({ nodes }: Nodes) => {
               <li key={id} class="bad">{`${id}: ${archive?.problem ?? "it runs without an archive"}`}</li>
             )
         )}
+        {running.some(({ archive }) => archive?.continuedMarker !== undefined) && (
+          <li class="bad">Another cluster has restored the history of this one. Stop one of the two.</li>
+        )}
       </ul>
     </section>
   )

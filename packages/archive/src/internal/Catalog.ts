@@ -64,6 +64,12 @@ export const findRanges = (history: History): ReadonlyArray<Range> => {
 export const findEnd = ({ backups, segments }: History): Keys.BackupName =>
   [...backups, ...segments].reduce((last, each) => (each.lastIndex > last.lastIndex ? each : last))
 
+/** The index at which a history ends in a listing, on any of its branches, or 0. */
+export const findLastIndex = (objects: ReadonlyArray<Listed>, history: string): number => {
+  const found = toHistories(objects).find(({ name }) => name === Keys.withoutBranch(history))
+  return found === undefined ? 0 : findEnd(found).lastIndex
+}
+
 /** Negative if an entry is before the target, and positive if it is after it. */
 export const compare = (index: number, millis: number, target: Target): number =>
   "index" in target ? index - target.index : Math.floor(millis) - target.millis

@@ -91,7 +91,11 @@ export const parse = (
 export const toMarkerKey = (history: string, nodeId: string): string =>
   `${history}/nodes/node-${nodeId}.marker`
 
-/** Records that the setting `restore` has continued a history. The retention never deletes it. */
-export const toContinuedKey = (history: string): string => `${history}/continued.marker`
+/** The name under which a history is stored. The branches of a fork, `NAME~1` and `NAME~2`, share it. */
+export const withoutBranch = (history: string): string => history.replace(/~\d+$/, "")
 
-export const isContinuedKey = (key: string): boolean => key.endsWith(toContinuedKey(""))
+/**
+ * Records that the setting `restore` has continued a history. It contains the index at which the history ended then, in decimal
+ * digits. The retention never deletes it.
+ */
+export const toContinuedKey = (history: string): string => `${withoutBranch(history)}/continued.marker`

@@ -83,8 +83,8 @@ describe("the archiver", () => {
       yield* cluster.advance("1 hour")
       expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
       expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
-      // Two listings a minute, and two for the retention.
-      expect(requests.length).toBeLessThanOrEqual(122)
+      // Each minute has two listings by the leader and one by each node. Two more are for the retention.
+      expect(requests.length).toBeLessThanOrEqual(302)
     })
   )
 
@@ -136,7 +136,11 @@ describe("the archiver", () => {
         const metrics = (yield* Metric.snapshot).filter(
           ({ attributes, id }) => id.startsWith("raft_archive") && attributes?.["node"] === leader
         )
-        expect(metrics.map(({ state }) => state)).toEqual([{ value: lagMillis! / 1000 }, { value: 1 }])
+        expect(metrics.map(({ state }) => state)).toEqual([
+          { value: lagMillis! / 1000 },
+          { value: 1 },
+          { value: 0 }
+        ])
         faults.now = undefined
         yield* cluster.advance("25 seconds")
         expect(yield* ends).toEqual([before, expect.toSatisfy((last) => last >= index)])

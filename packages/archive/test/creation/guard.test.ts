@@ -84,6 +84,45 @@ describe("empty nodes", () => {
     })
   )
 
+  it.effect.each([
+    ["is empty", 0],
+    ["is cut short", 1]
+  ] as const)("wait while the listing %s, and then find the history", ([, length]) =>
+    Effect.gen(function* () {
+      const store = yield* makeStore(toBackupKey(`a_b_0_${"1".repeat(32)}`), toBackupKey(first))
+      let end: number = length
+      const seen = yield* observe({
+        ...store,
+        list: (prefix) => Effect.map(store.list(prefix), (all) => all.slice(0, end))
+      })
+      expect(seen).toMatchObject({ mayCreate: false, log: [expect.stringContaining("but does not list it")] })
+      end = Infinity
+      yield* TestClock.adjust("5 seconds")
+      expect(seen).toMatchObject({ mayCreate: false, reason: expect.stringContaining(first) as string })
+    })
+  )
+
+  it.effect("create the cluster although listings lag behind, and leave nothing in the archive", () =>
+    Effect.gen(function* () {
+      const store = yield* makeStore()
+      let previous: ReadonlyArray<ObjectStore.ObjectInfo> = []
+      const put: typeof store.put = (key, content) =>
+        Effect.flatMap(store.list(""), (objects) => {
+          previous = objects
+          return store.put(key, content)
+        })
+      expect((yield* observe({ ...store, put, list: () => Effect.succeed(previous) })).mayCreate).toBe(true)
+      expect(yield* store.list("")).toEqual([])
+    })
+  )
+
+  it.effect("name a history without a backup too", () =>
+    Effect.gen(function* () {
+      const { reason } = yield* observe(yield* makeStore(toBackupKey(first), Keys.toMarkerKey(second, "n1")))
+      expect(reason).toMatch(new RegExp(`to ${first} \\(.*${second} has no backup`))
+    })
+  )
+
   it.effect("wait beside a history that has only a marker", () =>
     Effect.gen(function* () {
       for (const key of [Keys.toMarkerKey(first, "n2"), Keys.toContinuedKey(first)])
@@ -124,9 +163,33 @@ describe("the setting restore", () => {
       const keys = [toBackupKey(first), Keys.toContinuedKey(first)]
       const { reason, restores } = yield* restoring(first, ...keys, toBackupKey(second))
       expect(restores).toBe(0)
-      expect(reason).toMatch(new RegExp(`^restore is spent.* on all nodes to ${second} \\([^)]+\\)\\. `))
+      expect(reason).toMatch(
+        new RegExp(
+          `^restore is spent.* on all nodes to ${second} \\([^;)]+\\) or ${first} \\(.*; restored before`
+        )
+      )
       expect(reason).toContain(`archive: ${first}/continued.marker`)
       expect((yield* restoring(`${first}~2`, ...keys)).reason).toContain("restore is spent")
+    })
+  )
+
+  it.effect("does not count the time in which the archive fails as a time without growth", () =>
+    Effect.gen(function* () {
+      let requests = 0
+      let isDown = true
+      // The first attempt takes three requests.
+      const store = intercept(yield* makeStore(toBackupKey(first)), (request) =>
+        ++requests > 3 && isDown ? unavailable : request
+      )
+      const seen = yield* observe(store, {
+        read: Effect.succeed({ history: first, at: "latest" }),
+        run: () => Effect.void
+      })
+      isDown = false
+      yield* TestClock.adjust("9 seconds")
+      expect(seen.reason).toContain("it is checking for 10 seconds")
+      yield* TestClock.adjust("6 seconds")
+      expect(seen.reason).toBe(`it is restoring ${first}`)
     })
   )
 

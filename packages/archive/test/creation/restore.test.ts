@@ -7,8 +7,9 @@ import * as Archived from "@effect-raft/node/internal/Archived"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { expect, it } from "@effect/vitest"
-import { Context, Deferred, Effect, Exit, Fiber, FileSystem, Layer, Schedule, Scope } from "effect"
+import { Context, Deferred, Effect, Exit, Fiber, FileSystem, Layer, Schedule, Scope, Stream } from "effect"
 import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as Archive from "../../src/Archive.ts"
 import { makeOn } from "../../src/internal/archiver/Layer.ts"
 import * as Restorer from "../../src/internal/creation/Restorer.ts"
 import * as Keys from "../../src/internal/Keys.ts"
@@ -30,7 +31,7 @@ const setUp = Effect.gen(function* () {
   ) => {
     const members = Object.fromEntries(["n1", "n2"].slice(0, size).map((id) => [id, `memory:${id}`]))
     const directory = `${root}/${folder}`
-    const archive = makeOn(through, { restore, interval: 10 })
+    const archive = makeOn(through, { restore, interval: 10 }, 0)
     const node = Archived.layer(Chain, { archive, directory, members, nodeId }, (wrap) =>
       Layer.provide(wrap(StateMachine.layer(Chain, { nodeId, members, config: Patient.soleConfig })), [
         transport,
@@ -49,7 +50,8 @@ const setUp = Effect.gen(function* () {
   }).pipe(Effect.scoped)
   const history = (yield* listHistories(store))[0]!.name
   const isSpent = Effect.map(store.list(Keys.toContinuedKey(history)), ({ length }) => length > 0)
-  return { history, isSpent, log, root, start, states, store }
+  const { lastIndex } = (yield* Archive.list(store))[0]!
+  return { history, isSpent, lastIndex, log, root, start, states, store }
 })
 
 interface StartOptions {
@@ -79,12 +81,34 @@ const stopAtMarker = Effect.fnUntraced(function* (given: Effect.Success<typeof s
   expect(yield* Effect.raceFirst(hasStarted, Effect.as(hasRetried, false))).toBe(false)
 })
 
+const makeRestorer = (given: Effect.Success<typeof setUp>, store = given.store) => {
+  const directory = `${given.root}/new`
+  const restorer = Restorer.make(store, {
+    nodeId: "n1",
+    members: { n1: "memory:n1" },
+    directory,
+    machines: [Chain]
+  })
+  const owner = {
+    clusterName: ClusterName.make("effect-raft"),
+    groupId: GroupId.make("default"),
+    nodeId: NodeId.make("n1")
+  }
+  return {
+    stage: (lastIndex = given.lastIndex) =>
+      logTo([])(restorer.stage({ history: given.history, at: "latest" }, owner, lastIndex)),
+    finish: logTo(given.log)(restorer.finish)
+  }
+}
+
 test("the setting is spent before the restored node starts, and a restart does not use it again", (given) =>
   Effect.gen(function* () {
     const restore = `${given.history}@${given.states[0]!.index}`
     const written = yield* Effect.gen(function* () {
       const { chain } = yield* given.start("new", { restore })
       expect(yield* given.isSpent).toBe(true)
+      const marker = given.store.get(Keys.toContinuedKey(given.history))
+      expect(yield* Stream.mkString(Stream.decodeText(marker))).toBe(String(given.lastIndex))
       expect(yield* chain.state()).toEqual(given.states[0])
       return yield* Effect.andThen(chain.Add({ value: 3 }), chain.state())
     }).pipe(Effect.scoped)
@@ -117,24 +141,35 @@ test("a node that dies before it has written the marker finishes its restore, ev
 
 test("a node that dies after it has written the marker does not lose its restore", (given) =>
   Effect.gen(function* () {
-    const place = {
-      nodeId: "n1",
-      members: { n1: "memory:n1" },
-      directory: `${given.root}/new`,
-      machines: [Chain]
-    }
-    const restorer = Restorer.make(given.store, place)
-    const owner = {
-      clusterName: ClusterName.make("effect-raft"),
-      groupId: GroupId.make("default"),
-      nodeId: NodeId.make("n1")
-    }
-    yield* restorer.stage({ history: given.history, at: "latest" }, owner)
-    yield* logTo([])(restorer.finish)
+    const { finish, stage } = makeRestorer(given)
+    yield* Effect.andThen(stage(), finish)
     expect(yield* given.isSpent).toBe(true)
     expect(yield* (yield* given.start("new", { restore: given.history })).chain.state()).toEqual(
       given.states[1]
     )
+  }))
+
+test("a restore is discarded if its history has grown, or was restored by others, during the replay", (given) =>
+  Effect.gen(function* () {
+    const { finish, stage } = makeRestorer(given)
+    expect((yield* Effect.flip(stage(given.lastIndex - 1))).message).toContain("has grown")
+    yield* given.store.put(Keys.toContinuedKey(given.history), Stream.empty)
+    expect((yield* Effect.flip(stage())).message).toContain("Another cluster has restored")
+    expect(yield* finish).toBe(false)
+  }))
+
+test("a restore does not finish while the archive accepts its marker without storing it", (given) =>
+  Effect.gen(function* () {
+    const { finish, stage } = makeRestorer(given, { ...given.store, put: () => Effect.void })
+    yield* stage()
+    const hasWarned = until(Effect.sync(() => given.log.some((line) => line.includes("does not list it"))))
+    expect(yield* Effect.raceFirst(finish, Effect.as(hasWarned, "waits"))).toBe("waits")
+  }))
+
+test("a node that cannot read its unfinished restore does not start", (given) =>
+  Effect.gen(function* () {
+    writeFileSync(`${given.root}/lost/.restored`, "")
+    expect((yield* Effect.flip(given.start("lost"))).message).toContain(".restored")
   }))
 
 test("a node with data ignores the setting, and warns that it is not spent", (given) =>

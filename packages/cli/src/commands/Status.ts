@@ -65,6 +65,10 @@ export const status = Command.make(
         yield* Console.error(
           `effect-raft: ${status.nodeId} has a problem with the archive: ${status.archive.problem}`
         )
+      if (status?.archive?.continuedMarker !== undefined)
+        yield* Console.error(
+          `effect-raft: ${status.nodeId} reports that another cluster has restored the history of this one. Stop one of the two clusters. If you keep this one, delete ${status.archive.continuedMarker} from the archive`
+        )
     }
     if (answers.some(({ status }) => status?.health.migration !== undefined)) {
       const hasLeaderFinished = answers.some(

@@ -78,6 +78,22 @@ it.live("status names a running migration beside the node's other state, and say
   })
 )
 
+it.live("status says if another cluster has restored the history, and how to release it", () =>
+  Effect.gen(function* () {
+    const archive = { lagMillis: 0, problem: null, continuedMarker: "h/continued.marker" }
+    const continued: typeof fetch = async (input) =>
+      Response.json({ ...((await (await published(input)).json()) as object), archive })
+    const { errorLines } = yield* Effect.provideService(
+      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
+      FetchHttpClient.Fetch,
+      continued
+    )
+    expect(errorLines.join("\n")).toMatch(
+      /n1 reports that another cluster has restored .* delete h\/continued.marker/
+    )
+  })
+)
+
 it.live.each(["member list", "transfer"])(
   "behind published ports, `%s` reaches the leader, also if the endpoint of another node is first",
   (command) =>

@@ -12,7 +12,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ObjectStoreError, type Service } from "../../ObjectStore.ts"
-import * as RestoreSetting from "../creation/RestoreSetting.ts"
+import type * as RestoreSetting from "../creation/RestoreSetting.ts"
 import * as Keys from "../Keys.ts"
 import * as Problems from "./Problems.ts"
 import * as Requests from "./Requests.ts"
@@ -49,6 +49,8 @@ const handoverMillis = 30_000
 const markerDelayMillis = 5_000
 const maxMarkerBackoffMillis = 30_000
 const maxProbeBackoffMillis = 10_000
+/** How often a node checks whether another cluster has restored its history. */
+const continuedCheckMillis = 60_000
 
 export const validateSettings = (settings: Settings) =>
   Effect.all({
@@ -84,6 +86,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   const tail = new Tail(settings.bufferBytes, source)
   /** This node's latest term as the leader. It has an uploader when the end of the archive is known. */
   let term: { readonly beganMillis: number; endedMillis?: number; uploader?: Uploader.Uploader } | undefined
+  let continuedMarker: string | undefined
 
   const findLagMillis = (): ArchiveStatus["lagMillis"] => {
     if (term === undefined || term.endedMillis !== undefined) return null
@@ -94,7 +97,11 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     onApplied: tail.onApplied,
     onConfirmed: tail.onConfirmed,
     onOutvoted: tail.onOutvoted,
-    status: () => ({ lagMillis: findLagMillis(), problem: problems.describe() })
+    status: () => ({
+      lagMillis: findLagMillis(),
+      problem: problems.describe(),
+      ...(continuedMarker !== undefined && { continuedMarker })
+    })
   })
   // An expired key must not turn a restart into an outage. Only the creation of a cluster waits for the store (see Guard).
   yield* Effect.forkScoped(
@@ -126,7 +133,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   })
 
   const warnUnlessSpent = Effect.fnUntraced(function* ({ history }: RestoreSetting.RestoreSetting) {
-    const markers = requests.list(RestoreSetting.toMarkerKey(history))
+    const markers = requests.list(Keys.toContinuedKey(history))
     if ((yield* problems.retry("read the archive", markers, maxMarkerBackoffMillis)).length === 0)
       yield* Effect.logWarning(
         `restore names ${history}, which this running cluster has not restored. Remove the setting: if all nodes ever started empty, they would restore that history without asking anybody`
@@ -164,6 +171,28 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     Stream.runDrain
   )
 
+  /** A restore can't tell an idle cluster from a lost one. Every node looks for its marker, because a leftover node has no leader. */
+  const checkContinued = Effect.gen(function* () {
+    const history = yield* readHistory
+    const key = Keys.toContinuedKey(history)
+    const [found] = yield* problems.retry(
+      "check for a restore of its history",
+      requests.list(key),
+      maxProbeBackoffMillis
+    )
+    if (found !== undefined && continuedMarker === undefined)
+      yield* Effect.logError(
+        `Another cluster has restored ${history}, the history of this one. If it replaces this cluster, stop this one. If it is a drill or a mistake, stop it, and delete ${key} from the archive`
+      )
+    continuedMarker = found?.key
+    yield* Effect.sleep(continuedCheckMillis)
+  })
+  const watchHistory = node.statusChanges.pipe(
+    Stream.filter(({ clusterId }) => clusterId !== null),
+    Stream.take(1),
+    Stream.runForEach(() => Effect.forever(checkContinued))
+  )
+
   /** The read passes through the mailbox, behind the proposals that are not in the log yet. */
   const awaitLastWrites = node.catchUp.pipe(
     Effect.andThen(source.awaitApplied),
@@ -188,6 +217,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     )
   )
   yield* Layer.build(Leadership.layer("archive", () => lead))
-  // It fails only when the node has failed, which `RaftNode.failure` reports.
+  // They fail only when the node has failed, which `RaftNode.failure` reports.
   yield* Effect.forkScoped(Effect.ignore(checkLeaders))
+  yield* Effect.forkScoped(Effect.ignore(watchHistory))
 })

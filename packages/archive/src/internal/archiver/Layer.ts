@@ -23,7 +23,8 @@ export interface Options extends Archiver.Settings {
   readonly url: string
   /**
    * The history to restore if all bootstrap members are empty: `HISTORY` for its latest state, `HISTORY@TIME` or `HISTORY@INDEX`.
-   * A history is restored only once, so the setting can stay. With `file:PATH`, the value is in that file, which may be empty, and which
+   * The restore waits while the history still grows. A history is restored only once, so the setting can stay.
+   * With `file:PATH`, the value is in that file, which may be empty, and which
    * nodes read again while they wait. Default: none.
    */
   readonly restore?: string | undefined
@@ -105,11 +106,15 @@ export const make = (options: Options): Archive => {
   }
 }
 
-/** An archive in a store that is open already. Tests pass one in memory. */
-export const makeOn = (store: ObjectStore.Service, options: Omit<Options, "url">): Archive => {
+/** An archive in a store that is open already. Tests pass one in memory, and on a real clock they shorten the wait before a restore. */
+export const makeOn = (
+  store: ObjectStore.Service,
+  options: Omit<Options, "url">,
+  quietMillis?: number
+): Archive => {
   /** Validates the options before the node starts, which may wait for long. */
   const prepare = Effect.gen(function* () {
-    yield* Archiver.validateSettings(options)
+    const { intervalMillis } = yield* Archiver.validateSettings(options)
     const text = yield* decodeOption("restore", Schema.UndefinedOr(Schema.String), options.restore)
     const read = text === undefined ? undefined : yield* RestoreSetting.open(text)
     let isNewCluster = false
@@ -117,7 +122,10 @@ export const makeOn = (store: ObjectStore.Service, options: Omit<Options, "url">
       read,
       build: <A, E, R>(node: Layer.Layer<A, E, R>, restore?: Guard.Restore) =>
         Effect.provideService(Layer.build(Layer.fresh(node)), CreationGuard, (owner, report) =>
-          Effect.map(Guard.make(store, restore)(owner, report), () => void (isNewCluster = true))
+          Effect.map(
+            Guard.make(store, restore, quietMillis ?? Guard.toQuietMillis(intervalMillis))(owner, report),
+            () => void (isNewCluster = true)
+          )
         ),
       startArchiver: Archiver.start(store, options, {
         isNewCluster: () => isNewCluster,

@@ -34,6 +34,14 @@ export const make = (store: Service) => {
     put,
     delete: remove,
     list,
+    /** Writes an object, and returns the listing of `prefix`, which must have it. That shows that the write and the listing are real. */
+    putAndList: Effect.fnUntraced(function* (key: string, bytes: Uint8Array, prefix: string) {
+      yield* put(key, bytes)
+      const objects = yield* store.list(prefix)
+      if (objects.some((object) => object.key === key)) return objects
+      const message = `The archive ${store.url} has accepted ${key}, but does not list it. Check its URL, and any proxy in front of it.`
+      return yield* new ObjectStoreError({ reason: "Unavailable", message })
+    }),
     /** Tries the kinds of requests that a leader needs. */
     probe: (nodeId: string) => {
       const key = `probe-${nodeId}`

@@ -2,19 +2,25 @@
  * Decides what an empty node does when all bootstrap members are empty. It may create a cluster only if it has seen that the
  * archive has no history under its cluster's name and group, because otherwise the data was lost, and an empty cluster would
  * hide that. With `restore` it never creates an empty cluster: it restores, or waits.
+ *
+ * A restore waits until its history has stopped growing, because a history that grows belongs to a running cluster. An idle
+ * cluster uploads nothing, and so looks like a lost one. It finds the restore's marker instead (see Archiver).
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { BackupError } from "@effect-raft/core/Backup"
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
 import * as Requests from "../archiver/Requests.ts"
+import * as Catalog from "../Catalog.ts"
 import * as Keys from "../Keys.ts"
 import { type ArchiveError, formatTime } from "../reading/ArchiveError.ts"
 import * as Reader from "../reading/Reader.ts"
 import type { ObjectStoreError } from "../stores/ObjectStoreError.ts"
 import type { ObjectInfo, Service } from "../stores/Service.ts"
-import * as RestoreSetting from "./RestoreSetting.ts"
+import type * as RestoreSetting from "./RestoreSetting.ts"
 
 export type RestoreError = ArchiveError | BackupError | ObjectStoreError | StorageError
 
@@ -22,7 +28,11 @@ export interface Restore {
   readonly read: RestoreSetting.Read
   /** Only the lowest bootstrap member has it. When it has succeeded, the node is about to be closed. */
   readonly run?:
-    | ((setting: RestoreSetting.RestoreSetting, owner: StoreOwner) => Effect.Effect<void, RestoreError>)
+    | ((
+        setting: RestoreSetting.RestoreSetting,
+        owner: StoreOwner,
+        lastIndex: number
+      ) => Effect.Effect<void, RestoreError>)
     | undefined
 }
 
@@ -30,6 +40,16 @@ export interface Restore {
 interface Obstacle {
   readonly reason: string
   readonly cause?: string
+  /** Passed to the next attempt. A failed listing ends the watch, because a running cluster may be unable to upload then. */
+  readonly watch?: Watch
+}
+
+/** Since when the history to restore has ended at `lastIndex`, by the monotonic clock. */
+interface Watch {
+  readonly history: string
+  readonly lastIndex: number
+  readonly sinceMillis: number
+  readonly hasGrown: boolean
 }
 
 /** The pause between two attempts. A large archive is slow to list or to replay, and gets a longer one. */
@@ -37,21 +57,29 @@ const pause = { minMillis: 3_000, maxMillis: 300_000, timesDuration: 10 }
 /** An obstacle that lasts is logged again after so many attempts. */
 const attemptsPerWarning = 100
 
+/** How long a history must not grow before it is restored: the time between two segments, and enough for an election and an upload. */
+export const toQuietMillis = (intervalMillis: number): number => intervalMillis + 10_000
+
 /** The value of `CreationGuard` for the nodes of this archive. */
-export const make = (store: Service, restore: Restore = { read: Effect.undefined }) =>
+export const make = (
+  store: Service,
+  restore: Restore = { read: Effect.undefined },
+  quietMillis = toQuietMillis(0)
+) =>
   Effect.fnUntraced(
     function* (owner: StoreOwner, report: (reason: string) => void) {
-      let logged: string | undefined
+      const parts = { ...restore, store, quietMillis, owner, report }
+      let previous: Obstacle | undefined
       for (let attempts = 0; ; attempts++) {
-        const [duration, obstacle] = yield* Effect.timed(findObstacle(store, restore, owner, report))
+        const [duration, obstacle] = yield* Effect.timed(findObstacle(parts, previous?.watch))
         if (obstacle === undefined) return
         const { cause, reason } = obstacle
         report(cause === undefined ? reason : `${reason}; the node's log has the cause`)
-        if (reason !== logged || attempts % attemptsPerWarning === 0)
+        if (reason !== previous?.reason || attempts % attemptsPerWarning === 0)
           yield* Effect.logWarning(
             `${owner.nodeId} has no data, and creates no cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`
           )
-        logged = reason
+        previous = obstacle
         const { maxMillis, minMillis, timesDuration } = pause
         yield* Effect.sleep(
           Math.min(maxMillis, Math.max(minMillis, timesDuration * Duration.toMillis(duration)))
@@ -61,23 +89,39 @@ export const make = (store: Service, restore: Restore = { read: Effect.undefined
     Effect.annotateLogs({ fiber: "archive" })
   )
 
+interface Parts extends Restore {
+  readonly store: Service
+  readonly quietMillis: number
+  readonly owner: StoreOwner
+  readonly report: (reason: string) => void
+}
+
+/**
+ * A listing without a history proves nothing by itself, so it must contain a probe that this node has just written. The probe's key
+ * sorts after those of all histories, so a listing that was cut short lacks it. It also shows that the node can write.
+ */
+const listGroup = Effect.fnUntraced(function* (store: Service, owner: StoreOwner) {
+  const requests = Requests.make(store)
+  const prefix = Keys.toHistoryPrefix(owner)
+  const probe = `${prefix}probe-${owner.nodeId}`
+  const objects = yield* requests.putAndList(probe, new Uint8Array(1), prefix)
+  // A probe that was not listed stays, so that the next attempt succeeds on a server whose listings lag behind.
+  yield* requests.delete(probe)
+  return objects.filter(({ key }) => Keys.isOfGroup(key, owner))
+})
+
 const findObstacle = Effect.fnUntraced(
   function* (
-    store: Service,
-    { read, run }: Restore,
-    owner: StoreOwner,
-    report: (reason: string) => void
+    { owner, quietMillis, read, report, run, store }: Parts,
+    previous: Watch | undefined
   ): Effect.fn.Return<Obstacle | undefined, InvalidOptions | RestoreError> {
     const restore = yield* read
-    // A cluster should not begin with an archive that it cannot write to.
-    yield* Requests.make(store).probe(owner.nodeId)
-    const objects = (yield* store.list(Keys.toHistoryPrefix(owner))).filter(({ key }) =>
-      Keys.isOfGroup(key, owner)
-    )
+    const askedMillis = yield* Monotonic.currentMillis
+    const objects = yield* listGroup(store, owner)
     if (objects.length === 0 && restore === undefined) return undefined
 
     const histories = yield* Reader.list({ ...store, list: () => Effect.succeed(objects) })
-    const advice = advise(histories, objects)
+    const advice = yield* advise(store, histories, objects)
     if (restore === undefined) return { reason: `the archive has a history of this cluster. ${advice}` }
     const { history } = restore
     if (isContinued(history, objects))
@@ -86,10 +130,27 @@ const findObstacle = Effect.fnUntraced(
       return {
         reason: `restore names ${history}, which the archive does not have for the cluster ${owner.clusterName} and the group ${owner.groupId}. ${advice}`
       }
-    if (run === undefined) return { reason: `it waits for the first bootstrap member to restore ${history}` }
+
+    const lastIndex = Catalog.findLastIndex(objects, history)
+    const isWatched = previous?.history === history
+    const watch =
+      isWatched && previous.lastIndex === lastIndex
+        ? previous
+        : { history, lastIndex, sinceMillis: yield* Monotonic.currentMillis, hasGrown: isWatched }
+    if (Math.max(0, askedMillis - watch.sinceMillis) < quietMillis) {
+      const seconds = Math.ceil(quietMillis / 1000)
+      const reason = watch.hasGrown
+        ? `the history ${history} is still growing, so its cluster is probably running. The restore begins when the history has not grown for ${seconds} seconds. To replace that cluster, stop all its nodes. To make a copy of it, remove restore and the archive's URL, and restore a backup file`
+        : `it is checking for ${seconds} seconds that no running cluster writes to ${history}, before the restore begins`
+      return { reason, watch }
+    }
+    if (run === undefined)
+      return { reason: `it waits for the first bootstrap member to restore ${history}`, watch }
     report(`it is restoring ${history}`)
-    yield* run(restore, owner)
-    return yield* Effect.never
+    return yield* run(restore, owner, lastIndex).pipe(
+      Effect.andThen(Effect.never),
+      Effect.catch((error) => Effect.succeed({ ...toObstacle(error), watch }))
+    )
   },
   Effect.catch((error) => Effect.succeed(toObstacle(error)))
 )
@@ -105,28 +166,55 @@ const toObstacle = (error: InvalidOptions | RestoreError): Obstacle => {
 }
 
 const isContinued = (history: string, objects: ReadonlyArray<ObjectInfo>): boolean => {
-  const marker = RestoreSetting.toMarkerKey(history)
+  const marker = Keys.toContinuedKey(history)
   return objects.some(({ key }) => key === marker)
 }
 
-/** Names the values that `restore` can have. It recommends none, because only a person knows which history is the real one. */
-const advise = (histories: ReadonlyArray<Reader.HistoryInfo>, objects: ReadonlyArray<ObjectInfo>): string => {
-  const choices = histories
-    .filter(({ name, ranges }) => ranges.length > 0 && !isContinued(name, objects))
-    .map(({ name, ranges }) => {
-      const times = ranges.map(
-        (range) => `${formatTime(range.firstMillis)} to ${formatTime(range.lastMillis)}`
-      )
-      return `${name} (${times.join(", ")})`
-    })
-  const continued = objects.map(({ key }) => key).filter(Keys.isContinuedKey)
-  const restoring =
-    (choices.length === 0
-      ? ""
-      : `If the data is lost, set restore (--restore, RESTORE) on all nodes to ${choices.join(" or ")}. `) +
-      (continued.length === 0
-        ? ""
-        : `To restore a history once more, delete its marker from the archive: ${continued.join(" or ")}. `) ||
-    "The archive has nothing to restore; check its URL. "
-  return `If the nodes had data, check that their volumes are mounted. ${restoring}To start an empty cluster instead, give the archive a new prefix, and do not set restore`
-}
+const describeEarlierRestore = Effect.fnUntraced(function* (
+  store: Service,
+  { lastIndex, name }: Reader.HistoryInfo
+) {
+  const text = yield* Stream.mkString(Stream.decodeText(store.get(Keys.toContinuedKey(name))))
+  if (!/^\d+$/.test(text)) return "restored before, and may have grown since"
+  return lastIndex > Number(text)
+    ? "restored before, and has grown since, so it may have writes that the restored cluster lacks"
+    : "restored before"
+})
+
+/**
+ * Names every history, beginning with the one that ends last. It recommends none, because only a person knows which history is the
+ * real one: a history that was restored before may be that of production, and its successor that of a drill.
+ */
+const advise = Effect.fnUntraced(function* (
+  store: Service,
+  histories: ReadonlyArray<Reader.HistoryInfo>,
+  objects: ReadonlyArray<ObjectInfo>
+) {
+  const restorable = histories.filter(({ ranges }) => ranges.length > 0).toReversed()
+  const choices: Array<string> = []
+  const markers = new Set<string>()
+  for (const history of restorable) {
+    const { name, ranges } = history
+    const times = ranges.map((range) => `${formatTime(range.firstMillis)} to ${formatTime(range.lastMillis)}`)
+    const isSpent = isContinued(name, objects)
+    if (isSpent) markers.add(Keys.toContinuedKey(name))
+    choices.push(
+      `${name} (${times.join(", ")}${isSpent ? `; ${yield* describeEarlierRestore(store, history)}` : ""})`
+    )
+  }
+  const others = new Set(objects.map(({ key }) => key.slice(0, key.indexOf("/"))))
+  for (const { name } of restorable) others.delete(Keys.withoutBranch(name))
+  return [
+    "If the nodes had data, check that their volumes are mounted.",
+    choices.length === 0
+      ? "The archive has nothing to restore; check its URL."
+      : `If the data is lost, set restore (--restore, RESTORE) on all nodes to ${choices.join(" or ")}.`,
+    ...(markers.size === 0
+      ? []
+      : [
+          `A history that was restored before is spent. To release it, stop the cluster that was restored from it, and delete its marker from the archive: ${[...markers].join(" or ")}.`
+        ]),
+    ...Array.from(others, (name) => `The history ${name} has no backup, so it cannot be restored.`),
+    "To start an empty cluster instead, give the archive a new prefix, and do not set restore"
+  ].join(" ")
+})

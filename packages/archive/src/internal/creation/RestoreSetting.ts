@@ -1,11 +1,10 @@
 /**
- * The setting `restore`, and the marker that spends it.
+ * The setting `restore`.
  */
 import * as Fs from "node:fs/promises"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { messageOf } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
-import * as Keys from "../Keys.ts"
 import { formatTime } from "../reading/ArchiveError.ts"
 import type { ReadOptions } from "../reading/Reader.ts"
 
@@ -49,6 +48,3 @@ const readFile = (path: string): Read =>
     try: () => Fs.readFile(path, "utf8"),
     catch: (error) => new InvalidOptions({ option: "restore", detail: messageOf(error) })
   }).pipe(Effect.flatMap((text) => (text.trim() === "" ? Effect.undefined : parse(text.trim()))))
-
-/** All branches of a fork share one marker. */
-export const toMarkerKey = (history: string): string => Keys.toContinuedKey(history.replace(/~\d+$/, ""))

@@ -4,7 +4,8 @@
  * The slow part runs inside the guard, so the empty node answers its probes meanwhile. It writes a complete store into a hidden
  * folder of the node's directory, which a store ignores:
  *
- * 1. `stage` writes `.restoring/HISTORY`, and renames the folder to `.restored`. A node that dies earlier begins again.
+ * 1. `stage` writes `.restoring/HISTORY@INDEX`, with the index at which the history ends, and renames the folder to `.restored`.
+ *    A node that dies earlier begins again.
  * 2. The node is closed. From here on, every start does the remaining steps, whatever its settings are.
  * 3. `finish` moves the store into place, and writes the marker that spends the setting.
  * 4. Only then does the node start on that store. So no write is acknowledged before the setting is spent.
@@ -22,10 +23,12 @@ import * as Effect from "effect/Effect"
 import * as Digest from "effect/crypto/Digest"
 import * as Problems from "../archiver/Problems.ts"
 import * as Requests from "../archiver/Requests.ts"
+import * as Catalog from "../Catalog.ts"
+import * as Keys from "../Keys.ts"
 import { exportBackup } from "../reading/Export.ts"
 import * as Reader from "../reading/Reader.ts"
 import type { Service } from "../stores/Service.ts"
-import * as RestoreSetting from "./RestoreSetting.ts"
+import type * as RestoreSetting from "./RestoreSetting.ts"
 
 /** What a restore must know about its node. */
 export interface Place {
@@ -50,6 +53,8 @@ const attempt = <A>(operation: string, location: string, call: () => Promise<A>)
 
 const remove = (path: string) => attempt("remove", path, () => Fs.rm(path, { recursive: true, force: true }))
 
+const list = (path: string) => attempt("list", path, () => Fs.readdir(path))
+
 /** A new, empty folder until the Scope closes. An earlier process may have left one. */
 const makeScratch = (path: string) =>
   Effect.acquireRelease(Effect.as(Effect.andThen(remove(path), FileAdmin.makeDirectory(path)), path), () =>
@@ -60,8 +65,9 @@ export const make = (store: Service, place: Place) => {
   const { directory, machines, members = {}, nodeId } = place
   const restored = join(directory, ".restored")
 
+  /** `lastIndex` is where the guard has seen the history end. */
   const stage = Effect.fnUntraced(
-    function* ({ at, history }: RestoreSetting.RestoreSetting, owner: StoreOwner) {
+    function* ({ at, history }: RestoreSetting.RestoreSetting, owner: StoreOwner, lastIndex: number) {
       const replay = yield* makeScratch(join(directory, ".replay"))
       const restoring = yield* makeScratch(join(directory, ".restoring"))
       const { bytes } = yield* exportBackup(store, { at, history, machines, directory: replay })
@@ -77,7 +83,7 @@ export const make = (store: Service, place: Place) => {
         learners: voters.filter(({ id }) => id !== nodeId).map((each) => ({ ...each, autoPromote: true }))
       }
       yield* FileAdmin.restore({
-        directory: join(restoring, history),
+        directory: join(restoring, `${history}@${lastIndex}`),
         owner,
         meta: { ...header.snapshot, membership },
         contents,
@@ -87,6 +93,12 @@ export const make = (store: Service, place: Place) => {
           Reader.invalid(message)
         )
       )
+      // The replay may have taken much longer than the guard has watched the history.
+      const objects = yield* store.list(`${Keys.withoutBranch(history)}/`)
+      if (Catalog.findLastIndex(objects, history) !== lastIndex)
+        return yield* Reader.invalid(`${history} has grown during the restore`)
+      if (objects.some(({ key }) => key === Keys.toContinuedKey(history)))
+        return yield* Reader.invalid(`Another cluster has restored ${history} in the meantime`)
       yield* remove(restored)
       yield* attempt("rename", restoring, () => Fs.rename(restoring, restored))
       yield* FileAdmin.syncDirectory(directory)
@@ -98,13 +110,13 @@ export const make = (store: Service, place: Place) => {
   /** Returns whether the directory has a restore whose other members may not be voters yet. */
   const finish = Effect.gen(function* () {
     // If the directory cannot be read, the node's store says so.
-    const [history] = yield* Effect.orElseSucceed(
-      attempt("list", restored, () => Fs.readdir(restored)),
-      () => []
-    )
-    if (history === undefined) return false
-    if (yield* FileAdmin.install(directory, join(restored, history))) {
-      const mark = Requests.make(store).put(RestoreSetting.toMarkerKey(history), new Uint8Array(1))
+    const names = yield* Effect.orElseSucceed(list(directory), (): Array<string> => [])
+    const [folder] = names.includes(".restored") ? yield* list(restored) : []
+    if (folder === undefined) return false
+    if (yield* FileAdmin.install(directory, join(restored, folder))) {
+      const [history, lastIndex] = folder.split("@") as [string, string]
+      const key = Keys.toContinuedKey(history)
+      const mark = Requests.make(store).putAndList(key, new TextEncoder().encode(lastIndex), key)
       yield* Problems.make().retry("record the restore", mark, maxMarkerBackoffMillis)
       yield* Effect.logInfo(
         `Restored ${history}. This node is ready when the other members have become voters`

@@ -58,8 +58,8 @@ export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, r
     const staged = yield* Deferred.make<true>()
     const run: Guard.Restore["run"] =
       read !== undefined && Restorer.isRestorer(place)
-        ? (setting, owner) =>
-            Effect.asVoid(Effect.andThen(restorer.stage(setting, owner), Deferred.succeed(staged, true)))
+        ? (...given) =>
+            Effect.asVoid(Effect.andThen(restorer.stage(...given), Deferred.succeed(staged, true)))
         : undefined
     const scope = yield* Scope.fork(yield* Effect.scope)
     const context = yield* Scope.provide(build(layer, read && { read, run }), scope)

@@ -23,7 +23,10 @@ export const make = (node: Host, context: Context.Context<never>) => ({
       })
     const gauges = [
       register(MachineMetrics.archiveLagSeconds, () => (observer.status().lagMillis ?? 0) / 1000),
-      register(MachineMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1))
+      register(MachineMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1)),
+      register(MachineMetrics.archiveContinued, () =>
+        observer.status().continuedMarker === undefined ? 0 : 1
+      )
     ]
     node.archive.current = observer
     observer.onApplied(node.state().log, node.applier.appliedIndex())

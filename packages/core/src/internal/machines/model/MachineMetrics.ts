@@ -47,6 +47,10 @@ export const archiveFailing = Metric.gauge("raft_archive_failing", {
     "With an archive: 1 while the node cannot use it, does not share it with the leader, or sees a fork"
 })
 
+export const archiveContinued = Metric.gauge("raft_archive_continued", {
+  description: "With an archive: 1 while it records that another cluster has restored this cluster's history"
+})
+
 // The following have the attribute `machine`.
 
 export const machineVersion = Metric.gauge("raft_machine_version", {

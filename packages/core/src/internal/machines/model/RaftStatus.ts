@@ -122,7 +122,9 @@ export const ArchiveStatus = Schema.Struct({
    */
   lagMillis: Schema.NullOr(Schema.Natural),
   /** Why this node cannot use the archive at the moment. */
-  problem: Schema.NullOr(Schema.String)
+  problem: Schema.NullOr(Schema.String),
+  /** Present if another cluster has restored this cluster's history: the key of the object that records it. Checked once a minute. */
+  continuedMarker: Schema.optionalKey(Schema.String)
 })
 export type ArchiveStatus = typeof ArchiveStatus.Type
 
