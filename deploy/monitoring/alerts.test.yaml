@@ -94,6 +94,8 @@ tests:
       - { series: 'raft_autopilot_declared_members{job="a",node="n1"}', values: 2x80 }
       - { series: 'raft_autopilot_declared_members{job="b",node="n1"}', values: 3x80 }
       - { series: 'raft_autopilot_source_up{job="a",node="n2"}', values: 0x80 }
+      - { series: 'raft_autopilot_defect{job="a",node="n1"}', values: 0x78 1x1 }
+      - { series: 'raft_autopilot_defect{job="b",node="n1"}', values: 0x80 }
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -102,6 +104,7 @@ tests:
           - { labels: '{alertname="NodeRebuiltOften",job="a"}', value: 1 }
           - { labels: '{alertname="TooFewMembers",job="a"}', value: 1 }
           - { labels: '{alertname="MemberSourceDown",job="a"}', value: 1 }
+          - { labels: '{alertname="AutopilotDefect",job="a"}', value: 1 }
 
   - name: a long migration is reported on each node that still runs it, and a short one is not
     interval: 15s

@@ -115,6 +115,12 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} cannot read the declared members"
 
+      - alert: AutopilotDefect
+        expr: raft_autopilot_defect == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "A defect has ended a part of the autopilot on {{ $labels.node }} of {{ $labels.job }}"
+
       - alert: DiskStalled
         expr: raft_oldest_unflushed_write_seconds > 5
         for: 15s

@@ -33,12 +33,21 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     seed: 2
   },
   {
+    ...simulated,
+    name: "autopilot: one short answer of the source removes healthy voters",
+    claim: `a member counts as undeclared only after ten election timeouts of agreeing answers (${source})`,
+    file: "autopilot/Source.ts",
+    find: "isSettled = askedMillis - sameSinceMillis >= settlingTime * timeoutMillis",
+    replace: "isSettled = true",
+    seed: 3
+  },
+  {
     package: "node",
     name: "autopilot: a count of 0 removes members",
     claim: `a cluster that is being stopped keeps its members (${source})`,
     file: "autopilot/Steps.ts",
-    find: "membership.voters.some(({ id }) => declared?.has(id)) ? declared : undefined",
-    replace: "declared",
+    find: "if (!membership.voters.some(({ id }) => members.has(id))) return undefined",
+    replace: "",
     unseen: "the members are as declared again in the end",
     test: "node/test/autopilot/members",
     title: "declares nobody"

@@ -50,7 +50,8 @@ scenario("a member that is no longer declared is not ready, on its web server an
           members,
           directory: `${directory}/${nodeId}`,
           http: http[nodeId],
-          config: Patient.config,
+          // The test waits for ten election timeouts.
+          config: { ...Patient.config, electionTimeout: 1_000 },
           autopilot: { source }
         })
       )

@@ -1,6 +1,9 @@
 /** The leader makes the members match the declared ones. */
+import { StoreId } from "@effect-raft/core/Identity"
+import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import { Raft } from "@effect-raft/core/Raft"
 import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -10,6 +13,7 @@ import * as Queue from "effect/Queue"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import * as Autopilot from "../../src/Autopilot.ts"
 import { metrics } from "../../src/internal/autopilot/Metrics.ts"
+import * as Steps from "../../src/internal/autopilot/Steps.ts"
 import * as Piloted from "../support/Piloted.ts"
 
 const { first } = Piloted
@@ -68,6 +72,55 @@ describe("with a fixed list of members", () => {
     })
   )
 
+  it.effect(
+    "a second node that dies during a rebuild leaves no leader until it is back, even if the volume returns",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* TestCluster.make(Journal, {
+          size: 3,
+          seed: "1",
+          app: Autopilot.layer(RaftNode)
+        })
+        yield* cluster.awaitLeader()
+        const volume = cluster.ownerOf("n3")
+        const restartOn = (owner: typeof volume) =>
+          Effect.andThen(
+            cluster.kill("n3"),
+            Effect.suspend(() => (cluster.mount(owner), cluster.start("n3")))
+          )
+        yield* restartOn({ ...volume, clusterName: "not-mounted" })
+        yield* cluster.until("n3 is a learner", () => cluster.state("n1").membership.learners.length === 1)
+        yield* Effect.andThen(cluster.kill("n2"), restartOn(volume))
+        yield* cluster.advance("30 seconds")
+        assert.isEmpty(cluster.leaders())
+        yield* Effect.andThen(cluster.start("n2"), cluster.advance("5 seconds"))
+        assert.lengthOf(cluster.state(yield* cluster.awaitLeader()).membership.voters, 3)
+      })
+  )
+
+  it("a voter whose store the leader does not know yet is not rebuilt", () => {
+    const voters = first(3).map((id) => ({ id, address: id, storeId: StoreId.make(id.slice(1).repeat(32)) }))
+    const findSteps = (storeId: StoreId | null) =>
+      Steps.findSteps(
+        {
+          nodeId: "n1",
+          membership: { _tag: "Simple", voters, learners: [] },
+          peers: [
+            {
+              nodeId: "n2",
+              isReachable: true,
+              storeId,
+              matchIndex: LogIndex.zero,
+              appliedIndex: LogIndex.zero
+            }
+          ]
+        },
+        undefined
+      )
+    assert.isEmpty(findSteps(null))
+    assert.lengthOf(findSteps(voters[2]!.storeId), 1)
+  })
+
   it.effect("a service on Raft is rebuilt too", () =>
     Effect.gen(function* () {
       const apply = Raft.use(({ applyCh }) =>
@@ -94,7 +147,7 @@ describe("with a source", () => {
       })
       const writes = yield* startWriter("n1")
       for (const count of [5, 3, 5, 1]) {
-        yield* Effect.andThen(declare(first(count)), cluster.advance("3 seconds"))
+        yield* Effect.andThen(declare(first(count)), cluster.advance("7 seconds"))
         assert.strictEqual(yield* members, first(count).join(" "))
       }
       assert.strictEqual(writes.failed, 0)
@@ -111,11 +164,11 @@ describe("with a source", () => {
           cluster.drive(Effect.isSuccess(cluster.node(id).ready))
         )
         for (const ignored of [[], ["stranger"], undefined]) {
-          yield* Effect.andThen(declare(ignored), cluster.advance("3 seconds"))
+          yield* Effect.andThen(declare(ignored), cluster.advance("7 seconds"))
           assert.deepStrictEqual(yield* listReady, first(3))
         }
         // n3 stays a voter, because its successor never starts.
-        yield* Effect.andThen(declare(["n1", "n2", "n4"]), cluster.advance("3 seconds"))
+        yield* Effect.andThen(declare(["n1", "n2", "n4"]), cluster.advance("7 seconds"))
         assert.strictEqual(yield* members, "n1 n2 n3 | n4")
         assert.deepStrictEqual(yield* listReady, first(2))
         yield* Effect.andThen(declare(first(3)), cluster.advance("3 seconds"))
@@ -127,7 +180,7 @@ describe("with a source", () => {
     Effect.gen(function* () {
       const { atLeader, cluster, declare, members } = yield* Piloted.make({ size: 5, declared: first(5) })
       yield* atLeader((node) => node.transferLeadership({ to: "n5" }))
-      yield* Effect.andThen(declare(first(3)), cluster.advance("3 seconds"))
+      yield* Effect.andThen(declare(first(3)), cluster.advance("8 seconds"))
       assert.strictEqual(yield* members, "n1 n2 n3")
     })
   )
@@ -135,18 +188,15 @@ describe("with a source", () => {
   it.effect("a new leader does not undo a step because its own answer of the source is older", () =>
     Effect.gen(function* () {
       const { atLeader, cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: first(3) })
-      // Each round begins at another point between two reads of the nodes.
-      for (let round = 0; round < 8; round++) {
-        const leader = (yield* atLeader((node) => node.status)).nodeId
-        const others = first(4).filter((id) => id !== leader)
-        for (const id of others) yield* Effect.andThen(cluster.restart(id), cluster.advance(70 * round))
-        yield* Effect.andThen(declare(others), cluster.advance("5 seconds"))
-        assert.strictEqual(yield* members, others.join(" "))
-      }
-      assert.lengthOf(
-        cluster.trace().filter((line) => line.includes("has taken a step: remove")),
-        8
-      )
+      // From here on, n2 reads the source 800 ms after n1.
+      yield* Effect.andThen(cluster.advance(800), cluster.restart("n2"))
+      yield* cluster.advance(6_100)
+      yield* Effect.andThen(declare(first(4)), cluster.advance(300))
+      assert.include(yield* members, "n4")
+      yield* atLeader((node) => node.transferLeadership({ to: "n2" }))
+      yield* cluster.advance("3 seconds")
+      assert.strictEqual(yield* members, "n1 n2 n3 n4")
+      assert.notInclude(cluster.trace().join(), "has taken a step: remove")
     })
   )
 
@@ -188,7 +238,7 @@ describe("with a source", () => {
   ])("one that $what adds and removes nobody, but a node is still rebuilt", ({ activity, declared }) =>
     Effect.gen(function* () {
       const { activityOf, cluster, declare, members } = yield* Piloted.make({ declared: first(3) })
-      yield* Effect.andThen(declare(declared), cluster.advance("2 seconds"))
+      yield* Effect.andThen(declare(declared), cluster.advance("7 seconds"))
       yield* Effect.andThen(cluster.wipe("n3"), cluster.start("n3"))
       yield* cluster.advance("5 seconds")
       assert.strictEqual(yield* members, "n1 n2 n3")

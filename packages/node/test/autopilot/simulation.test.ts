@@ -3,7 +3,7 @@ import { expect, it } from "vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as AutopilotRuns from "../support/AutopilotRuns.ts"
 
-const runs = scaled(40, 6)
+const runs = scaled(40, 7)
 
 it(`the members end up as declared, and nothing is lost, with seeds 1 to ${runs}`, () => {
   const disks = { wiped: 0, old: 0 }

@@ -96,9 +96,45 @@ describe("a node that is asked to stop", () => {
       })
       yield* declare(first(3))
       yield* Effect.andThen(terminate("n5"), terminate("n4"))
-      yield* cluster.until("both are gone", () => gone.length === 2)
+      yield* cluster.until("both are gone", () => gone.length === 2, { within: "2 seconds" })
       assert.strictEqual(yield* members, "n1 n2 n3")
       assert.isTrue((yield* cluster.drive(autopilot("n2").okToStop)).isOk)
+    })
+  )
+
+  it.effect.each(["n1", "n3"])(
+    "is removed while it drains, but no other member that the answer leaves out: %s",
+    (id) =>
+      Effect.gen(function* () {
+        const { autopilot, cluster, declare, members } = yield* make({ size: 5, declared: first(5) })
+        yield* declare(["n2"])
+        yield* Effect.forkScoped(autopilot(id).prepareStop(Effect.never))
+        yield* cluster.advance("4 seconds")
+        assert.strictEqual(
+          yield* members,
+          first(5)
+            .filter((other) => other !== id)
+            .join(" ")
+        )
+      })
+  )
+
+  it.effect("no longer counts as stopping after its restart", () =>
+    Effect.gen(function* () {
+      const { cluster, declare, members, terminate } = yield* make({ declared: first(3) })
+      yield* Effect.andThen(terminate("n3"), cluster.advance(100))
+      yield* Effect.andThen(cluster.start("n3"), cluster.advance("1 second"))
+      yield* Effect.andThen(declare(first(2)), cluster.advance("3 seconds"))
+      assert.strictEqual(yield* members, "n1 n2 n3")
+    })
+  )
+
+  it.effect("stays for the majority although one answer names only two members", () =>
+    Effect.gen(function* () {
+      const { cluster, declare, gone, terminate } = yield* make({ declared: first(3) })
+      yield* Effect.andThen(cluster.kill("n3"), declare(first(2)))
+      yield* Effect.andThen(terminate("n2"), cluster.advance("3 seconds"))
+      assert.deepStrictEqual(gone, [])
     })
   )
 

@@ -1,7 +1,8 @@
 /**
  * Simulated runs of a cluster with the autopilot, and without an operator. Beside the simulator's faults, disks are replaced and come
- * back, the declared count moves or cannot be read, and nodes are stopped as Kubernetes does it. The simulator checks that nothing
- * acknowledged is lost, and that there is no second cluster. This module checks that the members end up as declared.
+ * back, the declared count moves or cannot be read, the source leaves out members for a moment, and nodes are stopped as Kubernetes does it. The simulator checks that nothing
+ * acknowledged is lost, and that there is no second cluster. This module checks that the members end up as declared, and
+ * that no member is removed that was always declared and never asked to stop.
  *
  * A quarter of the runs are calm: they have only stops and changes of the count, which must never cost the majority. In another
  * quarter the nodes have an archive, and lose all their disks at once. They must then create no cluster.
@@ -34,7 +35,15 @@ const hasDisaster = (seed: number): boolean => seed % 4 === 2
 const isCalm = (seed: number): boolean => seed % 4 === 0
 
 /** What the runs have come across, beside the simulator's counters. */
-export const seen = { counts: 0, unreadable: 0, stops: 0, delayedStops: 0, disasters: 0, recovered: 0 }
+export const seen = {
+  counts: 0,
+  unreadable: 0,
+  shortAnswers: 0,
+  stops: 0,
+  delayedStops: 0,
+  disasters: 0,
+  recovered: 0
+}
 
 const drawPlan = (seed: number, rng: Rng): Plan => {
   const size = isCalm(seed) ? rng.oneOf([3, 5]) : rng.oneOf([1, 3, 3, 3, 5])
@@ -66,6 +75,10 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
   const plan = drawPlan(seed, rng)
   let count = plan.size
   let isReadable = true
+  /** The nodes that the source wrongly leaves out at the moment. */
+  let omitted: ReadonlyArray<string> = []
+  /** The members that the autopilot has never had a reason to remove. */
+  const steady = new Set(nodeIds.slice(0, count))
   /** The nodes whose process runs, and those of them that were asked to stop. */
   const [alive, stopping] = [new Set<string>(), new Set<string>()]
   let onExit = (_nodeId: string): void => undefined
@@ -74,7 +87,14 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
   const source = Layer.succeed(Autopilot.MemberSource, {
     read: Effect.suspend(() =>
       isReadable
-        ? Effect.succeed(Object.fromEntries(nodeIds.slice(0, count).map((id) => [id, `memory:${id}`])))
+        ? Effect.succeed(
+            Object.fromEntries(
+              nodeIds
+                .slice(0, count)
+                .filter((id) => !omitted.includes(id))
+                .map((id) => [id, `memory:${id}`])
+            )
+          )
         : Effect.fail(new Autopilot.SourceUnavailable({ message: "the simulator has turned it off" }))
     )
   })
@@ -88,6 +108,7 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
       Effect.fnUntraced(function* () {
         const beganMillis = yield* Clock.currentTimeMillis
         stopping.add(nodeId)
+        steady.delete(nodeId)
         yield* autopilot.prepareStop()
         seen.stops += 1
         if ((yield* Clock.currentTimeMillis) - beganMillis > 500) seen.delayedStops += 1
@@ -133,6 +154,7 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
     const scale = Effect.suspend(() => {
       seen.counts += 1
       count = rng.within([isCalm(seed) ? 3 : 1, nodeIds.length])
+      for (const id of nodeIds.slice(count)) steady.delete(id)
       cluster.testbed.trace.note("fault", `${count} members are declared`)
       return Effect.forEach(nodeIds, (id) => (isDeclared(id) ? start(id) : replace(id, 0)), {
         concurrency: "unbounded"
@@ -143,6 +165,23 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
       isReadable = false
       return Effect.map(Effect.sleep(rng.within([100, 3_000])), () => void (isReadable = true))
     })
+    /**
+     * Like a partial listing of instances, for less than ten election timeouts. It always names n1: if n1 were removed while it stops, a
+     * later count of 1 would name no voter, and would rightly not be followed.
+     */
+    const shortenAnswer = Effect.suspend(() => {
+      omitted = nodeIds.slice(1).filter(() => rng.happens(0.8))
+      if (omitted.some((id) => steady.has(id))) seen.shortAnswers += 1
+      cluster.testbed.trace.note("fault", `the source leaves out ${omitted.join(", ")}`)
+      return Effect.map(Effect.sleep(rng.within([500, 4_000])), () => void (omitted = []))
+    })
+    const checkSteady = Effect.sync(() => {
+      for (const leader of cluster.leaders())
+        for (const id of steady)
+          if (!Membership.isMember(cluster.state(leader).membership, id))
+            problem ??= `${leader} has removed ${id}, which was always declared and never asked to stop`
+    })
+    yield* Effect.forkScoped(Effect.forever(Effect.delay(checkSteady, 100)))
     /** In a calm run n1 stays, because a cluster whose nodes are all stopping is meant to stop. */
     const evict = Effect.suspend(() =>
       Effect.forEach(
@@ -170,6 +209,8 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
       if (rng.happens(0.5)) yield* Effect.andThen(Effect.sleep(2_000), mountAll(disks))
     })
     if (hasDisaster(seed)) events.push(Effect.delay(disaster, rng.within([2_000, durationMillis - 4_000])))
+    // A stopping member that is left out is removed at once, which may cost the majority that a calm run must keep.
+    if (!isCalm(seed)) events.push(Effect.delay(shortenAnswer, rng.within([500, durationMillis - 4_000])))
     // In the end all nodes run, so that each configuration that may be in effect has its stores.
     const kubernetes = yield* Effect.all(events, { concurrency: "unbounded" }).pipe(
       Effect.andThen(Effect.forEach(nodeIds, start)),

@@ -19,13 +19,14 @@ export const make = Effect.fnUntraced(function* (
   } = {}
 ) {
   const { declared: initial, maxStopDelay, ...settings } = options
-  let declared = initial
-  const read = Effect.suspend(() =>
+  const answerWith = (
+    declared: ReadonlyArray<string> | undefined
+  ): Autopilot.MemberSource["Service"]["read"] =>
     declared === undefined
       ? Effect.fail(new Autopilot.SourceUnavailable({ message: "it is down" }))
       : Effect.succeed(Object.fromEntries(declared.map((id) => [id, `memory:${id}`])))
-  )
-  const source = initial && Layer.succeed(Autopilot.MemberSource, { read })
+  let read = answerWith(initial)
+  const source = initial && Layer.succeed(Autopilot.MemberSource, { read: Effect.suspend(() => read) })
   const cluster = yield* RaftTest.make(Journal, {
     ...settings,
     app: Autopilot.layer(RaftNode, { source, maxStopDelay })
@@ -55,7 +56,10 @@ export const make = Effect.fnUntraced(function* (
     atLeader,
     members,
     /** `undefined` makes the source fail. */
-    declare: (nodeIds: ReadonlyArray<string> | undefined) => Effect.sync(() => void (declared = nodeIds)),
+    declare: (nodeIds: ReadonlyArray<string> | undefined) =>
+      Effect.sync(() => void (read = answerWith(nodeIds))),
+    /** Replaces the source's `read` until the next `declare`. */
+    setRead: (next: typeof read) => Effect.sync(() => void (read = next)),
     activityOf: (nodeId: string) => Effect.map(autopilot(nodeId).status, ({ activity }) => activity),
     /** Writes in the background, without a retry. Returns how many calls have succeeded and failed. */
     startWriter: Effect.fnUntraced(function* (nodeId: string) {

@@ -46,13 +46,15 @@ export const make = Effect.fnUntraced(function* (
     if (note._tag === "Answer") return rounds.get(note.round)?.(from, note.answer)
     // Before the answer, so that a later notice of this node comes after the one that it has answered.
     highestTicket = Math.max(highestTicket, note.ticket ?? 0)
+    if (note.ticket !== null) source.onStopping(from)
     const { health, storeId } = yield* node.status
     const answer = { storeId, ticket, isReady: isServing(health), connected: port.connected() }
     port.send(from, encode({ _tag: "Answer", round: note.round, answer }))
   })
 
-  /** One round of questions to the connected members. */
+  /** One round of questions to the connected members. If this node is stopping, they announce that too. */
   const ask = Effect.gen(function* () {
+    if (ticket !== null) source.onStopping(node.nodeId)
     const connected = port.connected()
     const round = yield* Random.nextInt
     const answers = new Map<string, StopRules.Answer>()
@@ -99,7 +101,8 @@ export const make = Effect.fnUntraced(function* (
       }
       ticket ??= highestTicket + 1
       const deadline = yield* Effect.forkChild(Effect.sleep(maxDelayMillis))
-      yield* drain
+      // With these announcements, the leader can remove a node that is no longer declared while it drains.
+      yield* Effect.raceFirst(drain, Effect.forever(Effect.andThen(ask, Effect.sleep(timeoutMillis / 2))))
       const giveUp = Effect.flatMap(Fiber.join(deadline), () =>
         Effect.logWarning(
           `This node stops after its maxStopDelay, although ${waitingFor ?? "it has not heard its peers"}`

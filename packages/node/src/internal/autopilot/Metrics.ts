@@ -13,6 +13,9 @@ export const metrics = {
   }),
   sourceUp: Metric.gauge("raft_autopilot_source_up", {
     description: "1 if the last read of the autopilot's source has succeeded, else 0"
+  }),
+  defect: Metric.gauge("raft_autopilot_defect", {
+    description: "1 if a defect has ended a part of the autopilot on this node, else 0"
   })
 }
 
@@ -29,7 +32,9 @@ export const make = Effect.fnUntraced(function* (owner: {
     Metric.update(Metric.withAttributes(gauge, attributes), value)
   // Prometheus sees no increase in a series that begins with 1.
   for (const step of ["rebuild", "add", "remove", "handOver"] as const) yield* count(step, 0)
+  yield* set(metrics.defect, 0)
   return {
+    setDefect: set(metrics.defect, 1),
     countStep: (step: Step["kind"]) => count(step, 1),
     setDeclared: (size: number | undefined) =>
       size === undefined

@@ -17,6 +17,8 @@ import * as Steps from "./Steps.ts"
 
 const optionNames: ReadonlyArray<keyof Options> = ["source", "maxStopDelay"]
 
+const defectCure = "Restart the node. If the defect returns, report it, and change the members by hand"
+
 const validate = Effect.fnUntraced(function* (options: Options) {
   const unknown = Object.keys(options).find((name) => !optionNames.some((known) => known === name))
   const invalid = (option: string, detail: string) =>
@@ -48,8 +50,14 @@ const buildSource = (layer: Layer.Layer<MemberSource, unknown>) =>
 export const start = Effect.fnUntraced(function* (node: Administration, options: Options) {
   const maxDelayMillis = yield* validate(options)
   const metrics = yield* Metrics.make(node)
-  const source =
-    options.source === undefined ? Source.none : Source.make(yield* buildSource(options.source), metrics)
+  const timeoutMillis = Duration.toMillis(node.config.electionTimeout)
+  const reader =
+    options.source === undefined
+      ? Source.none
+      : yield* Source.make(yield* buildSource(options.source), timeoutMillis, metrics)
+  let defect: string | undefined
+  // After a defect the answer may be stale, and the veto must not keep an operator from doing the autopilot's work.
+  const source = { ...reader, declared: () => (defect === undefined ? reader.declared() : undefined) }
   const reconciler = yield* Reconciler.make(node, source, metrics)
   const stop = yield* DelayedStop.make(node, source, maxDelayMillis)
 
@@ -67,32 +75,36 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
   }
   yield* Effect.addFinalizer(() => Effect.sync(() => void (port.hooks = undefined)))
 
-  const readSource = Effect.forever(
-    Effect.andThen(source.refresh, Effect.sleep(Duration.times(node.config.electionTimeout, 2)))
-  )
-  for (const run of [...(source === Source.none ? [] : [readSource]), reconciler.run, stop.run])
+  /** The node keeps serving. If it stopped, each next leader would meet the same defect and stop too. */
+  const reportDefect = Effect.fnUntraced(function* (cause: unknown) {
+    defect ??= `a defect has ended a part of it: ${messageOf(cause)}. ${defectCure}`
+    yield* metrics.setDefect
+    yield* Effect.logError(`A defect has ended a part of the autopilot. ${defectCure}`, cause)
+  })
+  const readSource = Effect.forever(Effect.andThen(source.refresh, Effect.sleep(2 * timeoutMillis)))
+  for (const run of [...(reader === Source.none ? [] : [readSource]), reconciler.run, stop.run])
     yield* run.pipe(
-      Effect.tapDefect((defect) =>
-        Effect.logError("The autopilot has stopped working. Restart the node", defect)
-      ),
+      Effect.tapDefect(reportDefect),
       Effect.annotateLogs({ fiber: "autopilot", nodeId: node.nodeId }),
       Effect.forkScoped
     )
 
+  /** Faults come before the reconciler's waits, which would hide them. */
   const describeActivity = (): string | undefined => {
     const [waitingFor, problem] = [stop.waitingFor(), source.problem()]
     if (waitingFor !== undefined) return `it delays the node's stop, because ${waitingFor}`
-    return (
-      reconciler.activity() ??
-      (problem && `it adds and removes nobody, because it cannot read the declared members: ${problem}`)
-    )
+    if (defect !== undefined) return defect
+    return problem === undefined
+      ? reconciler.activity()
+      : `it adds and removes nobody, because it cannot read the declared members: ${problem}`
   }
   return Autopilot.of({
     status: Effect.sync(() => {
       const declared = source.declared()
       return {
         activity: describeActivity() ?? null,
-        declared: declared === undefined ? null : Array.from(declared.keys()),
+        declared: declared === undefined ? null : Array.from(declared.members.keys()),
+        hasDefect: defect !== undefined,
         isStopping: stop.isStopping()
       }
     }),

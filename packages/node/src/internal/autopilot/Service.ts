@@ -28,6 +28,7 @@ export class MemberSource extends Context.Service<
     /**
      * The declared members by node id, each with the address at which its peers reach it. Every node runs it once in two election
      * timeouts, and gives up after five seconds. Without any member, the cluster is taken to be shutting down, and keeps its members.
+     * A member that is left out is removed once the answers have agreed for ten election timeouts, or when it announces its stop.
      * An address is used only to add a member.
      */
     readonly read: Effect.Effect<Readonly<Record<string, string>>, SourceUnavailable>
@@ -62,8 +63,10 @@ export interface Options {
 export const Status = Schema.Struct({
   /** What it is doing or waiting for, as a phrase; `null` if all is as it should be. Only the leader changes the members. */
   activity: Schema.NullOr(Schema.String),
-  /** The ids of the declared members; `null` without a source, or while that has no answer. */
+  /** The ids in the source's last answer; `null` without a source, or while that has no answer. */
   declared: Schema.NullOr(Schema.Array(Schema.String)),
+  /** Whether a defect has ended a part of it, which `activity` then describes. The node keeps serving, but no longer follows its source. */
+  hasDefect: Schema.Boolean,
   /** Whether the node was asked to stop. It is then no longer ready. */
   isStopping: Schema.Boolean
 })

@@ -1,6 +1,8 @@
-/** Keeps the last answer of a node's `MemberSource`. */
+/** Keeps the last answer of a node's `MemberSource`, and the evidence that it is right. `Steps.toFollow` weighs that evidence. */
 import { NodeId } from "@effect-raft/core/Identity"
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
@@ -14,18 +16,41 @@ export interface Source {
   /** Why the last read has failed, if it has. */
   readonly problem: () => string | undefined
   readonly refresh: Effect.Effect<void>
+  /** Records that a member has announced its stop. It may be this node. */
+  readonly onStopping: (nodeId: string) => void
 }
 
 /** For a fixed list of members. */
-export const none: Source = { declared: () => undefined, problem: () => undefined, refresh: Effect.void }
+export const none: Source = {
+  declared: () => undefined,
+  problem: () => undefined,
+  refresh: Effect.void,
+  onStopping: () => undefined
+}
 
 const readTimeout = "5 seconds"
+
+/** In election timeouts: for how long the answers must name the same members before they are settled. */
+const settlingTime = 10
+
+/** In election timeouts. A stopping node repeats its announcement more often, and one that has restarted must not count as stopping. */
+const announcementLifetime = 2
 
 const decodeAddresses = Schema.decodeUnknownEffect(Schema.Record(Schema.String, Schema.String))
 const decodeMembers = Schema.decodeUnknownEffect(Schema.Array(Schema.Tuple([NodeId, Schema.String])))
 
-export const make = ({ read }: MemberSource["Service"], metrics: Metrics.Metrics): Source => {
-  let declared: Declared
+export const make = Effect.fnUntraced(function* (
+  { read }: MemberSource["Service"],
+  timeoutMillis: number,
+  metrics: Metrics.Metrics
+): Effect.fn.Return<Source> {
+  const clock = yield* Clock.Clock
+  /** When each member has last announced its stop. */
+  const announcements = new Map<string, number>()
+  let members: ReadonlyMap<string, string> | undefined
+  /** The arrival of the first answer that named these members. A failed read or a different answer starts the wait again. */
+  let sameSinceMillis = 0
+  let isSettled = false
   let problem: string | undefined
 
   const readValid = read.pipe(
@@ -38,29 +63,50 @@ export const make = ({ read }: MemberSource["Service"], metrics: Metrics.Metrics
   )
 
   const refresh = Effect.gen(function* () {
+    const askedMillis = Monotonic.millisOf(clock)
     // A defect of a user's source is reported like a failure, so that it does not end the repairs that need no source.
     const exit = yield* Effect.exit(readValid)
-    const previous = { problem, size: declared?.size }
+    const previous = { members, problem }
     // An old answer is not used: it may have changed meanwhile, and another leader may know that.
-    declared = Exit.isSuccess(exit) ? new Map(exit.value) : undefined
+    members = Exit.isSuccess(exit) ? new Map(exit.value) : undefined
+    if (!haveSameIds(members, previous.members)) sameSinceMillis = Monotonic.millisOf(clock)
+    // Only an answer settles, and only as of its question, so that the time for which a source hangs is not taken for agreement.
+    isSettled = askedMillis - sameSinceMillis >= settlingTime * timeoutMillis
     problem = Exit.isSuccess(exit) ? undefined : Cause.prettyErrors(exit.cause)[0]?.message
-    yield* metrics.setDeclared(declared?.size)
-    if (problem !== undefined && previous.problem === undefined)
+    yield* metrics.setDeclared(members?.size)
+    if (Exit.isFailure(exit) && previous.problem === undefined)
       yield* Effect.logWarning(
-        `The autopilot adds and removes nobody while it cannot read the declared members: ${problem}`
+        `The autopilot adds and removes nobody while it cannot read the declared members: ${problem}`,
+        ...(Cause.hasDies(exit.cause) ? [exit.cause] : [])
       )
     if (problem === undefined && previous.problem !== undefined)
       yield* Effect.logInfo("The autopilot can read the declared members again")
-    if (declared !== undefined && declared.size > 0 && declared.size < 3 && declared.size !== previous.size)
+    if (
+      members !== undefined &&
+      members.size > 0 &&
+      members.size < 3 &&
+      members.size !== previous.members?.size
+    )
       yield* Effect.logWarning(
-        `With ${declared.size} declared, the cluster stops whenever a member does. Declare at least three`
+        `With ${members.size} declared, the cluster stops whenever a member does. Declare at least three`
       )
   })
 
-  // One read at a time, so that a slow answer does not replace a newer one.
-  return {
-    declared: () => declared,
-    problem: () => problem,
-    refresh: Semaphore.makeUnsafe(1).withPermit(refresh)
+  const listStopping = (): ReadonlySet<string> => {
+    for (const [nodeId, atMillis] of announcements)
+      if (Monotonic.millisOf(clock) - atMillis > announcementLifetime * timeoutMillis)
+        announcements.delete(nodeId)
+    return new Set(announcements.keys())
   }
-}
+
+  return {
+    declared: () => members && { members, isSettled, stopping: listStopping() },
+    problem: () => problem,
+    // One read at a time, so that a slow answer does not replace a newer one.
+    refresh: Semaphore.makeUnsafe(1).withPermit(refresh),
+    onStopping: (nodeId) => void announcements.set(nodeId, Monotonic.millisOf(clock))
+  }
+})
+
+const haveSameIds = (one?: ReadonlyMap<string, string>, other?: ReadonlyMap<string, string>): boolean =>
+  one !== undefined && one.size === other?.size && Array.from(one.keys()).every((id) => other.has(id))

@@ -6,8 +6,17 @@ import type { MembershipChange } from "@effect-raft/core/Membership"
 import { Membership, Quorum } from "@effect-raft/core/unstable"
 import type { AnyStatus } from "../AnyNode.ts"
 
-/** The declared members with their addresses; `undefined` without a source, or while that has no answer. */
-export type Declared = ReadonlyMap<string, string> | undefined
+/** The last answer of the source; `undefined` without a source, or while that has no answer. */
+export type Declared =
+  | {
+      /** The members that it names, with their addresses. */
+      readonly members: ReadonlyMap<string, string>
+      /** Whether all answers for about ten election timeouts have named the same members. */
+      readonly isSettled: boolean
+      /** The members that have just announced their stop. */
+      readonly stopping: ReadonlySet<string>
+    }
+  | undefined
 
 /** What the rules need of the leader's status. */
 export type View = Pick<AnyStatus, "membership" | "nodeId" | "peers">
@@ -30,17 +39,29 @@ export const findSteps = (view: View, given: Declared): ReadonlyArray<Step> => {
 }
 
 /**
- * The declared members, unless none of them is a voter. A count of 0 means that the cluster is being stopped, and a list of strangers
+ * The nodes that count as declared, with their addresses. Every rule asks this function, so that they all agree.
+ *
+ * An answer that names none of the voters is not followed. A count of 0 means that the cluster is being stopped, and a list of strangers
  * most likely comes from a wrong name. Following either would take the cluster apart.
+ *
+ * One answer may be incomplete, so a member that it leaves out still counts until the answer has settled, or the member announces its stop.
  */
-export const toFollow = ({ membership }: Pick<View, "membership">, declared: Declared): Declared =>
-  membership.voters.some(({ id }) => declared?.has(id)) ? declared : undefined
+export const toFollow = (
+  { membership }: Pick<View, "membership">,
+  declared: Declared
+): ReadonlyMap<string, string> | undefined => {
+  if (declared === undefined) return undefined
+  const { isSettled, members, stopping } = declared
+  if (!membership.voters.some(({ id }) => members.has(id))) return undefined
+  const kept = isSettled ? [] : Membership.allMembers(membership).filter(({ id }) => !stopping.has(id))
+  return new Map([...kept.map(({ address, id }) => [id, address] as const), ...members])
+}
 
-/** Silence removes nobody: only a different store that answers shows that the voter's own is gone. */
+/** Silence removes nobody: only a different store that answers shows that the voter's own is gone. A store that is not known yet shows nothing. */
 const findRebuilds = ({ membership, peers }: View): ReadonlyArray<Step> =>
   peers.flatMap(({ isReachable, nodeId, storeId: current }) => {
     const storeId = Membership.findVoter(membership, nodeId)?.storeId
-    return isReachable && storeId !== undefined && current !== storeId
+    return isReachable && storeId !== undefined && current !== null && current !== storeId
       ? [{ kind: "rebuild", nodeId, change: { _tag: "Demote", nodeId, autoPromote: true, storeId } }]
       : []
   })
@@ -99,9 +120,10 @@ export const veto = (
         ? view.membership.voters.map(({ id }) => id).filter((id) => !change.voters.includes(id))
         : []
   const staying = removed.find((id) => declared.has(id))
-  return staying === undefined
-    ? undefined
-    : `${staying} is declared, so the autopilot would add it again. ${cure}. To rebuild the node, just empty its directory`
+  if (staying === undefined) return undefined
+  return given?.members.has(staying)
+    ? `${staying} is declared, so the autopilot would add it again. ${cure}. To rebuild the node, just empty its directory`
+    : `the source has only just left out ${staying}. Wait for the autopilot, which removes it if the next answers agree`
 }
 
 /** Why the members are not as declared although no step is due; `undefined` if they are. */
@@ -109,12 +131,17 @@ export const describeObstacle = (status: AnyStatus, declared: Declared): string 
   const { health, membership, peers, role } = status
   const voters = membership.voters.map(({ id }) => id)
   if (declared !== undefined && status.clusterId !== null) {
-    if (declared.size === 0) return "no member is declared, so it adds and removes nobody"
-    if (toFollow(status, declared) === undefined)
-      return `it adds and removes nobody, because none of the voters ${voters.join(", ")} is declared, but ${Array.from(declared.keys()).join(", ")}. Check the names`
-    const left = voters.filter((id) => declared.has(id)).length
+    const { members } = declared
+    if (members.size === 0) return "no member is declared, so it adds and removes nobody"
+    const followed = toFollow(status, declared)
+    if (followed === undefined)
+      return `it adds and removes nobody, because none of the voters ${voters.join(", ")} is declared, but ${Array.from(members.keys()).join(", ")}. Check the names`
+    const left = voters.filter((id) => members.has(id)).length
     if (health.state === "NoLeader" && left < Quorum.majority(voters.length))
       return `only ${left} of the ${voters.length} voters are declared, which cannot elect a leader to remove the others. Go back to ${voters.length} members, and shrink from there`
+    const omitted = Array.from(followed.keys()).filter((id) => !members.has(id))
+    if (role === "Leader" && omitted.length > 0)
+      return `the source has left out ${omitted.join(", ")}, and it is waiting for more answers that agree before it removes anyone`
   }
   const awaited = membership.learners
     .filter(({ autoPromote }) => autoPromote === true)

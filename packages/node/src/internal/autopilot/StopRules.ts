@@ -51,7 +51,7 @@ export const decide = (situation: Situation): StopVerdict => {
     return ok("all nodes that it can reach are stopping too")
   if (toFollow(status, declared)?.has(nodeId) === false)
     return { isOk: false, reason: "it is no longer declared, and the leader has not removed it yet" }
-  if (declared?.size === 0) return ok("no member is declared, so the whole cluster is being stopped")
+  if (declared?.members.size === 0) return ok("no member is declared, so the whole cluster is being stopped")
   // During a rebuild, one of the voters is a learner.
   const meant =
     toFollow(status, declared)?.size ??
