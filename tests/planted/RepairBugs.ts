@@ -11,7 +11,8 @@ export const repairBugs: ReadonlyArray<Bug> = [
     claim: `it joins the cluster that has grown from it (${source})`,
     file: "SoleMember.ts",
     find: "yield* Effect.sleep(millis)",
-    replace: ""
+    replace: "",
+    seed: 5
   },
   {
     name: "repairs: a copy of the leader's state is a witness",

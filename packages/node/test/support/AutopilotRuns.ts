@@ -27,12 +27,15 @@ import * as Layer from "effect/Layer"
 import * as Digest from "effect/crypto/Digest"
 import { append, Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import * as Autopilot from "../../src/Autopilot.ts"
+import * as SoleMember from "../../src/internal/SoleMember.ts"
 
 const nodeIds = ["n1", "n2", "n3", "n4", "n5", "n6", "n7"]
 const durationMillis = 12_000
 
 const hasDisaster = (seed: number): boolean => seed % 4 === 2
 const isCalm = (seed: number): boolean => seed % 4 === 0
+/** The cluster grows from one node, which then loses its disk. */
+const growsFromOne = (seed: number): boolean => seed % 8 === 5
 
 /** What the runs have come across, beside the simulator's counters. */
 export const seen = {
@@ -42,11 +45,12 @@ export const seen = {
   stops: 0,
   delayedStops: 0,
   disasters: 0,
+  emptiedSoleMembers: 0,
   recovered: 0
 }
 
 const drawPlan = (seed: number, rng: Rng): Plan => {
-  const size = isCalm(seed) ? rng.oneOf([3, 5]) : rng.oneOf([1, 3, 3, 3, 5])
+  const size = growsFromOne(seed) ? 1 : rng.oneOf(isCalm(seed) ? [3, 5] : [1, 3, 3, 3, 5])
   const bounds = {
     size,
     spares: nodeIds.length - size,
@@ -64,6 +68,14 @@ const drawPlan = (seed: number, rng: Rng): Plan => {
       : ({ _tag: "OldDisk", node } as const)
     return { atMillis: rng.within([500, durationMillis]), forMillis: rng.within([1, 500]), fault }
   })
+  if (growsFromOne(seed)) {
+    // Its peers reach it only after a while.
+    const atMillis = rng.within([9_000, 10_000])
+    disks.push(
+      { atMillis, forMillis: 100, fault: { _tag: "Wipe", nodes: ["n1"] } },
+      { atMillis, forMillis: rng.within([500, 2_000]), fault: { _tag: "Isolate", node: "n1" } }
+    )
+  }
   return {
     ...plan,
     faults: [...plan.faults.filter(({ fault }) => fault._tag !== "ChangeMembership"), ...disks]
@@ -73,15 +85,16 @@ const drawPlan = (seed: number, rng: Rng): Plan => {
 export const run = (seed: number, options: Simulation.RunOptions = {}) => {
   const rng = makeRng(`${seed}/autopilot`)
   const plan = drawPlan(seed, rng)
-  let count = plan.size
+  let count = growsFromOne(seed) ? 3 : plan.size
   let isReadable = true
   /** The nodes that the source wrongly leaves out at the moment. */
   let omitted: ReadonlyArray<string> = []
   /** The members that the autopilot has never had a reason to remove. */
-  const steady = new Set(nodeIds.slice(0, count))
+  const steady = new Set(nodeIds.slice(0, plan.size))
   /** The nodes whose process runs, and those of them that were asked to stop. */
   const [alive, stopping] = [new Set<string>(), new Set<string>()]
   let onExit = (_nodeId: string): void => undefined
+  let hasGrown = () => false
   let problem: string | undefined
 
   const source = Layer.succeed(Autopilot.MemberSource, {
@@ -124,6 +137,7 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
   const archiver = Layer.effectDiscard(Archiver.start(archive, {}, { isNewCluster: () => false }))
 
   const alongside = Effect.fnUntraced(function* (cluster: Nodes) {
+    hasGrown = () => nodeIds.slice(1).some((nodeId) => cluster.state(nodeId).hasCluster)
     /** A start that a fault has failed is repeated by the kubelet. */
     const start = (nodeId: string) =>
       Effect.retry(
@@ -146,7 +160,7 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
           .toSorted((one, other) => other.log.lastIndex - one.log.lastIndex)
         const { membership } = states[0]!
         const staying = Membership.sortedVoterIds(membership).filter((id) => alive.has(id))
-        const hasMajority = Quorum.isWon(membership, new Map(staying.map((id) => [id, true])))
+        const hasMajority = Quorum.isQuorum(states[0]!, (id) => staying.includes(id))
         if (!hasMajority && !staying.every((id) => stopping.has(id)))
           problem ??= `${nodeId} has stopped, and left only ${staying.join(", ")} of ${Membership.sortedVoterIds(membership).join(", ")}`
       }
@@ -239,7 +253,14 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
 
   const workload = RaftTest.workload(Journal, { next: ({ client, count }) => append(`${client}.${count}`) })
   const application = { machines: [Journal], workloads: [workload], app }
-  if (!hasDisaster(seed)) return Simulation.runApplication(application, plan, options, alongside)
+  if (!hasDisaster(seed)) {
+    // A real node also listens on its first day, for longer than a run lasts.
+    const listen = SoleMember.makeGuard("memory:n1")
+    const context = Context.make(CreationGuard, (owner, report) =>
+      plan.size === 1 && hasGrown() ? ((seen.emptiedSoleMembers += 1), listen(owner, report)) : Effect.void
+    )
+    return Simulation.runApplication(application, plan, { ...options, context }, alongside)
+  }
   const context = Context.make(CreationGuard, Guard.make(archive))
   const archived = { ...application, app: Layer.provide(app, Layer.provide(archiver, layerDigest)) }
   return Simulation.runApplication(archived, plan, { ...options, context }, alongside)

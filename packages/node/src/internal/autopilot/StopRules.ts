@@ -47,6 +47,8 @@ export const decide = (situation: Situation): StopVerdict => {
   if (!isVoter(situation)) return judge(situation)
   if (health.state === "NoLeader") return ok("it has had no leader for several election timeouts")
   if (health.state === "DiskStalled") return ok("its disk has stalled, so it is of no use to a majority")
+  if (health.state === "Contradicted")
+    return ok("it takes no entries from the leader, so it is of no use to a majority")
   if (connected.length > 0 && connected.every((peer) => isStopping(answers.get(peer))))
     return ok("all nodes that it can reach are stopping too")
   if (toFollow(status, declared)?.has(nodeId) === false)
@@ -67,8 +69,9 @@ export const judge = (situation: Situation): StopVerdict => {
   const { answers, status } = situation
   const others = Membership.sortedVoterIds(status.membership).filter((id) => id !== status.nodeId)
   const staying = others.filter((id) => findObstacle(situation, id) === undefined)
+  const stores = new Map(Array.from(answers, ([id, { storeId }]) => [id, storeId]))
   const isMajority = (ids: ReadonlyArray<string>) =>
-    Quorum.isWon(status.membership, new Map(ids.map((id) => [id, true])))
+    Quorum.isQuorum({ membership: status.membership, stores }, (id) => ids.includes(id))
   /** Whether some of the `candidates` make `chosen` a majority in which each is connected to each, as an election may need. */
   const canComplete = (chosen: ReadonlyArray<string>, candidates: ReadonlyArray<string>): boolean =>
     isMajority(chosen) ||
