@@ -35,8 +35,8 @@ export const messageBugs: ReadonlyArray<Bug> = [
     test: "core/test/raft/consensus/message-check",
     claim: "a leader has all committed entries (paper, 5.4)",
     file: "raft/consensus/LogMatching.ts",
-    find: "return firstNew !== undefined && firstNew <= commitIndex",
-    replace: "return false",
+    find: "if (firstNew !== undefined && firstNew <= commitIndex) return true",
+    replace: "",
     unseen: onlyMembers
   },
   {

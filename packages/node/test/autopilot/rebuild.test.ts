@@ -50,6 +50,8 @@ describe.each([
 
         assert.isUndefined(cluster.stopReason(correct))
         assert.strictEqual((yield* cluster.node(correct).status).health.state, "Diverged")
+        const notReady = yield* cluster.drive(Effect.flip(cluster.node(correct).ready))
+        assert.include(notReady.message, "no majority")
         yield* cluster.at(leader).Add()
         yield* cluster.advance("1 second")
         assert.deepStrictEqual([cluster.stateOf(correct), cluster.stateOf(leader)], [61, 1060])

@@ -257,17 +257,18 @@ it.effect(
     })
 )
 
-it.effect("a learner without recorded digests is ready in a migration, but is not promoted", () =>
+it.effect("a learner without recorded digests answers reads in a migration, but is not promoted", () =>
   Effect.gen(function* () {
-    const { begin, cluster, expectServing, finish, restart } = yield* setUp({ spares: 1 })
+    const { begin, cluster, finish, healthOf, restart } = yield* setUp({ spares: 1 })
     yield* cluster.expectFailure("HistoryChanged", n4)
     yield* begin
     yield* restart(n4, "edited")
     const leader = yield* cluster.awaitLeader()
     const change = { _tag: "AddLearner", nodeId: n4, address: "memory:n4", autoPromote: true } as const
     yield* Effect.forkChild(cluster.raftNode(leader).changeMembership(change))
-    yield* expectServing(n4)
     yield* cluster.advance("5 seconds")
+    expect(yield* cluster.drive(cluster.methods(n4).Look())).toBe(oldBook)
+    expect(healthOf(n4)).toBe("Joining")
     cluster.network.configure(slowLinks)
     yield* finish
     const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n4).failure))

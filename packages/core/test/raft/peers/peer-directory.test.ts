@@ -108,4 +108,14 @@ describe("the address of a peer", () => {
     directory.onTurn(restarted, state)
     assert.strictEqual(directory.peers().get(n4), "moved:n4")
   })
+
+  it("comes from the log if the member was removed and added again at the address that the log had", () => {
+    const directory = addressAt(() => restarted)
+    const membership = Membership.ofVoters({ n1: "n1" })
+    const first = { index: LogIndex.zero, membership }
+    const without = { ...restarted, membership, configurations: { first, later: [] } }
+    directory.onTurn(restarted, without)
+    directory.onTurn(without, restarted)
+    assert.strictEqual(directory.peers().get(n4), PeerDirectory.peers(restarted).get(n4))
+  })
 })

@@ -20,7 +20,8 @@ export const describeCause = (v8: V8Difference | undefined): string =>
 const majoritySteps = [
   "Leave those nodes running as they are: their state is the cluster's, even if an edited handler has made it, and a rollback of one can end the quorum",
   "Start this node with their binary and version of Node.js",
-  "If it already ran with those, or if it stops again, its saved state is wrong or damaged: rebuild it on an empty directory (docs/guides/operate/repair.md)"
+  "If it already ran with those, or if it stops again, its saved state is wrong or damaged: rebuild it on an empty directory (docs/guides/operate/repair.md)",
+  "Keep a copy of its directory. If another node's volume was rolled back, it may have the only copy of some writes"
 ]
 
 /**

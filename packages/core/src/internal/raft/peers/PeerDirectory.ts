@@ -19,13 +19,12 @@ import type { NodeId } from "../model/NodeId.ts"
  * peer's introduction, or from a change in the log.
  */
 export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>) => {
-  const introduced = new Map<NodeId, PeerAddress>()
+  const atStart = peers(state())
+  /** The addresses that are newer than those in the log. */
+  const learned = new Map(Array.from(configured).filter(([peer]) => atStart.has(peer as NodeId)))
   const changed = Latch.makeUnsafe(true)
-  const loggedAtStart = peers(state())
-  const addressOf = (peer: NodeId, logged: PeerAddress): PeerAddress =>
-    introduced.get(peer) ?? (loggedAtStart.get(peer) === logged ? configured.get(peer) : undefined) ?? logged
   const current = () =>
-    new Map(Array.from(peers(state()), ([peer, logged]) => [peer, addressOf(peer, logged)] as const))
+    new Map(Array.from(peers(state()), ([peer, logged]) => [peer, learned.get(peer) ?? logged] as const))
   const update = (endpoint: Endpoint) =>
     Effect.suspend(() => {
       changed.closeUnsafe()
@@ -42,13 +41,13 @@ export const make = (state: () => NodeState, configured: ReadonlyMap<string, Pee
     onTurn: (before: NodeState, after: NodeState) => {
       if (!mayHaveChanged(before, after)) return
       const logged = peers(after)
-      for (const [peer, address] of peers(before)) if (logged.get(peer) !== address) introduced.delete(peer)
+      for (const [peer, address] of peers(before)) if (logged.get(peer) !== address) learned.delete(peer)
       changed.openUnsafe()
     },
     /** A peer has introduced itself with this address. */
     onAddress: (peer: NodeId, address: PeerAddress) => {
-      if (introduced.get(peer) === address) return
-      introduced.set(peer, address)
+      if (learned.get(peer) === address) return
+      learned.set(peer, address)
       changed.openUnsafe()
     },
     /** The current peers and their addresses. */

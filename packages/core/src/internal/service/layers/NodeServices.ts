@@ -96,7 +96,11 @@ export const toRaftNode = (
       { mayUseLease: false, machine: all.find(({ isInFiles }) => isInFiles)?.machine.id },
       () => {
         if (administration["~autopilot"].isLeaving()) return new ShuttingDown()
-        const state = node.state().contradiction ? "Contradicted" : whyNotVoting(node.state())
+        const state = node.state().contradiction
+          ? "Contradicted"
+          : node.health.isDiverged()
+            ? "Diverged"
+            : whyNotVoting(node.state())
         if (state !== undefined)
           return new Lagging({
             appliedIndex: node.appliedIndex(),
