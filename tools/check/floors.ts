@@ -24,9 +24,10 @@ const floors = [
       "peers",
       "node",
       "memory",
+      "engine",
       "layer"
     ],
-    publicModules: ["CertificateRole", "Raft"]
+    publicModules: ["CertificateRole", "OnDiskRaft", "Raft"]
   },
   {
     name: "machines",

@@ -1,9 +1,11 @@
 /**
  * Runs replicated state machines on Node.js: their logs in files, their peers and remote clients over TCP, and the admin
- * API over HTTP. {@link layerService} does the same for a service that is built directly on `Raft`.
+ * API over HTTP. {@link layerService} does the same for a service that is built directly on `Raft`, and {@link layerOnDisk} for a
+ * storage engine on `OnDiskRaft`.
  *
  * @since 0.1.0
  */
+import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import type * as Raft from "@effect-raft/core/Raft"
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import type { ClientOptions as MachineClientOptions, InvalidOptions } from "@effect-raft/core/RaftConfig"
@@ -93,6 +95,41 @@ export const layerService = <Http extends string | NodeHttp.Options = never>(
 ): Layer.Layer<Raft.Raft | ([Http] extends [never] ? never : NodeHttp.NodeHttp), Raft.StartError> =>
   Layer.unwrap(
     Effect.map(OptionTypes.validate(OptionTypes.service, options), () => Assembly.forService(options))
+  ) as never
+
+/**
+ * Like {@link layerService}, for a storage engine of your own: provides `OnDiskRaft`, and needs your `OnDiskStateMachine`. `directory`
+ * has only Raft's files, so keep the engine's beside it and not in it. See docs/guides/machines/own-storage-engine.md.
+ *
+ * @example
+ * ```ts
+ * import { Layer } from "effect"
+ * import type { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
+ * import { NodeRaft } from "@effect-raft/node"
+ * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+ *
+ * declare const engine: Layer.Layer<OnDiskStateMachine>
+ *
+ * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
+ * const node = NodeRaft.layerOnDisk({ nodeId: "n1", members, directory: "data/n1/raft", http: "127.0.0.1:7101" })
+ * NodeRuntime.runMain(NodeRaft.launch(Layer.provide(node, engine)))
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
+  options: Omit<ServiceOptions<Http>, "config"> & Pick<OnDiskRaft.Options, "config">
+): Layer.Layer<
+  OnDiskRaft.OnDiskRaft | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
+  Raft.StartError,
+  OnDiskRaft.OnDiskStateMachine
+> =>
+  Layer.unwrap(
+    Effect.andThen(
+      OptionTypes.validate(OptionTypes.service, options),
+      OnDiskRaft.OnDiskStateMachine.useSync((machine) => Assembly.forEngine(options, machine))
+    )
   ) as never
 
 /**
@@ -303,7 +340,7 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
 }
 
 /**
- * Runs `app`, which contains a node with state machines or `Raft`, like `Layer.launch`, and logs when the node starts, leads and stops. It logs as the node does:
+ * Runs `app`, which contains a node with state machines, `Raft` or `OnDiskRaft`, like `Layer.launch`, and logs when the node starts, leads and stops. It logs as the node does:
  * a `Logger` or a minimum level that `app` provides to the node applies to these lines too.
  *
  * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership,
@@ -349,6 +386,7 @@ export const launch = <A, E, R, E2 = never>(
       | { readonly "use Layer.provideMerge for the node, not Layer.provide": never }
       | Layer.Layer<RaftNode.RaftNode, unknown, unknown>
       | Layer.Layer<Raft.Raft, unknown, unknown>
+      | Layer.Layer<OnDiskRaft.OnDiskRaft, unknown, unknown>
     ),
   main?: Effect.Effect<never, E2, NoInfer<A>>
 ): Effect.Effect<never, E | E2 | RaftError, R> =>

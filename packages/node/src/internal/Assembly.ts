@@ -1,6 +1,7 @@
 /**
  * Puts a node together from its files, its ports and the layer of the core that runs on them.
  */
+import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import * as Raft from "@effect-raft/core/Raft"
 import { InvalidOptions, type RaftConfig } from "@effect-raft/core/RaftConfig"
 import * as RaftNode from "@effect-raft/core/RaftNode"
@@ -46,7 +47,15 @@ export const withMachines = (
 export const forService = (options: ServiceOptions): Layer.Layer<Raft.Raft, Raft.StartError> =>
   assemble(Raft.Raft, Raft.layer, options)
 
-/** What both kinds of nodes have in common. `layerCore` gets the options that are not used here, and provides `running`. */
+/** A node under a storage engine of the user's own. */
+export const forEngine = (options: ServiceOptions, machine: OnDiskRaft.OnDiskStateMachine["Service"]) =>
+  assemble(
+    OnDiskRaft.OnDiskRaft,
+    (own) => Layer.provide(OnDiskRaft.layer(own), Layer.succeed(OnDiskRaft.OnDiskStateMachine, machine)),
+    options
+  )
+
+/** What all kinds of nodes have in common. `layerCore` gets the options that are not used here, and provides `running`. */
 const assemble = <Id, E>(
   running: Effect.Effect<AnyNode, never, Id>,
   layerCore: (options: Raft.Options) => Layer.Layer<Id, E, RaftStorage | RaftTransport>,

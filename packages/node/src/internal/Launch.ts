@@ -1,6 +1,7 @@
 /**
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
+import { OnDiskRaft } from "@effect-raft/core/OnDiskRaft"
 import { Raft } from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { IncompatibleSchema, RaftError, specificOf } from "@effect-raft/core/RaftError"
@@ -27,7 +28,7 @@ import * as HangUp from "./HangUp.ts"
 import * as MembershipLog from "./MembershipLog.ts"
 import { IsStarting } from "./Starting.ts"
 
-/** The type of `NodeRaft.launch` ensures that `app` provides one of the two kinds of nodes. */
+/** The type of `NodeRaft.launch` ensures that `app` provides one of the three kinds of nodes. */
 export const run = <A, E, R>(
   app: Layer.Layer<A | Raft, E, R>,
   main: Effect.Effect<never, E, A> = Effect.never
@@ -62,7 +63,8 @@ export const run = <A, E, R>(
     const logReload = Effect.suspend(() =>
       logAs(running, "SIGHUP: reloading the certificates, if there are any")
     )
-    return Effect.serviceOption(RaftNode).pipe(
+    return Effect.all([Effect.serviceOption(RaftNode), Effect.serviceOption(OnDiskRaft)]).pipe(
+      Effect.map(([machines, engine]) => Option.orElse(machines, () => engine)),
       Effect.flatMap(Option.match({ onSome: Effect.succeed<AnyNode>, onNone: () => Raft })),
       // `Layer.provide` hides a Logger from all but the layers that it was given to, so it is taken from the node.
       Effect.flatMap((node) => Effect.provideContext(supervise(node), node["~logging"])),

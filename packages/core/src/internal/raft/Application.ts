@@ -48,8 +48,8 @@ export interface Application<Reply = void> {
    * `onRestored` in the step in which the state is complete.
    */
   readonly recover?: ((onRestored: (restored: Restored) => void) => Effect.Effect<void, Failure>) | undefined
-  /** Wraps each batch of calls to `apply`, for example in a lock. */
-  readonly withBatch?: WithBatch
+  /** Wraps each batch of calls to `apply`, for example in a lock. The batch takes its entries from `message`. */
+  readonly withBatch?: (batch: Batch, message: ApplyMessage) => Batch
   /** Helps Raft to decide when a snapshot is due. */
   readonly snapshotHints?: () => SnapshotHints
   /** What a follower gets instead of the stored snapshot, if that leaves out the application's own files. */
@@ -63,6 +63,14 @@ export interface Application<Reply = void> {
   readonly onMessage?: (from: NodeId, message: RaftMessage) => boolean
   /** The node stops, and has answered its proposals. The application answers the calls that it holds itself. */
   readonly onStop?: (reason: Stop) => void
+}
+
+/** What the actor sends to the applier (`ApplyMsg` in the labs). A message includes all earlier ones. */
+export interface ApplyMessage {
+  readonly log: RaftLog
+  readonly commitIndex: LogIndex
+  /** If this is after the last applied entry, the newest snapshot on disk is restored first. */
+  readonly snapshotIndex: LogIndex
 }
 
 export type ApplyResult<Reply> =
@@ -86,4 +94,5 @@ export class NotYet {
   }
 }
 
-type WithBatch = (batch: Effect.Effect<void, Failure>) => Effect.Effect<void, Failure>
+type Batch = Effect.Effect<void, Failure>
+type WithBatch = (batch: Batch) => Batch

@@ -136,7 +136,9 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
     )
   const detail = RaftStorage.validateBase({ base: state.base, blocks: [] }, newest?.report.meta ?? undefined)
   if (detail !== undefined) return damaged(directory.path, 0, detail)
-  if (newest?.report.meta?.onDiskBytes !== undefined && !names.some(StoreDirectory.isOfState))
+  // Without state machines, the state is in an engine of the user's, which may be anywhere.
+  const hasMachines = ids.found?.machines?.length !== 0
+  if (hasMachines && newest?.report.meta?.onDiskBytes !== undefined && !names.some(StoreDirectory.isOfState))
     return damaged(directory.path, 0, "the state is on disk, but its files (state*) are missing")
   const fileOf = (number: number) => join(directory.path, SegmentHeader.nameOf(number))
   if (ahead !== undefined && ahead.tornBytes > 0) {

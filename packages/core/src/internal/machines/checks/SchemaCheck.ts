@@ -31,7 +31,7 @@ export const checkNames = (
 ): InvalidOptions | undefined => {
   if (findWriter(recovered) === "RaftService") {
     const detail =
-      "it has the log of a service on Raft.layer, which no state machine can read. " +
+      "it has the log of a service on Raft.layer or OnDiskRaft.layer, which no state machine can read. " +
       "The data is intact. Use a different directory, or start that service on it"
     return new InvalidOptions({ option: "directory", detail })
   }

@@ -83,7 +83,6 @@ const withFiles = (
       },
       snapshotHints: () => ({
         ...inner.application.snapshotHints!(),
-        isLogHeld: snapshots.isLogHeld(),
         onDiskBytes: files.sizeBytes()
       }),
       copyForPeer: snapshots.copyForPeer,

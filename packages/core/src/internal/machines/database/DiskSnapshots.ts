@@ -7,8 +7,6 @@ import * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { Copy } from "../model/OnDisk.ts"
-import * as RaftLog from "../../raft/consensus/RaftLog.ts"
-import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { SnapshotReader } from "../../raft/ports/RaftStorage.ts"
 import * as BackupCheck from "./BackupCheck.ts"
@@ -31,9 +29,6 @@ const maxIntervals = 10
 /** Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they write at most 2.5 MB/s. */
 const tableBytesPerCommit = 256 * 1024
 
-/** While a copy is sent, the log may grow to this multiple of `snapshotTrailingBytes`. */
-const heldLogFactor = 4
-
 export type DiskSnapshots = ReturnType<typeof make>
 
 export const make = (node: Host, disk: DiskState) => {
@@ -41,7 +36,6 @@ export const make = (node: Host, disk: DiskState) => {
   const replica = DatabaseReplicas.findInFiles(replicas)!
   const describe: DatabaseReplicas.Describe = (taken) => describeSnapshot(node, taken)
   const backupCheck = BackupCheck.make(disk.machine)
-  let copiesForPeers = 0
   const persisted = Latch.makeUnsafe(false)
   /** Held for a commit, and from the commit of a copy until later ones no longer affect that copy. */
   const committing = Semaphore.makeUnsafe(1)
@@ -135,10 +129,6 @@ export const make = (node: Host, disk: DiskState) => {
    * the machines in memory are encoded in advance.
    */
   const copyForPeer = Effect.gen(function* () {
-    yield* Effect.acquireRelease(
-      Effect.sync(() => copiesForPeers++),
-      () => Effect.sync(() => copiesForPeers--)
-    )
     // The copy needs a commit. This peer may be the only one with which the state could be checked, so the wait is limited.
     if (!node.checked.isOpen() && applier.appliedIndex() > disk.index)
       yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
@@ -166,13 +156,6 @@ export const make = (node: Host, disk: DiskState) => {
     commit,
     commitAgain,
     planMigration,
-    /** Whether the log must not be compacted now, because a peer would need the next copy as soon as it has this one. */
-    isLogHeld: () => {
-      if (copiesForPeers === 0) return false
-      const { config, log } = node.state()
-      const logBytes = RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), log.lastIndex)
-      return logBytes < heldLogFactor * config.snapshotTrailingBytes
-    },
     /** Call it after every turn: wakes a commit that waits for the log to be durable. */
     onTurn: () => void persisted.openUnsafe(),
     /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */

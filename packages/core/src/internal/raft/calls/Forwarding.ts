@@ -7,7 +7,10 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import type * as Tracer from "effect/Tracer"
+import { rememberLast } from "../../util/RememberLast.ts"
 import type { Reason } from "../errors/Reason.ts"
 import { NotLeader, OutcomeUnknown } from "../errors/Unavailable.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -36,6 +39,38 @@ export interface ForwardingApplication {
   /** Only the application knows all reasons, its own and those of Raft, so it encodes them. Neither function throws. */
   readonly encodeReason: (reason: Reason) => string
   readonly decodeReason: (text: string) => Reason
+}
+
+/**
+ * Encodes the `reasons` for which a leader fails a forwarded command. If the fault is the leader's own, the sender gets `NotLeader`
+ * when the outcome is `"none"`, so that it tries the next leader, and otherwise `OutcomeUnknown`.
+ */
+export const makeReasonCodec = <Known extends Reason, Encoded>(
+  reasons: Schema.Codec<Known, Encoded>,
+  isNodeFault: (reason: Reason) => boolean
+) => {
+  const json = Schema.fromJsonString(Schema.toCodecJson(reasons))
+  const [toJson, fromJson] = [Schema.encodeUnknownSync(json), Schema.decodeUnknownOption(json)]
+  const forSender = (reason: Reason): Reason => {
+    if (!isNodeFault(reason) || reason._tag === "NotLeader" || reason._tag === "OutcomeUnknown") return reason
+    return reason.outcome === "none"
+      ? notAccepted
+      : new OutcomeUnknown({ detail: `the leader has stopped: ${reason.message}` })
+  }
+  return {
+    /** Under overload, thousands of commands in a row are refused for the same reason, and a refusal must be cheap. */
+    encodeReason: rememberLast((reason: Reason): string => toJson(forSender(reason))),
+    /** The leader may run a newer binary, with reasons that this one does not know. */
+    decodeReason: rememberLast((text: string): Known | OutcomeUnknown =>
+      Option.getOrElse(
+        fromJson(text),
+        () =>
+          new OutcomeUnknown({
+            detail: `the leader gave a reason that this version does not know: ${text.slice(0, 200)}`
+          })
+      )
+    )
+  }
 }
 
 /** A message that does not concern the rules. */

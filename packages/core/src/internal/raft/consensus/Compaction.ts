@@ -6,7 +6,8 @@
  * at least the entries that a responding follower still needs, up to the configured maximum of the window. When there
  * are no new writes, the log is emptied: all followers have caught up, and an empty log makes a restart fast.
  *
- * A state on disk may be so large that a copy takes minutes. Its window is as large as the state, and is never emptied.
+ * A large state is costly to send, and for one on disk that may take minutes. So its window is as large as the state, within the
+ * configured bounds, and is never emptied.
  *
  * While a leader sends a snapshot, it also keeps the entries after it. Otherwise, with many writes, the follower would
  * install one snapshot after another without ever catching up. These entries are kept back to the previous snapshot, or
@@ -24,24 +25,36 @@ import * as RaftLog from "./RaftLog.ts"
 export interface Snapshots {
   readonly previous: SnapshotMeta | undefined
   readonly snapshot: SnapshotMeta
+  /** The size of the newest one. Default: 0. */
+  readonly sizeBytes?: number | undefined
 }
 
 /** The last index that can be removed from the log. */
 export const lastToDrop = (state: NodeState, snapshots: Snapshots, context: Readings): LogIndex.LogIndex =>
   LogIndex.max(
     LogIndex.max(state.log.base.index, snapshots.snapshot.obsoleteIndex ?? LogIndex.zero),
-    LogIndex.min(lastToCover(state, snapshots.snapshot, context), lastHeldByPeers(state, snapshots, context))
+    LogIndex.min(lastToCover(state, snapshots, context), lastHeldByPeers(state, snapshots, context))
   )
 
 /** The last index that can be removed, considering only the snapshot. */
 const lastToCover = (
   state: NodeState,
-  { lastIndex, onDiskBytes }: SnapshotMeta,
+  { sizeBytes = 0, snapshot: { lastIndex, onDiskBytes } }: Snapshots,
   context: Readings
-): LogIndex.LogIndex =>
-  onDiskBytes === undefined && lastIndex === state.log.lastIndex && !hasUnresponsivePeer(state, context)
+): LogIndex.LogIndex => {
+  const isSmall = onDiskBytes === undefined && sizeBytes <= leastWindowBytes
+  return isSmall && lastIndex === state.log.lastIndex && !hasUnresponsivePeer(state, context)
     ? lastIndex
-    : lastBeforeWindow(state, lastIndex, onDiskBytes)
+    : lastBeforeWindow(state, lastIndex, sizeBytes + (onDiskBytes ?? 0))
+}
+
+/** While a copy of a state on disk is sent, the log may grow to this multiple of `snapshotTrailingBytes`. It is in memory. */
+const heldLogFactor = 4
+
+/** Whether the log may stay uncompacted for a peer that gets such a copy, and would otherwise need the next one as soon as it has it. */
+export const mayHoldLog = ({ config, log }: NodeState): boolean =>
+  RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), log.lastIndex) <
+  heldLogFactor * config.snapshotTrailingBytes
 
 /** Whether a peer does not respond. It may be restarting, and lack only a few entries. Only a leader knows this. */
 const hasUnresponsivePeer = ({ config, role }: NodeState, context: Readings): boolean =>
@@ -57,17 +70,17 @@ export const isPeerResponding = ({ config, role }: NodeState, peer: NodeId, nowM
 /** A smaller window would cover only a moment of a busy leader's writes. */
 const leastWindowBytes = 512 * 1024
 
-/** The window has at most a quarter of the bytes that the snapshot removes. */
+/** The window of a small state has at most a quarter of the bytes that the snapshot removes. */
 const coveredToWindow = 4
 
 /** The last index before the window, without regard to any peer's progress. */
 const lastBeforeWindow = (
   { config, log }: NodeState,
   lastIndex: LogIndex.LogIndex,
-  onDiskBytes = 0
+  stateBytes: number
 ): LogIndex.LogIndex => {
   const coveredBytes = RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), lastIndex)
-  const proportionBytes = Math.max(leastWindowBytes, coveredBytes / coveredToWindow, onDiskBytes)
+  const proportionBytes = Math.max(leastWindowBytes, coveredBytes / coveredToWindow, stateBytes)
   return lastBefore(log, lastIndex, {
     entries: config.snapshotTrailingEntries,
     bytes: Math.min(config.snapshotTrailingBytes, proportionBytes)

@@ -106,6 +106,8 @@ export interface PeersFound {
 export interface SnapshotTaken {
   readonly _tag: "SnapshotTaken"
   readonly snapshot: SnapshotMeta
+  /** Its size, without the application's own files. Default: 0. */
+  readonly sizeBytes?: number
 }
 
 /** A snapshot from a leader is complete and durable. */

@@ -8,8 +8,10 @@
  * - A transfer without a target goes to the voter that has applied the most (`LeadershipTransfer.bestSuccessor`).
  * - A node that leads nevertheless, because only it had the newest entries, hands over as soon as a voter can serve.
  */
+import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
 import { isLeader, type NodeState, type StepContext } from "./NodeState.ts"
+import * as SlowDisk from "./SlowDisk.ts"
 
 /**
  * Transfers leadership if this leader has not applied the first entry of its term, and another voter has. That voter
@@ -20,4 +22,33 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
   const to = LeadershipTransfer.bestSuccessor(state, context)
   if (to === undefined || state.role.progress.get(to)!.appliedIndex < state.role.termStartIndex) return state
   return LeadershipTransfer.isBusy(state) ? state : LeadershipTransfer.begin(state, to, context)
+}
+
+/** A state machine counts as stalled after so many election timeouts. Storage engines hold up a write now and then, to compact. */
+const stallInElectionTimeouts = 4
+
+/**
+ * To whom a leader hands over whose state machine has been busy with one call for `stalledMillis`: a voter that has applied more
+ * (thesis, section 3.10). A command that is slow on every node must not pass the leadership around, so each of this node's recent
+ * `handovers` doubles the wait.
+ */
+export const successorOfStalled = (
+  state: NodeState,
+  stall: {
+    readonly stalledMillis: number
+    readonly handovers: number
+    readonly appliedIndex: number
+    readonly nowMillis: number
+  }
+): NodeId | undefined => {
+  const { appliedIndex, handovers, nowMillis, stalledMillis } = stall
+  const limitMillis = Math.max(
+    stallInElectionTimeouts * state.config.electionTimeoutMillis,
+    SlowDisk.stallTimeoutMillis(state, nowMillis)
+  )
+  if (!isLeader(state) || stalledMillis < limitMillis * 2 ** handovers || LeadershipTransfer.isBusy(state))
+    return undefined
+  // The choice of a successor depends only on the monotonic clock.
+  const to = LeadershipTransfer.bestSuccessor(state, { nowMillis, wallMillis: 0, jitter: 0 })
+  return to !== undefined && state.role.progress.get(to)!.appliedIndex > appliedIndex ? to : undefined
 }

@@ -17,6 +17,7 @@ import type { Emit } from "./Action.ts"
 import * as Compaction from "./Compaction.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
+import type { SnapshotTaken } from "./Event.ts"
 import { leaderOf, type NodeState, type Readings, type StepContext } from "./NodeState.ts"
 import * as Progress from "./Progress.ts"
 import * as RaftLog from "./RaftLog.ts"
@@ -48,7 +49,7 @@ const emptyIfReplaced = (state: NodeState, emit: Emit): NodeState => {
 /** A snapshot of this node is durable, so the log can be compacted (see Compaction). */
 export const onSnapshotTaken = (
   state: NodeState,
-  snapshot: SnapshotMeta,
+  { sizeBytes, snapshot }: SnapshotTaken,
   context: StepContext
 ): NodeState => {
   if (snapshot.lastIndex <= (state.snapshot?.lastIndex ?? LogIndex.zero)) return state
@@ -58,7 +59,7 @@ export const onSnapshotTaken = (
     )
   }
   const known: NodeState = { ...state, snapshot }
-  const index = Compaction.lastToDrop(known, { previous: state.snapshot, snapshot }, context)
+  const index = Compaction.lastToDrop(known, { previous: state.snapshot, snapshot, sizeBytes }, context)
   return index <= known.log.base.index ? known : compact(known, index, context.emit)
 }
 

@@ -78,7 +78,7 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
     case "PeersFound":
       return Replication.onPeersFound(FirstElection.onPeersFound(state, event.peers, context))
     case "SnapshotTaken":
-      return Snapshotting.onSnapshotTaken(state, event.snapshot, context)
+      return Snapshotting.onSnapshotTaken(state, event, context)
     case "SnapshotReceived":
       return Snapshotting.onSnapshotReceived(state, event.from, event.snapshot, context)
   }

@@ -14,6 +14,7 @@ import type { NodeStopped } from "../errors/Stops.ts"
 import type { Application } from "../Application.ts"
 import type { EntryId, LogEntry } from "../model/LogEntry.ts"
 import type { SnapshotReader } from "../ports/RaftStorage.ts"
+import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 
 /**
  * What `applyCh` delivers. The bytes are your own copy.
@@ -80,9 +81,6 @@ const toMessage = ({ index, kind, payload, term }: LogEntry): ApplyMsg =>
   kind === "Command"
     ? { _tag: "Command", index, term, command: new Uint8Array(payload) }
     : { _tag: "Internal", index, term }
-
-/** Snapshots are read and written in pieces of this size, so that their checksums do not block the event loop. */
-export const chunkBytes = 512 * 1024
 
 const readAll = Effect.fnUntraced(function* ({ read, sizeBytes }: SnapshotReader) {
   const bytes = new Uint8Array(sizeBytes)

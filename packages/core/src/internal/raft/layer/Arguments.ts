@@ -34,11 +34,18 @@ export const makeValidate =
       toError(new InvalidArgument({ method, detail: messageOf(error).replaceAll(/\s*\n\s*/g, " ") }))
     )
 
-/** The methods of the `Raft` service. */
+/** The methods of `Raft` and `OnDiskRaft`. */
 export const parameters = {
   ...administration,
   start: Schema.Struct({ command: Schema.Uint8Array }),
-  snapshot: Schema.Struct({ index: LogIndex, snapshot: Schema.Uint8Array })
+  snapshot: Schema.Struct({ index: LogIndex, snapshot: Schema.Uint8Array }),
+  propose: Schema.Struct({ command: Schema.Uint8Array }),
+  read: Schema.Struct({
+    query: Schema.declare(Effect.isEffect, { expected: "an Effect" }),
+    options: Schema.UndefinedOr(
+      Schema.Struct({ consistency: Schema.optional(Schema.Literals(["linearizable", "stale"])) })
+    )
+  })
 }
 
 export const validate = makeValidate(parameters, (reason) => reason)

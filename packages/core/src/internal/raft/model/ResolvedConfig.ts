@@ -62,11 +62,11 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     snapshotAtLeastBytes: positive(2 * 1024 * 1024),
     snapshotTrailingEntries: natural(10_000),
     /**
-     * The largest size of the trailing entries. Usually a quarter of what the snapshot covers remains, but at least 512 KiB.
+     * The largest size of the trailing entries. As much remains as the state has, but at least 512 KiB and a quarter of what the snapshot covers.
      * A leader keeps up to the whole size for a follower that still needs the entries. So the log is at most as large
      * as this value and `snapshotEveryBytes` together, except while the leader sends a snapshot: then it also keeps
      * the entries since the previous snapshot, or this many bytes if snapshots are more frequent. For a state on disk,
-     * as much remains as the state has, and four times this value during a transfer.
+     * four times this value remains during a transfer.
      */
     snapshotTrailingBytes: natural(16 * 1024 * 1024),
     /** The size of one chunk of a snapshot that is sent to a follower. */

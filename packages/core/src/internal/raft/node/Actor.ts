@@ -23,7 +23,7 @@ export const run = Effect.fnUntraced(function* (
   application: Omit<Application, "apply">
 ) {
   const outbox = new Outbox(peers.send)
-  const roles = yield* RoleFibers.make(node, peers.send, application.copyForPeer)
+  const roles = yield* RoleFibers.make(node, peers.send, snapshots.copyForPeer)
   let { snapshotIndex } = node.recovered
   while (true) {
     const batch = yield* Queue.takeAll(node.mailbox.queue)

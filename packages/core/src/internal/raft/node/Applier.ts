@@ -11,7 +11,7 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { CommandFailed } from "../errors/Calls.ts"
-import { type Application, NotYet } from "../Application.ts"
+import { type Application, type ApplyMessage, NotYet } from "../Application.ts"
 import type { Applied, PendingProposal, AppendedProposals } from "../calls/Proposals.ts"
 import type { PendingReads } from "../calls/Reads.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
@@ -24,14 +24,6 @@ import type { RaftTracer } from "../trace/RaftTrace.ts"
 
 /** A batch ends after this many entries, or when its time slice is over. */
 export const maxBatchEntries = 512
-
-/** What the actor sends to the applier (`ApplyMsg` in the labs). A message includes all earlier ones. */
-export interface ApplyMessage {
-  readonly log: RaftLog.RaftLog
-  readonly commitIndex: LogIndex.LogIndex
-  /** If this is after the last applied entry, the newest snapshot on disk is restored first. */
-  readonly snapshotIndex: LogIndex.LogIndex
-}
 
 /** What the applier needs of its node. */
 export interface ApplyingNode {
@@ -173,7 +165,7 @@ export const run = Effect.fnUntraced(function* <Reply>(
           return SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
         }
       })
-      yield* (postponed ?? application).withBatch?.(batch) ?? batch
+      yield* postponed?.withBatch(batch) ?? application.withBatch?.(batch, message) ?? batch
       snapshots.restorer.forget(applier.appliedIndex())
       snapshots.onApplied()
       yield* publishAppliedIndex()

@@ -4,6 +4,7 @@
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import type { Application } from "../Application.ts"
+import * as Compaction from "../consensus/Compaction.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
 import type { Applier } from "./Applier.ts"
@@ -40,14 +41,22 @@ export const start = Effect.fnUntraced(function* (parts: Parts, application: Omi
     }
   })
 
+  let copies = 0
+  const countCopy = Effect.acquireRelease(
+    Effect.sync(() => copies++),
+    () => Effect.sync(() => copies--)
+  )
+  const isLogHeld = () => copies > 0 && Compaction.mayHoldLog(node.state())
+
   yield* supervisor.fork("snapshotter", snapshotter.run)
   const onApplied = application.snapshot
-    ? yield* takeWhenDue(parts, application.snapshot, application)
+    ? yield* takeWhenDue(parts, application.snapshot, application, isLogHeld)
     : constVoid
   yield* supervisor.fork("snapshotReceiver", Effect.scoped(receiver.run))
 
   return {
     restorer,
+    copyForPeer: application.copyForPeer && Effect.andThen(countCopy, application.copyForPeer),
     onApplied,
     onRestored: snapshotter.restored,
     /** Passes the chunks of a leader's snapshot to the receiver. */
@@ -64,7 +73,8 @@ export const start = Effect.fnUntraced(function* (parts: Parts, application: Omi
 const takeWhenDue = Effect.fnUntraced(function* (
   { applier, node, snapshotter }: Parts,
   snapshot: NonNullable<Application["snapshot"]>,
-  { snapshotHints }: Pick<Application, "snapshotHints">
+  { snapshotHints }: Pick<Application, "snapshotHints">,
+  isLogHeld: () => boolean
 ) {
   const capture = () => {
     const { configurations, log } = node.state()
@@ -72,7 +82,7 @@ const takeWhenDue = Effect.fnUntraced(function* (
     return snapshot(Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last))
   }
   const offerState = (consider: (state: Snapshotter.SnapshotSource) => void) => (): void => {
-    if (!node.checked.isOpen() || node.state().contradiction !== undefined) return
+    if (!node.checked.isOpen() || node.state().contradiction !== undefined || isLogHeld()) return
     consider({
       log: node.state().log,
       index: applier.appliedIndex(),

@@ -48,8 +48,8 @@ interface Prepared {
   bytes: number
 }
 
-/** The number of bytes that are read from a snapshot at once. */
-const readBytes = 512 * 1024
+/** Snapshots are read and written in pieces of this size, so that their checksums do not block the event loop. */
+export const chunkBytes = 512 * 1024
 
 export type SnapshotRestorer = ReturnType<typeof make>
 
@@ -73,7 +73,7 @@ export const make = (
     const prepared = yield* attempt(meta, () => prepare(meta))
     const end = () => Math.min(sizeBytes, prepared.restoration.neededBytes?.() ?? Infinity)
     while (prepared.bytes < end()) {
-      const chunk = yield* reader.read(prepared.bytes, readBytes)
+      const chunk = yield* reader.read(prepared.bytes, chunkBytes)
       yield* attempt(meta, () => add(prepared, chunk))
       while (yield* attempt(meta, () => step(prepared))) yield* Effect.yieldNow
       if (prepared.bytes < end()) yield* Effect.yieldNow

@@ -48,8 +48,6 @@ export interface CapturedSnapshot extends MachineSnapshot {
 
 /** What only the state machine knows about the right moment for a snapshot. */
 export interface SnapshotHints {
-  /** The log must not be compacted now. */
-  readonly isLogHeld?: boolean | undefined
   /** A snapshot is due at once unless one covers this index. */
   readonly dueIndex?: number
   /** The size of the state machine's own files, which its snapshots omit. */
@@ -90,7 +88,6 @@ export const make = (options: {
       RaftLog.bytesBetween(log, LogIndex.plus(lastIndex, 1), index) >= dueBytes
 
     const consider = (state: SnapshotSource, dueBytes: number): void => {
-      if (state.isLogHeld === true) return
       if (isBusy || !isDue(state, dueBytes)) return
       // The entry is no longer in the log, because a leader's snapshot has been installed and will replace this state.
       if (state.index <= state.log.base.index) return
@@ -117,7 +114,7 @@ export const make = (options: {
         snapshotBytes = written
         lastIndex = LogIndex.max(lastIndex, meta.lastIndex)
         failures.onSuccess()
-        options.onTaken({ _tag: "SnapshotTaken", snapshot: meta })
+        options.onTaken({ _tag: "SnapshotTaken", snapshot: meta, sizeBytes: written })
       },
       Effect.scoped,
       Effect.trackDuration(RaftMetrics.snapshotSeconds, Duration.toSeconds),

@@ -1,0 +1,153 @@
+/**
+ * Raft under a storage engine of your own, such as LevelDB, for data of any size.
+ *
+ * You implement {@link OnDiskStateMachine}: apply a batch of commands, flush, export and install. Raft replicates the commands, returns
+ * their results, compacts its log without copying your data, and streams a copy to a node that needs one. A restart continues where
+ * the engine has stopped. The guide "Replicate your own storage engine" builds a store on it.
+ *
+ * @since 0.1.0
+ */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type * as Scope from "effect/Scope"
+import type * as Stream from "effect/Stream"
+import type { StartError } from "./Raft.ts"
+import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
+import type { RaftError } from "./internal/raft/errors/RaftError.ts"
+import type { Administration } from "./internal/raft/layer/Administration.ts"
+import * as NodeOptions from "./internal/raft/layer/NodeOptions.ts"
+import * as OnDiskService from "./internal/raft/layer/OnDiskService.ts"
+import type { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
+import type { RaftStorage, StorageError } from "./internal/raft/ports/RaftStorage.ts"
+import type { RaftTransport } from "./internal/raft/ports/RaftTransport.ts"
+
+export type { ProposeReason, ReadReason } from "./internal/raft/layer/OnDiskService.ts"
+export { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
+
+/**
+ * The place of a node in its cluster, as for `Raft.layer`.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options extends Omit<NodeOptions.Options, "config"> {
+  /** Timeouts and limits. A snapshot of this node is only a `flush`, after which the log is compacted. */
+  readonly config?:
+    | (NodeOptions.Config & Pick<RaftConfig, "snapshotEveryBytes" | "snapshotEveryEntries">)
+    | undefined
+}
+
+/**
+ * One Raft node, whose state is in an {@link OnDiskStateMachine}. All methods work on any node.
+ *
+ * @example
+ * ```ts
+ * import { Effect } from "effect"
+ * import { OnDiskRaft } from "@effect-raft/core/OnDiskRaft"
+ *
+ * declare const lookUp: (key: string) => Effect.Effect<string | undefined>
+ *
+ * const program = Effect.gen(function* () {
+ *   const raft = yield* OnDiskRaft
+ *   yield* raft.propose(new TextEncoder().encode("colour=green"))
+ *   return yield* raft.read(lookUp("colour"))
+ * })
+ * ```
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class OnDiskRaft extends Context.Service<
+  OnDiskRaft,
+  Administration & {
+    /**
+     * Replicates a command, and returns the result of the leader's `apply`. A follower forwards it. Don't change the bytes until the
+     * call has ended.
+     *
+     * The command is applied at most once. If `error.outcome` is "none", it was not applied, and you can send it again. If it is
+     * "unknown", as after `OutcomeUnknown`, it may have been or may still be, and the same holds after an interruption. To retry then,
+     * put an id into the command, by which your `apply` recognizes a duplicate.
+     *
+     * Fails with `NoLeader` if no leader has accepted it within `requestTimeout`, with `Overloaded` if too many calls wait, and with
+     * `InvalidInput` above `maxCommandBytes`.
+     */
+    readonly propose: (
+      command: Uint8Array
+    ) => Effect.Effect<Uint8Array, RaftError<OnDiskService.ProposeReason>>
+
+    /**
+     * Runs `query`, which reads your engine, as soon as that has every command that was committed before the call (thesis, section
+     * 6.4). With `consistency: "stale"` it runs at once, on whatever this node has, and needs no leader.
+     *
+     * Read your engine only through this method. It fails with `Lagging` while an `install` has left the data half replaced, and an
+     * `install` waits for the queries that are running, so keep them short. Commands are applied while a query runs: if it reads several keys
+     * that must fit together, use a snapshot of your engine.
+     *
+     * Fails with `NoLeader` if the read is not confirmed, or this node has not caught up, within `requestTimeout`.
+     */
+    readonly read: <A, E, R>(
+      query: Effect.Effect<A, E, R>,
+      options?: { readonly consistency?: "linearizable" | "stale" | undefined }
+    ) => Effect.Effect<A, E | RaftError<OnDiskService.ReadReason>, R>
+
+    /**
+     * A copy of the data, as your `export` produces it, with every command that was committed before the stream began. Commands go on
+     * meanwhile. {@link seed} starts a new cluster from it.
+     *
+     * It begins like `read`. It fails with `StorageError` if your export fails, or if the node stops or installs a snapshot before the end.
+     */
+    readonly export: Stream.Stream<Uint8Array, RaftError<OnDiskService.ReadReason> | StorageError>
+  }
+>()("@effect-raft/core/OnDiskRaft") {}
+
+const toNumeric = (options: Options) =>
+  Effect.map(NodeOptions.toConfig(options.config, OnDiskService.configNames), (config) => ({
+    ...options,
+    config
+  }))
+
+/**
+ * Runs a node until the layer is released. Provide the layer of your state machine to it, so that the engine is closed after the node.
+ *
+ * The log and the engine's data belong together: keep, move and delete them together. If the engine's data is missing, too old,
+ * ahead of the log or another node's, the layer fails with `InvalidOptions`, and changes neither.
+ *
+ * @example
+ * ```ts
+ * import { Layer } from "effect"
+ * import { OnDiskRaft, RaftStorage, RaftTransport } from "@effect-raft/core"
+ *
+ * declare const engine: Layer.Layer<OnDiskRaft.OnDiskStateMachine>
+ *
+ * const node = OnDiskRaft.layer({ nodeId: "n1", members: { n1: "a", n2: "b", n3: "c" } }).pipe(
+ *   Layer.provide([engine, RaftTransport.layerMemory, RaftStorage.layerMemory])
+ * )
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = (
+  options: Options
+): Layer.Layer<OnDiskRaft, StartError, OnDiskStateMachine | RaftStorage | RaftTransport> =>
+  Layer.effect(OnDiskRaft, Effect.flatMap(toNumeric(options), OnDiskService.make))
+
+/**
+ * Prepares the empty store of one node, so that it begins a new cluster with the data of a copy. `bytes` is an `OnDiskRaft.export`, or
+ * anything else that your `install` can read, such as the export of a database that was never replicated.
+ *
+ * `options` are those of {@link layer}. When the node starts, the copy **replaces whatever its engine has**. Seed only one node, and
+ * start the other `members` with empty directories and engines: they get the data from it, and become voters.
+ *
+ * Fails with `InvalidOptions` if the store has data. If it fails or is interrupted later, no node starts on the store until you have
+ * seeded it again.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const seed = <E, R>(
+  options: Options,
+  bytes: Stream.Stream<Uint8Array, E, R>
+): Effect.Effect<void, E | InvalidOptions | StorageError, Exclude<R, Scope.Scope> | RaftStorage> =>
+  Effect.flatMap(toNumeric(options), (numeric) => OnDiskService.seed(numeric, bytes))

@@ -1,0 +1,120 @@
+/**
+ * The snapshots of a node with an `OnDiskStateMachine`. Its own are *marks*: they have no bytes, and only say how far the engine has
+ * flushed. So a compaction copies nothing.
+ *
+ * A follower that needs more gets an export. A transfer needs the size in advance and may go back to any offset, and a stream offers
+ * neither. So both ends keep the export in their snapshot store for a while, as an ordinary snapshot, until a mark replaces it.
+ */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { SnapshotReader, SnapshotWriter, StorageError } from "../ports/RaftStorage.ts"
+import type { Raft } from "../Raft.ts"
+import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
+import * as Snapshotter from "../snapshots/Snapshotter.ts"
+import type { Engine } from "./Engine.ts"
+
+/** Writes a stream of any chunks, and commits. */
+export const writeAll = <E, R>(writer: SnapshotWriter, bytes: Stream.Stream<Uint8Array, E, R>) =>
+  Stream.runForEach(bytes, (chunk) =>
+    chunk.byteLength <= chunkBytes
+      ? writer.write(chunk)
+      : Effect.forEach(
+          offsetsIn(chunk.byteLength),
+          (at) => writer.write(chunk.subarray(at, at + chunkBytes)),
+          { discard: true }
+        )
+  ).pipe(Effect.andThen(writer.commit))
+
+const offsetsIn = (sizeBytes: number): ReadonlyArray<number> =>
+  Array.from({ length: Math.ceil(sizeBytes / chunkBytes) }, (_, at) => at * chunkBytes)
+
+/** Copies, because the bytes of a store must not be modified. */
+const readAll = ({ read, sizeBytes }: SnapshotReader): Stream.Stream<Uint8Array, StorageError> =>
+  Stream.mapEffect(Stream.fromIterable(offsetsIn(sizeBytes), { chunkSize: 1 }), (offset) =>
+    Effect.map(read(offset, chunkBytes), (bytes) => new Uint8Array(bytes))
+  )
+
+export const make = ({ applier, node }: Raft, engine: Engine) => {
+  const { config, supervisor } = node
+  const { snapshots } = node.store
+  /** The store has only one writer for a node's own snapshots. */
+  const writing = Semaphore.makeUnsafe(1)
+
+  /** The size of the state is not known. This one keeps the largest window of the log for followers that are behind. */
+  const toMark = (meta: SnapshotMeta): SnapshotMeta => ({
+    ...meta,
+    id: `${node.owner.nodeId}-${meta.lastIndex}-mark`,
+    onDiskBytes: config.snapshotTrailingBytes
+  })
+  const openMark = (meta: SnapshotMeta) =>
+    Effect.andThen(engine.flush, snapshots.writer({ meta: toMark(meta), purpose: "Take" }))
+  const writeMark = (meta: SnapshotMeta) =>
+    Effect.scoped(Effect.flatMap(openMark(meta), ({ commit }) => commit))
+
+  /** A copy that stays only takes space, until the next mark replaces it. */
+  const removeCopy = (meta: SnapshotMeta) =>
+    Effect.catch(writeMark(meta), ({ message }) =>
+      Effect.logWarning(`A copy of the state stays in the directory until the next snapshot: ${message}`)
+    )
+
+  const describeState = (): SnapshotMeta => {
+    const { configurations, log, snapshot } = node.state()
+    const index = engine.index()
+    const last =
+      index === snapshot?.lastIndex
+        ? { index, term: snapshot.lastTerm, timestampMillis: snapshot.lastTimestampMillis }
+        : RaftLog.entryAt(log, index)
+    return Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last)
+  }
+
+  /** Writes an export into the store. If that fails, a mark takes the place of the unfinished part. */
+  const spool = Effect.gen(function* () {
+    const exporting = yield* Scope.fork(yield* Effect.scope)
+    const { bytes, description: meta } = yield* Scope.provide(engine.export(describeState), exporting)
+    return yield* Effect.flatMap(snapshots.writer({ meta, purpose: "Take" }), (writer) =>
+      writeAll(writer, bytes)
+    ).pipe(
+      Scope.use(exporting),
+      Effect.andThen(snapshots.reader),
+      // The reader keeps the file open, so its space is free as soon as the transfer ends.
+      Effect.tap(removeCopy(meta)),
+      Effect.tapError(() => removeCopy(meta))
+    )
+  })
+
+  return {
+    /** For `Application.snapshot`. */
+    mark: (meta: SnapshotMeta): Snapshotter.CapturedSnapshot => ({
+      meta: toMark(meta),
+      chunks: [],
+      writer: Effect.andThen(
+        Effect.acquireRelease(writing.take(1), () => writing.release(1), { interruptible: true }),
+        openMark(meta)
+      )
+    }),
+
+    /** Gives the engine a stored copy, unless it has that state already, and removes the copy. */
+    install: Effect.fnUntraced(function* (reader: SnapshotReader) {
+      const { meta } = reader
+      if (meta.onDiskBytes !== undefined) return
+      if (engine.index() < meta.lastIndex) yield* engine.install(meta.lastIndex, readAll(reader))
+      yield* writing.withPermit(removeCopy(meta))
+    }),
+
+    /** For `Application.copyForPeer`. It ends in the background, because the actor must not wait for an engine that hangs. */
+    copyForPeer: Effect.gen(function* () {
+      yield* applier.appliedBeyond(node.state().snapshot!.lastIndex - 1)
+      const scope = yield* Effect.acquireRelease(Scope.fork(supervisor.scope), (own) =>
+        Effect.sync(() => supervisor.runFork(Scope.close(own, Exit.void)))
+      )
+      const spooling = yield* Effect.forkIn(writing.withPermit(Scope.provide(spool, scope)), scope)
+      return (yield* Fiber.join(spooling))!
+    })
+  }
+}

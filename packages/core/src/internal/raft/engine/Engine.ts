@@ -1,0 +1,152 @@
+/**
+ * Keeps the promises that the port `OnDiskStateMachine` makes to its implementer: one call at a time, and neither a read nor an export
+ * while an install replaces the data. A call that fails stops the node, except for an export.
+ */
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import { messageOf } from "../../util/ErrorText.ts"
+import * as LocalCause from "../../util/LocalCause.ts"
+import { MachineFailure } from "../errors/Stops.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Node } from "../node/Node.ts"
+import type { OnDiskStateMachine } from "../ports/OnDiskStateMachine.ts"
+import { StorageError } from "../ports/RaftStorage.ts"
+import type { Failure } from "../snapshots/SnapshotRestorer.ts"
+import * as Position from "./Position.ts"
+
+export type Engine = Effect.Success<ReturnType<typeof make>>
+
+/** `startIndex` is the result of `Position.find`. */
+export const make = Effect.fnUntraced(function* (
+  { nowMillis, state, supervisor }: Pick<Node, "nowMillis" | "state" | "supervisor">,
+  machine: OnDiskStateMachine["Service"],
+  startIndex: LogIndex.LogIndex | undefined
+) {
+  /** The last entry that the state has. It may be one batch ahead of the applier. */
+  let index = startIndex ?? LogIndex.zero
+  const calling = Semaphore.makeUnsafe(1)
+  let callBeganMillis: number | undefined
+  const failed = Deferred.makeUnsafe<never, Failure>()
+  yield* supervisor.fork("stateMachine", Deferred.await(failed))
+
+  let isReplacing = startIndex === undefined
+  let readers = 0
+  const noReaders = Latch.makeUnsafe(true)
+  /** The parent of the Scopes of all open exports. */
+  let exports = yield* Scope.fork(supervisor.scope)
+
+  const oneAtATime = <A, E, R>(call: () => Effect.Effect<A, E, R>) =>
+    calling.withPermit(
+      Effect.suspend(() => {
+        callBeganMillis = nowMillis()
+        return call()
+      }).pipe(Effect.ensuring(Effect.sync(() => (callBeganMillis = undefined))))
+    )
+
+  /** A call that has failed keeps its permit, so no other follows it. */
+  const orStop = <A>(name: string, atIndex: LogIndex.LogIndex, call: () => Effect.Effect<A, unknown>) =>
+    Effect.catchCause(Effect.suspend(call), (cause) => {
+      const error = Cause.squash(cause)
+      const reason =
+        error instanceof StorageError
+          ? error
+          : LocalCause.attach(
+              new MachineFailure({ index: atIndex, detail: `${name} failed: ${messageOf(error)}` }),
+              error
+            )
+      return Effect.andThen(Deferred.fail(failed, reason), Effect.never)
+    })
+
+  /** An interrupted call may leave a promise running, which the next call would overlap. So only the node's stop interrupts one. */
+  const detached = <A, E>(call: Effect.Effect<A, E>) =>
+    Effect.flatMap(Effect.forkIn(call, supervisor.scope), Fiber.join)
+
+  const applyUpTo = (lastIndex: LogIndex.LogIndex, commands: ReadonlyArray<Uint8Array>) =>
+    orStop("apply", LogIndex.plus(index, 1), () =>
+      Effect.map(machine.apply(commands, Position.format(state().storeId, lastIndex)), (results) => {
+        if (!Array.isArray(results) || results.length !== commands.length || !results.every(isBytes))
+          throw new Error(`expected an array with one Uint8Array for each of the ${commands.length} commands`)
+        index = lastIndex
+        return results as ReadonlyArray<Uint8Array>
+      })
+    )
+  const flushNow = Effect.suspend(() => orStop("flush", index, () => machine.flush))
+
+  /** Runs `read` unless the data is being replaced, and keeps an install waiting until it has ended. */
+  const reading = <A, E, R, E2>(read: Effect.Effect<A, E, R>, refuse: () => Effect.Effect<never, E2>) =>
+    Effect.acquireUseRelease(
+      Effect.sync(() => !isReplacing && ++readers > 0),
+      (isAllowed): Effect.Effect<A, E | E2, R> => (isAllowed ? read : refuse()),
+      (isAllowed) => Effect.sync(() => isAllowed && --readers === 0 && noReaders.openUnsafe())
+    )
+
+  const exportFailed = (cause: unknown) => Effect.fail(Position.toIoFailed("export", cause))
+  const replaced = () => exportFailed("the node has stopped, or a leader's snapshot replaces its state")
+
+  return {
+    index: () => index,
+    /** For how long the current call has been running; 0 if there is none. */
+    callMillis: () => (callBeganMillis === undefined ? 0 : nowMillis() - callBeganMillis),
+    reading,
+
+    /** Only the applier calls it. `commands` are those among the entries up to `lastIndex`. */
+    apply: (lastIndex: LogIndex.LogIndex, commands: ReadonlyArray<Uint8Array>) =>
+      oneAtATime(() => applyUpTo(lastIndex, commands)),
+
+    flush: detached(oneAtATime(() => flushNow)),
+
+    /** Only the applier calls it. The position is stored after a flush, so that it cannot reach the disk before the data. */
+    install: Effect.fnUntraced(function* (
+      lastIndex: LogIndex.LogIndex,
+      bytes: Stream.Stream<Uint8Array, StorageError>
+    ) {
+      isReplacing = true
+      if (readers > 0) yield* Effect.andThen(noReaders.close, noReaders.await)
+      yield* oneAtATime(() =>
+        Scope.close(exports, Exit.void).pipe(
+          Effect.andThen(orStop("install", lastIndex, () => machine.install(bytes))),
+          Effect.andThen(flushNow),
+          Effect.andThen(() => applyUpTo(lastIndex, []))
+        )
+      )
+      exports = yield* Scope.fork(supervisor.scope)
+      isReplacing = false
+    }),
+
+    /** Pins the state until the Scope closes. `describe` runs while no command is applied, so it sees the index of that state. */
+    export: Effect.fnUntraced(function* <A>(describe: () => A) {
+      const scope = yield* Scope.fork(exports)
+      const pin = oneAtATime(() =>
+        isReplacing
+          ? replaced()
+          : Effect.map(Scope.provide(machine.export, scope), (bytes) => ({ bytes, description: describe() }))
+      )
+      const pinning = yield* Effect.acquireRelease(Effect.forkIn(pin, supervisor.scope), (fiber, exit) =>
+        // A caller that has left does not wait for a pin that is still running.
+        fiber.pollUnsafe() === undefined
+          ? Effect.forkIn(Effect.andThen(Fiber.await(fiber), Scope.close(scope, exit)), supervisor.scope)
+          : Scope.close(scope, exit)
+      )
+      const { bytes, description } = yield* Effect.catchCause(Fiber.join(pinning), (cause) =>
+        exportFailed(Cause.squash(cause))
+      )
+      const guarded = Stream.transformPull(
+        Stream.catchCause(bytes, (cause) => Stream.fromEffect(exportFailed(Cause.squash(cause)))),
+        (pull) =>
+          Effect.succeed(
+            Effect.suspend(() => (scope.state._tag === "Closed" ? replaced() : reading(pull, replaced)))
+          )
+      )
+      return { bytes: guarded, description }
+    })
+  }
+})
+
+const isBytes = (value: unknown): boolean => value instanceof Uint8Array

@@ -1,0 +1,147 @@
+/**
+ * The `Application` for an `OnDiskStateMachine`.
+ *
+ * Raft's applier is synchronous and the engine is not. So the engine runs one batch ahead: before each batch of the applier it gets the
+ * next entries, and the applier then only hands out the results. No caller and no read is answered before the write. The engine never
+ * passes this node's durable log, so one that is ahead of its log at a start has the wrong log.
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Latch from "effect/Latch"
+import { type Application, type ApplyMessage, NotYet } from "../Application.ts"
+import { CommandCost } from "../calls/CommandCost.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import * as Replay from "../consensus/Replay.ts"
+import * as LogEntry from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import { maxBatchEntries } from "../node/Applier.ts"
+import type { Raft } from "../Raft.ts"
+import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
+import type { Turn } from "../trace/RaftTrace.ts"
+import * as Copies from "./Copies.ts"
+import type { Engine } from "./Engine.ts"
+
+/** What a command costs the engine. The applier's own measurement would be that of a lookup. */
+export class EngineCost extends CommandCost {
+  override onHandled(): void {}
+
+  onBatch(millis: number, commands: number): void {
+    if (commands > 0) super.onHandled(millis / commands)
+  }
+}
+
+export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<Uint8Array | undefined> => {
+  const { applier, node } = raft
+  const copies = Copies.make(raft, engine)
+  const turned = Latch.makeUnsafe(false)
+  const handOverIfStalled = makeHandover(raft, engine)
+  /** The results of the engine's last batch that the applier has not handed out yet, the next one last. */
+  let results: Array<Uint8Array> = []
+
+  const applyAhead = (message: ApplyMessage): Effect.Effect<void> => {
+    if (engine.index() > applier.appliedIndex()) return Effect.void
+    const { durableIndex } = node.state().durability
+    if (durableIndex <= engine.index()) {
+      turned.closeUnsafe()
+      return Effect.flatMap(turned.await, () => applyAhead(message))
+    }
+    const { commands, lastIndex } = takeBatch(
+      message.log,
+      engine.index(),
+      Math.min(message.commitIndex, durableIndex)
+    )
+    const beganMillis = node.nowMillis()
+    return Effect.map(engine.apply(lastIndex, commands), (replies) => {
+      cost.onBatch(node.nowMillis() - beganMillis, commands.length)
+      results = replies.toReversed()
+    })
+  }
+  /** The end of the engine's batch ends that of the applier, which then continues with the same message. */
+  let notYet: NotYet | undefined
+
+  return {
+    withBatch: (first, message) => {
+      notYet = new NotYet((batch) => Effect.andThen(applyAhead(message), batch))
+      return notYet.withBatch(first)
+    },
+    apply: ({ index, kind }) =>
+      index > engine.index() ? notYet : kind === "Command" ? results.pop() : undefined,
+    recover: Effect.fnUntraced(function* (onRestored) {
+      if (engine.index() === 0) return
+      onRestored({ index: engine.index(), sizeBytes: 0 })
+      // A crash may have left a copy that is no longer needed.
+      const reader = yield* node.store.snapshots.reader
+      if (reader !== undefined && reader.meta.lastIndex <= engine.index()) yield* copies.install(reader)
+    }, Effect.scoped),
+    restore: () => ({
+      neededBytes: () => 0,
+      add: constVoid,
+      finish: constVoid,
+      install: (reader, finish) =>
+        Effect.map(copies.install(reader), () => {
+          results = []
+          finish(0)
+        })
+    }),
+    snapshot: copies.mark,
+    copyForPeer: copies.copyForPeer,
+    onTurn: (turn) => {
+      turned.openUnsafe()
+      if (turn.after.role._tag === "Leader") handOverIfStalled(turn)
+    }
+  }
+}
+
+/** The commands among the entries after `index`. They are copied into one buffer, which is much cheaper than one for each. */
+const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: number) => {
+  const end = LogIndex.LogIndex.make(Math.min(maxIndex, index + maxBatchEntries))
+  const payloads: Array<Uint8Array> = []
+  let [lastIndex, bytes] = [index, 0]
+  for (const block of RaftLog.blocksBetween(log, LogIndex.plus(index, 1), end))
+    while (lastIndex < LogEntry.lastIndex(block) && bytes < chunkBytes) {
+      lastIndex = LogIndex.plus(lastIndex, 1)
+      const { kind, payload } = LogEntry.entryAt(block, lastIndex)
+      if (kind !== "Command") continue
+      payloads.push(payload)
+      bytes += payload.byteLength
+    }
+  const buffer = new Uint8Array(bytes)
+  let offset = 0
+  const commands = payloads.map((payload) => {
+    buffer.set(payload, offset)
+    return buffer.subarray(offset, (offset += payload.byteLength))
+  })
+  return { commands, lastIndex }
+}
+
+/** A handover no longer counts for the backoff after this time. */
+const forgetMillis = 600_000
+
+/** Transfers the leadership when the engine hangs (see `Replay.successorOfStalled`). Call it after each turn of a leader. */
+const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
+  let [handovers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
+  return ({ after, nowMillis }: Turn): void => {
+    const stalledMillis = engine.callMillis()
+    if (stalledMillis < after.config.electionTimeoutMillis) return
+    if (nowMillis - lastMillis > forgetMillis) handovers = 0
+    const to = Replay.successorOfStalled(after, {
+      stalledMillis,
+      handovers,
+      appliedIndex: applier.appliedIndex(),
+      nowMillis
+    })
+    // The transfer of an earlier turn may still be in the mailbox.
+    if (to === undefined || nowMillis - lastMillis < after.config.electionTimeoutMillis) return
+    handovers += 1
+    lastMillis = nowMillis
+    node.supervisor.runFork(
+      Effect.logWarning(
+        `This leader hands over to ${to}, because a call of its state machine has not ended for ${Math.round(stalledMillis)} ms. Check the engine and its disk`
+      ).pipe(
+        Effect.andThen(calls.admin.transferLeadership(to)),
+        Effect.catch(({ message }) => Effect.logWarning(`The handover has failed: ${message}`)),
+        Effect.asVoid
+      )
+    )
+  }
+}

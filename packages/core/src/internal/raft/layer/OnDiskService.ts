@@ -1,0 +1,199 @@
+/** The public `OnDiskRaft` service: a node of this floor alone, whose application is a storage engine of the user's (see `engine`). */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Random from "effect/Random"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { InvalidOptions } from "../../../RaftConfig.ts"
+import { type ForwardingApplication, makeReasonCodec } from "../calls/Forwarding.ts"
+import * as Proposals from "../calls/Proposals.ts"
+import * as Reads from "../calls/Reads.ts"
+import { writeAll } from "../engine/Copies.ts"
+import * as Engine from "../engine/Engine.ts"
+import * as EngineApplication from "../engine/EngineApplication.ts"
+import * as Position from "../engine/Position.ts"
+import { CommandTooLarge, InvalidArgument } from "../errors/Calls.ts"
+import { fromReason, type RaftError, type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
+import { isStop, type Reason } from "../errors/Reason.ts"
+import type { NodeStopped } from "../errors/Stops.ts"
+import { Lagging, type NoLeader, NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
+import { newStore } from "../model/ClusterIdentity.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import * as Term from "../model/Term.ts"
+import * as Recovery from "../node/Recovery.ts"
+import { OnDiskStateMachine } from "../ports/OnDiskStateMachine.ts"
+import { isUsed } from "../ports/RaftStorage.ts"
+import type { Raft } from "../Raft.ts"
+import { validate } from "./Arguments.ts"
+import * as BareNode from "./BareNode.ts"
+import * as NodeOptions from "./NodeOptions.ts"
+
+/**
+ * Why `propose` has no result. `error.outcome` says whether the command may have been applied.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type ProposeReason =
+  | NoLeader
+  | OutcomeUnknown
+  | Overloaded
+  | ReasonGroup<InvalidArgument | CommandTooLarge>
+  | NodeStopped
+
+/**
+ * Why `read` has not run its effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type ReadReason = NoLeader | Lagging | Overloaded | ReasonGroup<InvalidArgument> | NodeStopped
+
+/** Raft takes the snapshots of this node, so it has the settings for that too. */
+export const configNames = [...NodeOptions.configNames, "snapshotEveryEntries", "snapshotEveryBytes"] as const
+
+/** Starts a node, which runs until the Scope closes or the node fails. */
+export const make = Effect.fnUntraced(function* (options: NodeOptions.NumericOptions) {
+  const machine = yield* OnDiskStateMachine
+  return yield* BareNode.start(options, {
+    readsWaitUntil: "Applied",
+    checkStore: (recovered) => Position.find(machine, recovered),
+    make: Effect.fnUntraced(function* (raft, startIndex) {
+      const engine = yield* Engine.make(raft.node, machine, startIndex)
+      const cost = new EngineApplication.EngineCost("a command", false)
+      const { forwarding, propose } = makePropose(raft, cost)
+      const read = makeRead(raft, engine)
+      const pin = Effect.andThen(read(Effect.void), engine.export(engine.index))
+      return {
+        application: { ...EngineApplication.make(raft, engine, cost), forwarding },
+        methods: { propose, read, export: Stream.unwrap(Effect.map(pin, ({ bytes }) => bytes)) }
+      }
+    })
+  })
+})
+
+const forwardedReasons = makeReasonCodec(
+  Schema.Union([NotLeader, OutcomeUnknown, Overloaded, CommandTooLarge, InvalidArgument]),
+  isStop
+)
+
+const makePropose = (raft: Raft, cost: EngineApplication.EngineCost) => {
+  const { calls } = raft
+  // The application answers every command with bytes.
+  const proposeHere = calls.propose as Proposals.ProposingNode<Uint8Array>["propose"]
+  const node = { ...BareNode.observe(raft), propose: proposeHere, forward: calls.forwarder.forward }
+
+  /** The command is not copied. The log makes the copy that counts, so a caller who changes it too early garbles only that command. */
+  const submit = (payload: Uint8Array): Effect.Effect<Uint8Array, Reason> => {
+    const tooLarge = BareNode.checkSize(raft, payload)
+    return tooLarge === undefined
+      ? Effect.map(
+          Proposals.propose(node, { kind: "Command", machine: 0, payload, cost }),
+          ({ reply }) => reply
+        )
+      : Effect.fail(tooLarge)
+  }
+  const forwarding: ForwardingApplication = {
+    ...forwardedReasons,
+    propose: (proposal) => {
+      const refusal =
+        proposal.kind === "Command"
+          ? BareNode.checkSize(raft, proposal.payload)
+          : new InvalidArgument({
+              method: "propose",
+              detail: "a peer has forwarded an entry that is not a command"
+            })
+      return refusal === undefined ? proposeHere({ ...proposal, cost }) : Effect.fail(refusal)
+    }
+  }
+  return {
+    forwarding,
+    propose: (command: Uint8Array) =>
+      toRaftError<Uint8Array, ProposeReason>(
+        command instanceof Uint8Array
+          ? submit(command)
+          : Effect.flatMap(validate("propose", { command }), (valid) => submit(valid.command))
+      )
+  }
+}
+
+const makeRead = (raft: Raft, engine: Engine.Engine) => {
+  const { applier, node } = raft
+  const observed = BareNode.observe(raft)
+  const confirm = Reads.read({ ...observed, readApplied: Effect.sync }, constVoid, { mayUseLease: false })
+  const isRunning = Effect.suspend(() => {
+    const reason = node.supervisor.stopped()
+    return reason === undefined ? Effect.void : Effect.fail(reason)
+  })
+  const refuse = () =>
+    Effect.fail(
+      fromReason<ReadReason>(
+        new Lagging({
+          appliedIndex: applier.appliedIndex(),
+          commitIndex: node.health.leaderCommitIndex(),
+          detail: "it is installing a copy of the state. Use another node, or try again later"
+        })
+      )
+    )
+  const linearizable = toRaftError<void, ReadReason>(confirm)
+
+  return <A, E, R>(
+    query: Effect.Effect<A, E, R>,
+    options?: { readonly consistency?: "linearizable" | "stale" | undefined }
+  ): Effect.Effect<A, E | RaftError<ReadReason>, R> => {
+    const prepare =
+      options === undefined && Effect.isEffect(query)
+        ? linearizable
+        : toRaftError<void, ReadReason>(
+            Effect.flatMapEager(validate("read", { query, options }), (valid): Effect.Effect<void, Reason> =>
+              valid.options?.consistency === "stale" ? isRunning : confirm
+            )
+          )
+    return Effect.andThen(prepare, engine.reading(query, refuse))
+  }
+}
+
+/**
+ * Stores a copy as the first snapshot of a cluster whose only voter is this node, which installs it when it starts. The other members
+ * are learners, so they join on empty directories.
+ */
+export const seed = Effect.fnUntraced(function* <E, R>(
+  given: NodeOptions.NumericOptions,
+  bytes: Stream.Stream<Uint8Array, E, R>
+) {
+  const { clusterName, groupId, membership, nodeId } = yield* BareNode.checkOptions(given)
+  if (membership.voters.length === 0)
+    return yield* new InvalidOptions({
+      option: "join",
+      detail: "a seeded node begins a new cluster. List its members instead"
+    })
+  const store = yield* Recovery.openStore({ clusterName, groupId, nodeId })
+  const { identity: stored, snapshot } = store.recovered
+  const hasData = isUsed(store.recovered) || snapshot !== undefined || (stored?.cluster ?? null) !== null
+  if (hasData && !BareNode.isSeeding(store.recovered))
+    return yield* BareNode.refuseDirectory(
+      "it has the data of a node; nothing was changed. Seed an empty or a new directory"
+    )
+
+  // Until the copy is complete, a node would take the directory for an empty one, and begin an empty cluster.
+  const identity = { ...(yield* newStore), machines: [] }
+  yield* store.saveIdentity({ ...identity, isSeeding: true })
+  const base = { index: LogIndex.LogIndex.make(1), term: Term.next(Term.zero) }
+  const meta = {
+    id: `seed-${(yield* Random.nextIntBetween(0, 2 ** 45)).toString(36)}`,
+    lastIndex: base.index,
+    lastTerm: base.term,
+    lastTimestampMillis: 0,
+    termStartMillis: 0,
+    membership: {
+      _tag: "Simple",
+      voters: membership.voters.filter(({ id }) => id === nodeId),
+      learners: membership.voters
+        .filter(({ id }) => id !== nodeId)
+        .map((member) => ({ ...member, autoPromote: true }))
+    }
+  } as const
+  yield* writeAll(yield* store.snapshots.writer({ meta, purpose: "Take" }), bytes)
+  yield* store.write({ hardState: { currentTerm: base.term, votedFor: null }, base, blocks: [] })
+  yield* store.saveIdentity(identity)
+}, Effect.scoped)
