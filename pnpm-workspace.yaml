@@ -6,6 +6,8 @@ packages:
 nodeVersion: 26.15.1
 
 allowBuilds:
+  # Its package has the binaries, so nothing needs to be built.
+  classic-level: false
   node: true
   # Its script only prints a warning about versions.
   protobufjs: false
@@ -31,6 +33,7 @@ catalog:
   "@types/ws": 8.18.2
   "@vitejs/plugin-react": 6.4.0
   axe-core: 4.14.1
+  classic-level: 3.0.0
   drizzle-orm: 0.45.4
   effect: 4.2.2
   graphile-worker: 0.18.0

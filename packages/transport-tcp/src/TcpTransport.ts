@@ -1,8 +1,8 @@
 /**
  * Sends Raft messages between nodes over TCP.
  *
- * The layer owns the listening port and the connections. It serves one node at a time, so a process that runs several groups needs
- * a layer and a port for each. When the node closes, its connections, fibers and timers end; when the layer closes, the port is
+ * The layer owns the listening port and the connections. Several groups can share it, with one node of each, and can be opened
+ * and closed while it runs. Each has connections of its own. When a node closes, its connections, fibers and timers end; when the layer closes, the port is
  * closed. With `tls` both ends present certificates that prove their node ids. Without it, addresses outside this machine are
  * refused unless `insecure` is set.
  *
@@ -64,7 +64,7 @@ export interface Options {
   /** The longest delay between two attempts to connect. Default: 1 second. */
   readonly maxReconnectDelay?: Duration.Input | undefined
   /**
-   * A further connection evicts the oldest one that is still in its handshake, or is closed. Default: 256, or an eighth of
+   * A further connection evicts the oldest one that is still in its handshake, or is closed. Each peer has one for each group. Default: 1024, or an eighth of
    * the files that the process may open.
    */
   readonly maxConnections?: number | undefined
@@ -118,25 +118,27 @@ export const make: (
 ) => Effect.Effect<TcpTransport, InvalidOptions | TransportError, Scope.Scope> = Effect.fnUntraced(
   function* (options) {
     const tcp = yield* settingsOf(options)
-    let current: TcpEndpoint.TcpEndpoint | undefined
+    const groups = PeerListener.makeGroups(tcp.silenceMillis)
     const { address, security, serve, warn } = yield* Listener.make({
       ...tcp,
       connectionsFrom: "peers",
       acceptsPlaintext: true
     })
-    yield* serve((accepted) => PeerListener.handle(accepted, { ...tcp, endpoint: () => current, warn }))
+    yield* serve((accepted) => PeerListener.handle(accepted, { ...tcp, groups, warn }))
 
     const open = Effect.fnUntraced(function* (endpoint: EndpointOptions) {
+      const { groupId } = endpoint
+      const current = groups.open.get(groupId)?.identity.nodeId
       const problem =
         (current &&
-          `node ${current.identity.nodeId} is open here already; each node of each group needs its own port`) ??
+          `node ${current} of group ${groupId} is open here already; a port serves only one node of each group`) ??
         validateAttributes(endpoint) ??
         (security._tag === "Tls" ? security.credentials.requireNode(endpoint.nodeId) : undefined)
       if (problem !== undefined) return yield* listenFailed(tcp.listen, problem)
       const opened = yield* TcpEndpoint.make(endpoint, { tcp, security, warn })
       yield* Effect.acquireRelease(
-        Effect.sync(() => (current = opened)),
-        () => Effect.sync(() => (current = undefined))
+        Effect.sync(() => groups.open.set(groupId, opened)),
+        () => Effect.sync(() => groups.open.delete(groupId))
       )
       return opened
     })

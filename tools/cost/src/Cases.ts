@@ -1,5 +1,6 @@
 /** The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and record again. */
 import * as Caller from "@effect-raft/core/Caller"
+import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as EtcdServer from "@effect-raft/etcd/EtcdServer"
@@ -229,6 +230,35 @@ const putUnwatchedRow: Call<Pairs["Service"]> = (client, sequence) =>
         new CostError({ message: `a write has run ${queryRuns} live queries that it does not concern` })
       )
 
+// A storage engine of the user's own, which does nothing, and `propose` in the leader's process
+
+const noResult = new Uint8Array(0)
+const idleEngine = Layer.succeed(OnDiskRaft.OnDiskStateMachine, {
+  position: Effect.undefined,
+  isEmpty: Effect.succeed(true),
+  apply: (commands) => Effect.succeed(commands.map(() => noResult)),
+  flush: Effect.void,
+  export: Effect.succeed(Stream.empty),
+  install: Stream.runDrain
+})
+
+const engine = (): Subject<OnDiskRaft.OnDiskRaft["Service"]> => {
+  let leader: OnDiskRaft.OnDiskRaft["Service"]
+  return {
+    startNode: Effect.fnUntraced(function* ({ clients: _, ...options }) {
+      const raft = yield* build(
+        OnDiskRaft.OnDiskRaft,
+        Layer.provide(NodeRaft.layerOnDisk(options), idleEngine)
+      )
+      if (options.nodeId === "n1") leader = raft
+      return raft
+    }),
+    connect: () => Effect.sync(() => leader)
+  }
+}
+
+const propose: Call<OnDiskRaft.OnDiskRaft["Service"]> = (raft) => raft.propose(value)
+
 export const cases: ReadonlyArray<Case> = [
   makeCase("put-1", store, put),
   makeCase("put-64", store, put, { callers: 64 }),
@@ -243,6 +273,8 @@ export const cases: ReadonlyArray<Case> = [
   makeCase("sqlite-get-64", pairs, getRow, { callers: 64, warmUp: putRow }),
   makeCase("live-1", watchedPairs(1), putUnwatchedRow),
   { ...makeCase("live-1000", watchedPairs(1000), putUnwatchedRow), atMost: { times: 1.05, of: "live-1" } },
+  makeCase("propose-1", engine(), propose),
+  makeCase("propose-64", engine(), propose, { callers: 64 }),
   makeCase("etcd-put-64", etcd, etcdPut, { callers: 64 }),
   makeCase("etcd-get-64", etcd, etcdGet, { callers: 64, warmUp: etcdPut })
 ]

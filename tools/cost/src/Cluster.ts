@@ -11,9 +11,7 @@ import { join } from "node:path"
 /** `clients` is a free address, which the clients of a case get as an endpoint. */
 export type NodeOptions = NodeRaft.Options<never> & { readonly clients: string }
 
-export type StartNode = (
-  options: NodeOptions
-) => Effect.Effect<RaftNode.RaftNode["Service"], Error, Scope.Scope>
+export type StartNode = (options: NodeOptions) => Effect.Effect<RaftNode.Administration, Error, Scope.Scope>
 
 const nodeIds = ["n1", "n2", "n3"]
 
@@ -40,7 +38,7 @@ export const start = Effect.fnUntraced(function* (startNode: StartNode) {
   return endpoints
 })
 
-const awaitLeadership = (node: RaftNode.RaftNode["Service"]) =>
+const awaitLeadership = (node: RaftNode.Administration) =>
   node.statusChanges.pipe(
     Stream.filter(({ role }) => role === "Leader"),
     Stream.runHead,

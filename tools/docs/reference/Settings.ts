@@ -28,7 +28,8 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Node without state machines",
     "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`. " +
-      "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
+      "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above. " +
+      "`OnDiskRaft.layer` and `NodeRaft.layerOnDisk` take the same, and in `config` also `snapshotEveryEntries` and `snapshotEveryBytes`",
     [nodeOptions, "Options"]
   ],
   [

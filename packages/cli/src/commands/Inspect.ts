@@ -109,7 +109,9 @@ const of = (report: InspectionReport): string =>
         name,
         meta === null ? "unreadable" : `up to ${meta.lastIndex} of term ${meta.lastTerm}`,
         meta?.onDiskBytes !== undefined
-          ? `${meta.onDiskBytes} bytes in the state's own files`
+          ? report.stateFiles.length === 0
+            ? "the state is in the application's storage engine"
+            : `${meta.onDiskBytes} bytes in the state's own files`
           : sizeBytes === null
             ? ""
             : `${sizeBytes} bytes`,

@@ -30,6 +30,6 @@ describe("a process with a high limit or none", () => {
     ["a system without the file", ConnectionLimit.limitIn("")]
   ])("accepts as many connections as a node can serve: %s", (_, limit) => {
     assert.strictEqual(ConnectionLimit.maxConnections("clients", limit), 10_000)
-    assert.strictEqual(ConnectionLimit.maxConnections("peers", limit), 256)
+    assert.strictEqual(ConnectionLimit.maxConnections("peers", limit), 1024)
   })
 })

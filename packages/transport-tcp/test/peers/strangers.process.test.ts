@@ -94,7 +94,10 @@ describe("unknown processes at the port", () => {
         const early = yield* TcpTransport.make({ ...anyPort, minReconnectDelay: 1, maxReconnectDelay: 2 })
         const site = yield* TcpTransport.make(anyPort)
         yield* openNode(early, b, { a: site.address })
-        yield* logged(lines, /Debug: Closed a connection .*: no node is open at this address now/)
+        yield* logged(
+          lines,
+          /Debug: Closed a connection .*: no node of group default is open at this address now/
+        )
         yield* logged(lines, /Debug: No connection with a at .*closed/)
         const rest = yield* Queue.clear(lines)
         assert.deepStrictEqual(

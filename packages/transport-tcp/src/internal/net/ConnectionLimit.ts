@@ -38,7 +38,7 @@ export const maxConnections = (
 const shares = {
   web: { most: 20_000, share: 1 / 3 },
   clients: { most: 10_000, share: 1 / 8 },
-  peers: { most: 256, share: 1 / 8 }
+  peers: { most: 1024, share: 1 / 8 }
 } as const
 
 /**

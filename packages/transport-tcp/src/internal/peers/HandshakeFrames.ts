@@ -71,9 +71,6 @@ export const checkHello = (hello: Hello, listening: ListeningNode): string | und
   if (hello.clusterName !== listening.clusterName) {
     return `node ${listening.nodeId} belongs to cluster ${listening.clusterName}, node ${hello.from} to cluster ${hello.clusterName}`
   }
-  if (hello.groupId !== listening.groupId) {
-    return `node ${listening.nodeId} belongs to group ${listening.groupId}, node ${hello.from} to group ${hello.groupId}; each group needs its own ports`
-  }
   if (hello.to !== listening.nodeId) {
     return `node ${hello.from} expects node ${hello.to} at this address, but this is node ${listening.nodeId}`
   }

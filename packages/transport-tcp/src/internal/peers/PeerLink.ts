@@ -71,7 +71,9 @@ export class PeerLink implements DialledLink {
   }
 
   get name(): string {
-    return this.address === undefined ? this.peer : `${this.peer} at ${Host.formatHostPort(this.address)}`
+    const { groupId } = this.options
+    const peer = groupId === "default" ? this.peer : `${this.peer} of group ${groupId}`
+    return this.address === undefined ? peer : `${peer} at ${Host.formatHostPort(this.address)}`
   }
 
   /** The node's handler, until the link is closed. */

@@ -17,16 +17,31 @@ import type { Raft } from "../Raft.ts"
 import type { Durations } from "../trace/Durations.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 
-/** Adds the attributes of a node to all metrics that `effect` records. */
-export const withAttributes = <A, E, R>(
-  node: { readonly groupId: GroupId; readonly nodeId: NodeId },
-  effect: Effect.Effect<A, E, R>
-): Effect.Effect<A, E, R> =>
-  Effect.updateService(effect, Metric.CurrentMetricAttributes, (attributes) => ({
-    ...attributes,
-    node: node.nodeId,
-    group: node.groupId
+/**
+ * Adds the attributes of a node to all metrics that `start` and its fibers record. When the node that it has started is closed, they
+ * are removed, because a process may open and close groups for as long as it runs.
+ */
+export const withAttributes = Effect.fnUntraced(function* <A, E, R>(
+  { groupId: group, nodeId: node }: { readonly groupId: GroupId; readonly nodeId: NodeId },
+  start: Effect.Effect<A, E, R>
+) {
+  const registry = yield* Metric.MetricRegistry
+  // A second node with these ids fails to start, and must not take the first one's metrics with it.
+  let hasStarted = false
+  yield* Effect.addFinalizer(() =>
+    Effect.sync(() => {
+      for (const [key, { attributes }] of hasStarted ? registry : [])
+        if (attributes?.["node"] === node && attributes["group"] === group) registry.delete(key)
+    })
+  )
+  const started = yield* Effect.updateService(start, Metric.CurrentMetricAttributes, (all) => ({
+    ...all,
+    node,
+    group
   }))
+  hasStarted = true
+  return started
+})
 
 /** Counts elections and changes of the leader until the Scope closes. */
 const countElections = Effect.fnUntraced(function* (node: Node) {

@@ -28,8 +28,8 @@ export const ClusterName = Schema.String.check(isName)
 export type ClusterName = typeof ClusterName.Type
 
 /**
- * The name of a Raft group. Several groups may share a process. In memory they may also share a transport and a storage; with TCP and
- * files, each needs its own port and directory.
+ * The name of a Raft group. Several groups may share a process, a transport and a storage. With files, each needs its own
+ * directory.
  *
  * @category models
  * @since 0.1.0

@@ -1,0 +1,31 @@
+/** What a node offers for one partition. Both methods work on any node. */
+import { OnDiskRaft } from "@effect-raft/core/OnDiskRaft"
+import { Context, Effect, Layer } from "effect"
+import { Database } from "./Database.ts"
+import { keyOf, type Message, toBytes, toText } from "./Partition.ts"
+
+const make = Effect.gen(function* () {
+  const raft = yield* OnDiskRaft
+  const db = yield* Database
+
+  /** Returns the message's offset. After any error it is safe to send the same message again. */
+  const publish = (message: Message) =>
+    Effect.map(raft.propose(toBytes(message)), (result): number | null => JSON.parse(toText(result)))
+
+  /** Up to 100 messages from this offset on. */
+  const consume = (from: number) =>
+    raft.read(
+      Effect.gen(function* () {
+        const end = Math.min(Number((yield* db.get("next")) ?? 0), from + 100)
+        const bodies: Array<string> = []
+        for (let offset = from; offset < end; offset++) bodies.push((yield* db.get(keyOf(offset)))!)
+        return bodies
+      })
+    )
+
+  return { publish, consume }
+})
+
+export class Log extends Context.Service<Log, Effect.Success<typeof make>>()("message-log/Log") {}
+
+export const layer = Layer.effect(Log, make)
