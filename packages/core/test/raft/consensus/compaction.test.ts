@@ -158,7 +158,7 @@ describe("if snapshots are closer together than the length of the largest window
     expect(dropped({ snapshotTransfer }, { snapshotTrailingBytes: 0 })).toBe(18)
   })
 
-  it("as much stays as a state on disk has, up to the largest window, also without writes", () => {
+  it("as much stays as a large state has, on disk or in memory, up to the largest window, also without writes", () => {
     const { state } = leader({ term: 1, config: { snapshotTrailingBytes: 8 * entryBytes } })
     const atRest = { ...state, log: RaftLog.truncateFrom(log, index(last + 1)) }
     const droppedWith = (entries: number) => {
@@ -166,6 +166,9 @@ describe("if snapshots are closer together than the length of the largest window
       return Compaction.lastToDrop(atRest, { ...snapshots, snapshot }, readings)
     }
     expect([0, 7, 100].map(droppedWith)).toEqual([15, 13, 12])
+    const droppedInMemory = (entries: number) =>
+      Compaction.lastToDrop(atRest, { ...snapshots, sizeBytes: entries * entryBytes }, readings)
+    expect([7, 100].map(droppedInMemory)).toEqual([13, 12])
   })
 
   it("no additional entries stay for a peer that is silent or disconnected", () => {

@@ -1,7 +1,8 @@
 /** A node that still replays its log avoids leading. An election timeout is 100 ms, and a heartbeat interval 20 ms. */
 import { describe, expect, it } from "vitest"
+import * as Replay from "../../../src/internal/raft/consensus/Replay.ts"
 import * as Build from "../../support/consensus/Build.ts"
-import { follower, followerOf, leader, type Subject } from "../../support/consensus/Harness.ts"
+import { follower, followerOf, index, leader, type Subject } from "../../support/consensus/Harness.ts"
 
 const given = { term: 3, log: [1, 1, 2, 3], committed: 4 }
 
@@ -64,4 +65,19 @@ describe("a leader", () => {
     const node = reports(reports(elected(), "n2", 1), "n3", 4)
     expect(targets(node.happens({ _tag: "TransferRequested", requestId: 1, to: null }))).toEqual(["n3"])
   })
+})
+
+it("a leader whose state machine is stalled hands over to a voter that has applied more, and waits longer each time", () => {
+  const node = leader({ term: 1 })
+  node.replicatesTo("n2")
+  node.receives("n2", { ...Build.accepted({ term: 1, match: 1 }), appliedIndex: index(1) })
+  const successor = (stalledMillis: number, handovers = 0, appliedIndex = 0) =>
+    Replay.successorOfStalled(node.state, {
+      stalledMillis,
+      handovers,
+      appliedIndex,
+      nowMillis: node.nowMillis
+    })
+  expect([successor(399), successor(400), successor(400, 0, 1)]).toEqual([undefined, "n2", undefined])
+  expect([successor(1599, 2), successor(1600, 2)]).toEqual([undefined, "n2"])
 })

@@ -31,6 +31,22 @@ describe("a follower that is far behind", () => {
     })
   )
 
+  it.effect("gets a second copy, with a warning, if more is written meanwhile than the log can keep", () =>
+    Effect.gen(function* () {
+      const cluster = yield* withFollowerBehind
+      cluster.engine("n1").during = slowChunks
+      const large = Effect.suspend(() => cluster.raft("n1").propose(new Uint8Array(2 ** 20)))
+      yield* Effect.all([
+        cluster.start("n3"),
+        advance(500),
+        drive(Effect.repeat(large, { times: 70 })),
+        advance("20 seconds")
+      ])
+      assert.match(cluster.logs.join(), /n3 needs another copy of the state/)
+      assert.lengthOf(yield* cluster.read("n3"), 102)
+    })
+  )
+
   it.effect("lets no read see a half-replaced state, also after a crash, and repeats the install", () =>
     Effect.gen(function* () {
       const cluster = yield* withFollowerBehind
