@@ -28,9 +28,13 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Node without state machines",
     "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`. " +
-      "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above. " +
-      "`OnDiskRaft.layer` and `NodeRaft.layerOnDisk` take the same, and in `config` also `snapshotEveryEntries` and `snapshotEveryBytes`",
+      "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
     [nodeOptions, "Options"]
+  ],
+  [
+    "Node with a storage engine of your own",
+    "`OnDiskRaft.layer` and `NodeRaft.layerOnDisk` take the options of a node without state machines, and in `config` also `snapshotEveryEntries` and `snapshotEveryBytes`",
+    ["core/src/OnDiskRaft.ts", "Options"]
   ],
   [
     "Timeouts, backpressure and snapshots",

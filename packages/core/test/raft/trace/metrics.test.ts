@@ -82,8 +82,7 @@ describe("the metrics of a node", () => {
       })
 
       yield* cluster.stop(leader)
-      // A histogram is recorded, not read from the node.
-      assert.hasAllKeys(yield* valuesOf(leader), ["raft_fsync_duration_seconds"])
+      assert.isEmpty(yield* valuesOf(leader))
       const next = yield* cluster.awaitLeader()
       assert.deepInclude(yield* valuesOf(next), { raft_elections_total: 1, raft_leader_changes_total: 1 })
     }).pipe(separately)
