@@ -8,7 +8,7 @@ export class Database extends Context.Service<
   Database,
   {
     readonly get: (key: string) => Effect.Effect<string | undefined>
-    /** Writes all rows or none. */
+    /** Writes all rows or none. A node that stops waits for that. */
     readonly write: (rows: ReadonlyArray<Row>) => Effect.Effect<void>
     /** Makes all writes durable. */
     readonly flush: Effect.Effect<void>
@@ -36,7 +36,7 @@ export const layerLevel = (directory: string) =>
               rows.map(([key, value]) => ({ type: "put", key, value })),
               { sync: true }
             )
-          ),
+          ).pipe(Effect.uninterruptible),
         flush: Effect.void,
         // The compaction makes the deletions durable, and frees their space.
         clear: Effect.promise(() => db.clear().then(() => db.compactRange("", "~"))),

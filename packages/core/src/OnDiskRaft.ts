@@ -138,7 +138,8 @@ export const layer = (
  * anything else that your `install` can read, such as the export of a database that was never replicated.
  *
  * `options` are those of {@link layer}. When the node starts, the copy **replaces whatever its engine has**. Seed only one node, and
- * start the other `members` with empty directories and engines: they get the data from it, and become voters.
+ * start the other `members` with empty directories and engines: they get the data from it, and become voters. Each seeded node begins a
+ * cluster of its own.
  *
  * Fails with `InvalidOptions` if the store has data. If it fails or is interrupted later, no node starts on the store until you have
  * seeded it again.

@@ -128,18 +128,18 @@ export const make: (
 
     const open = Effect.fnUntraced(function* (endpoint: EndpointOptions) {
       const { groupId } = endpoint
-      const current = groups.open.get(groupId)?.identity.nodeId
       const problem =
-        (current &&
-          `node ${current} of group ${groupId} is open here already; a port serves only one node of each group`) ??
         validateAttributes(endpoint) ??
         (security._tag === "Tls" ? security.credentials.requireNode(endpoint.nodeId) : undefined)
       if (problem !== undefined) return yield* listenFailed(tcp.listen, problem)
       const opened = yield* TcpEndpoint.make(endpoint, { tcp, security, warn })
-      yield* Effect.acquireRelease(
-        Effect.sync(() => groups.open.set(groupId, opened)),
-        () => Effect.sync(() => groups.open.delete(groupId))
-      )
+      const register = Effect.suspend(() => {
+        const current = groups.open.get(groupId)?.identity.nodeId
+        if (current === undefined) return Effect.succeed(groups.open.set(groupId, opened))
+        const detail = `node ${current} of group ${groupId} is open here already; a port serves only one node of each group`
+        return Effect.fail(listenFailed(tcp.listen, detail))
+      })
+      yield* Effect.acquireRelease(register, () => Effect.sync(() => groups.open.delete(groupId)))
       return opened
     })
 

@@ -31,19 +31,50 @@ describe("a follower that is far behind", () => {
     })
   )
 
-  it.effect("gets a second copy, with a warning, if more is written meanwhile than the log can keep", () =>
+  it.effect.each([
+    ["n1", "chunk", /more was written before its end than the log can keep/],
+    ["n3", "install", /n3 needs another copy of the state/]
+  ] as const)(
+    "gets a second copy, with a warning, if the log overflows during the first (%#)",
+    ([at, slow, warning]) =>
+      Effect.gen(function* () {
+        const cluster = yield* withFollowerBehind
+        cluster.engine(at).during = (call) => (call === slow ? Effect.sleep("20 seconds") : Effect.void)
+        const large = Effect.suspend(() => cluster.raft("n1").propose(new Uint8Array(2 ** 20)))
+        yield* Effect.all([cluster.start("n3"), advance(500), drive(Effect.repeat(large, { times: 120 }))])
+        cluster.engine(at).during = () => Effect.void
+        yield* advance("2 seconds")
+        assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 80)
+        yield* advance("30 seconds")
+        assert.match(cluster.logs.join(), warning)
+        assert.lengthOf(yield* cluster.read("n3"), 152)
+      })
+  )
+
+  it.effect(
+    "makes the leader flush first, so that a power failure does not have it install its own export",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* withFollowerBehind
+        const engine = cluster.engine("n1")
+        engine.during = slowChunks
+        yield* Effect.all([cluster.write("n1", 1), cluster.start("n3"), advance(1000)])
+        assert.deepStrictEqual([engine.count("export"), engine.flushed], [1, engine.current])
+      })
+  )
+
+  it.effect("gets its copy although the export's finalizer dies, and none that is not bytes", () =>
     Effect.gen(function* () {
       const cluster = yield* withFollowerBehind
-      cluster.engine("n1").during = slowChunks
-      const large = Effect.suspend(() => cluster.raft("n1").propose(new Uint8Array(2 ** 20)))
-      yield* Effect.all([
-        cluster.start("n3"),
-        advance(500),
-        drive(Effect.repeat(large, { times: 70 })),
-        advance("20 seconds")
-      ])
-      assert.match(cluster.logs.join(), /n3 needs another copy of the state/)
-      assert.lengthOf(yield* cluster.read("n3"), 102)
+      const { machine } = cluster.engine("n1")
+      const dying = Effect.tap(machine.export, () => Effect.addFinalizer(() => Effect.die("not closed")))
+      Object.assign(machine, { export: Effect.succeed(Stream.make("text")) })
+      yield* Effect.andThen(cluster.start("n3"), advance("1 second"))
+      Object.assign(machine, { export: dying })
+      yield* advance("11 seconds")
+      assert.match(cluster.logs.join(), /but got a string.*was not closed: not closed/s)
+      assert.lengthOf(yield* cluster.read("n3"), 31)
+      assert.strictEqual((yield* cluster.raft("n1").status).term, 1)
     })
   )
 
@@ -108,6 +139,23 @@ describe("a follower that is far behind", () => {
     })
   )
 })
+
+it.effect("an engine whose calls take long, however many commands they have, gets large batches", () =>
+  Effect.gen(function* () {
+    const cluster = yield* Effect.tap(EngineCluster.make(1), ({ startAll }) => startAll)
+    const engine = cluster.engine("n1")
+    engine.during = (call) => (call === "apply" ? Effect.sleep(300) : Effect.void)
+    yield* cluster.write("n1", 10)
+    const caller = Effect.repeat(cluster.propose("n1", "x"), { times: 3 })
+    yield* drive(
+      Effect.all(
+        Array.from({ length: 100 }, () => caller),
+        { concurrency: "unbounded" }
+      )
+    )
+    assert.isBelow(engine.count("apply"), 35)
+  })
+)
 
 describe("an export", () => {
   it.effect("has what was committed before it, and begins a new cluster that the other members join", () =>

@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Queue from "effect/Queue"
 import { empty, toBytes } from "../../../../../tests/support/fixtures/ListEngine.ts"
 import * as Raft from "../../../src/Raft.ts"
 import { specificOf } from "../../../src/RaftError.ts"
@@ -230,6 +231,21 @@ it.effect("Raft.layer refuses the directory of an engine, of which it would deli
       Effect.provideContext(Layer.build(Raft.layer({ nodeId: "n1", members })), ports)
     )
     assert.include(error.message, "start OnDiskRaft.layer on it")
+  })
+)
+
+it.effect("the snapshot of a service on Raft.layer is not installed", () =>
+  Effect.gen(function* () {
+    const { engine, members, ports, start } = yield* EngineCluster.make(1)
+    yield* Raft.Raft.use(({ applyCh, snapshot }) =>
+      Effect.flatMap(drive(Queue.take(applyCh)), ({ index }) => snapshot(index, toBytes("state")))
+    ).pipe(
+      Effect.andThen(advance(100)),
+      Effect.provide(Raft.layer({ nodeId: "n1", members })),
+      Effect.provideContext(ports)
+    )
+    assert.include((yield* Effect.flip(start("n1"))).message, "snapshot of a service on Raft.layer")
+    assert.isEmpty(engine("n1").calls)
   })
 )
 

@@ -11,6 +11,7 @@ import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import * as Compaction from "../consensus/Compaction.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotWriter, StorageError } from "../ports/RaftStorage.ts"
@@ -18,17 +19,18 @@ import type { Raft } from "../Raft.ts"
 import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Engine } from "./Engine.ts"
+import { toIoFailed } from "./Position.ts"
 
 /** Writes a stream of any chunks, and commits. */
 export const writeAll = <E, R>(writer: SnapshotWriter, bytes: Stream.Stream<Uint8Array, E, R>) =>
   Stream.runForEach(bytes, (chunk) =>
-    chunk.byteLength <= chunkBytes
-      ? writer.write(chunk)
-      : Effect.forEach(
+    chunk instanceof Uint8Array
+      ? Effect.forEach(
           offsetsIn(chunk.byteLength),
           (at) => writer.write(chunk.subarray(at, at + chunkBytes)),
           { discard: true }
         )
+      : Effect.fail(toIoFailed("export", `expected a stream of Uint8Array, but got a ${typeof chunk}`))
   ).pipe(Effect.andThen(writer.commit))
 
 const offsetsIn = (sizeBytes: number): ReadonlyArray<number> =>
@@ -47,7 +49,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   const writing = Semaphore.makeUnsafe(1)
 
   /** The size of the state is not known. This one keeps the largest window of the log for followers that are behind. */
-  const toMark = (meta: SnapshotMeta): SnapshotMeta => ({
+  const toMark = ({ isExport: _, ...meta }: SnapshotMeta): SnapshotMeta => ({
     ...meta,
     id: `${node.owner.nodeId}-${meta.lastIndex}-mark`,
     onDiskBytes: config.snapshotTrailingBytes
@@ -70,17 +72,27 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       index === snapshot?.lastIndex
         ? { index, term: snapshot.lastTerm, timestampMillis: snapshot.lastTimestampMillis }
         : RaftLog.entryAt(log, index)
-    return Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last)
+    const meta = Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, last)
+    return { ...meta, isExport: true }
   }
+
+  /** No mark is written during an export, so the log grows. Beyond its bound, the peer would need the next copy anyway. */
+  const overtaken = Effect.sleep(config.electionTimeoutMillis).pipe(
+    Effect.repeat({ while: () => Compaction.mayHoldLog(node.state()) }),
+    Effect.andThen(Effect.fail(toIoFailed("export", "more was written before its end than the log can keep")))
+  )
 
   /** Writes an export into the store. If that fails, a mark takes the place of the unfinished part. */
   const spool = Effect.gen(function* () {
     const exporting = yield* Scope.fork(yield* Effect.scope)
     const { bytes, description: meta } = yield* Scope.provide(engine.export(describeState), exporting)
+    // After a power failure, a node whose engine is behind the stored copy would install its own export.
+    yield* engine.flush
     return yield* Effect.flatMap(snapshots.writer({ meta, purpose: "Take" }), (writer) =>
-      writeAll(writer, bytes)
+      Effect.raceFirst(writeAll(writer, bytes), overtaken)
     ).pipe(
       Scope.use(exporting),
+      Effect.catchDefect((defect) => Effect.fail(toIoFailed("export", defect))),
       Effect.andThen(snapshots.reader),
       // The reader keeps the file open, so its space is free as soon as the transfer ends.
       Effect.tap(removeCopy(meta)),

@@ -71,7 +71,11 @@ export const make = Effect.fnUntraced(function* (
   const applyUpTo = (lastIndex: LogIndex.LogIndex, commands: ReadonlyArray<Uint8Array>) =>
     orStop("apply", LogIndex.plus(index, 1), () =>
       Effect.map(machine.apply(commands, Position.format(state().storeId, lastIndex)), (results) => {
-        if (!Array.isArray(results) || results.length !== commands.length || !results.every(isBytes))
+        if (
+          !Array.isArray(results) ||
+          results.length !== commands.length ||
+          results.findIndex(isNoBytes) >= 0
+        )
           throw new Error(`expected an array with one Uint8Array for each of the ${commands.length} commands`)
         index = lastIndex
         return results as ReadonlyArray<Uint8Array>
@@ -108,7 +112,8 @@ export const make = Effect.fnUntraced(function* (
       bytes: Stream.Stream<Uint8Array, StorageError>
     ) {
       isReplacing = true
-      if (readers > 0) yield* Effect.andThen(noReaders.close, noReaders.await)
+      if (readers > 0) noReaders.closeUnsafe()
+      yield* noReaders.await
       yield* oneAtATime(() =>
         Scope.close(exports, Exit.void).pipe(
           Effect.andThen(orStop("install", lastIndex, () => machine.install(bytes))),
@@ -123,10 +128,14 @@ export const make = Effect.fnUntraced(function* (
     /** Pins the state until the Scope closes. `describe` runs while no command is applied, so it sees the index of that state. */
     export: Effect.fnUntraced(function* <A>(describe: () => A) {
       const scope = yield* Scope.fork(exports)
+      const ofEngine = yield* forkGuarded(scope)
       const pin = oneAtATime(() =>
         isReplacing
           ? replaced()
-          : Effect.map(Scope.provide(machine.export, scope), (bytes) => ({ bytes, description: describe() }))
+          : Effect.map(Scope.provide(machine.export, ofEngine), (bytes) => ({
+              bytes,
+              description: describe()
+            }))
       )
       const pinning = yield* Effect.acquireRelease(Effect.forkIn(pin, supervisor.scope), (fiber, exit) =>
         // A caller that has left does not wait for a pin that is still running.
@@ -149,4 +158,14 @@ export const make = Effect.fnUntraced(function* (
   }
 })
 
-const isBytes = (value: unknown): boolean => value instanceof Uint8Array
+const isNoBytes = (value: unknown): boolean => !(value instanceof Uint8Array)
+
+/** A Scope for the engine's export, which closes with `parent`. A finalizer that fails must not stop one leader after another. */
+const forkGuarded = (parent: Scope.Scope) => {
+  const scope = Scope.makeUnsafe()
+  const close = (exit: Exit.Exit<unknown, unknown>) =>
+    Effect.catchDefect(Scope.close(scope, exit), (defect) =>
+      Effect.logWarning(`An export of the state machine was not closed: ${messageOf(defect)}`)
+    )
+  return Effect.as(Scope.addFinalizerExit(parent, close), scope)
+}

@@ -21,12 +21,22 @@ import type { Turn } from "../trace/RaftTrace.ts"
 import * as Copies from "./Copies.ts"
 import type { Engine } from "./Engine.ts"
 
-/** What a command costs the engine. The applier's own measurement would be that of a lookup. */
+/** A lone command counts with at most this time, so that the log's window lets a batch of several form. */
+const loneCommandMillis = 20
+
+/**
+ * What one more command costs the engine. The applier's own measurement would be that of a lookup. The fixed time of a call, such as an
+ * fsync, does not count: it would close the log's window, although larger batches are the cure for it.
+ */
 export class EngineCost extends CommandCost {
+  private fixedMillis = 0
+
   override onHandled(): void {}
 
   onBatch(millis: number, commands: number): void {
-    if (commands > 0) super.onHandled(millis / commands)
+    this.fixedMillis = commands > 1 ? Math.min(this.fixedMillis, millis) : millis
+    if (commands === 1) super.onHandled(Math.min(millis, loneCommandMillis))
+    if (commands > 1) super.onHandled((millis - this.fixedMillis) / (commands - 1))
   }
 }
 

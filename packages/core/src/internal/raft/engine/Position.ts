@@ -51,8 +51,10 @@ export const find = Effect.fnUntraced(function* (
   const index = position?.storeId === identity?.storeId ? position?.index : undefined
 
   // An interrupted install may have left anything, so the database says nothing about whose it is.
-  if (snapshot !== undefined && snapshot.onDiskBytes === undefined && (index ?? 0) < snapshot.lastIndex)
-    return undefined
+  if (snapshot?.["isExport"] === true) {
+    if ((index ?? 0) < snapshot.lastIndex) return undefined
+  } else if (snapshot !== undefined && snapshot.onDiskBytes === undefined)
+    return yield* refuse("it has the snapshot of a service on Raft.layer", "Use a different directory")
 
   const flushedIndex = snapshot?.lastIndex ?? 0
   const lastIndex = Math.max(base.index, flushedIndex, ...blocks.slice(-1).map(LogEntry.lastIndex))

@@ -185,6 +185,7 @@ export const seed = Effect.fnUntraced(function* <E, R>(
     lastTerm: base.term,
     lastTimestampMillis: 0,
     termStartMillis: 0,
+    isExport: true,
     membership: {
       _tag: "Simple",
       voters: membership.voters.filter(({ id }) => id === nodeId),

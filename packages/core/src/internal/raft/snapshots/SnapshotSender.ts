@@ -105,13 +105,17 @@ const sendWhenNeeded = (
   { moved, needed }: Latches
 ): Effect.Effect<never, StorageError> => {
   const sendNewest = Effect.flatMap(node.makeCopy ?? node.openSnapshot, (reader) =>
-    reader === undefined
-      ? Effect.succeed(false)
-      : Effect.tap(transfer(node, peer, moved, reader), () => warnIfOvertaken(node, peer, reader))
+    reader === undefined ? Effect.succeed(false) : transfer(node, peer, moved, reader)
   ).pipe(Effect.scoped)
   const failures = FailedSnapshots.make("Send")
-  const sendCopy = sendNewest.pipe(
-    Effect.tap(() => Effect.sync(failures.onSuccess)),
+  let hasSentCopy = false
+  const warnOfNextCopy = Effect.logWarning(
+    `${peer} needs another copy of the state. If that repeats, more is written while one is sent and installed than the log can keep, ` +
+      "and it catches up only when the writes slow down"
+  )
+  const sendCopy = Effect.suspend(() => (hasSentCopy ? warnOfNextCopy : Effect.void)).pipe(
+    Effect.andThen(sendNewest),
+    Effect.tap((hasSent) => Effect.sync(() => ((hasSentCopy = hasSent), failures.onSuccess()))),
     Effect.catch((error) => Effect.as(failures.onFailure(error), false))
   )
   return Latch.await(needed).pipe(
@@ -122,18 +126,6 @@ const sendWhenNeeded = (
     Effect.forever
   )
 }
-
-const warnIfOvertaken = (
-  node: SendingNode,
-  peer: NodeId,
-  { meta, sizeBytes }: SnapshotReader
-): Effect.Effect<void> =>
-  node.makeCopy !== undefined && Snapshotting.isOutdated(node.state(), meta) && isDue(node, peer)
-    ? Effect.logWarning(
-        `${peer} needs another copy of the state (${sizeBytes} bytes), because more was written during the last one than the log can keep. ` +
-          "It catches up only when the writes slow down, or the disks and the network are faster"
-      )
-    : Effect.void
 
 /** Sends one snapshot. Returns whether anything was sent. */
 const transfer = (node: SendingNode, peer: NodeId, moved: Latch.Latch, reader: SnapshotReader) =>
