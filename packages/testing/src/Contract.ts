@@ -1,5 +1,5 @@
 /**
- * What the test suites for adapters have in common: `RaftStorageContract` and `RaftTransportContract`.
+ * What the test suites for adapters have in common: `RaftStorageContract`, `RaftTransportContract` and `OnDiskStateMachineContract`.
  *
  * @since 0.1.0
  */

@@ -2,17 +2,19 @@
  * Tests state machines, and the application around them, in a whole cluster in memory: real nodes, a simulated network and disks, and virtual time.
  *
  * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the machines under
- * random faults. {@link makeService} and {@link simulateService} do the same for your own service on `Raft`. All of them check the
+ * random faults. {@link makeService} and {@link simulateService} do the same for your own service on `Raft`, and
+ * {@link makeOnDisk} and {@link simulateOnDisk} for a storage engine under `OnDiskRaft`. All of them check the
  * safety properties of the Raft paper (figure 3) at each step of each node, and fail if a node stops by itself or a fiber of your
  * application dies unnoticed.
  *
  * @since 0.1.0
  */
+import type * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import type * as Raft from "@effect-raft/core/Raft"
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import type { MachineNode, RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
-import { NodeOptions, RaftOptions } from "@effect-raft/core/unstable"
+import { NodeOptions, OnDiskService, RaftOptions } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -21,14 +23,18 @@ import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as Control from "./internal/cluster/ClusterControl.ts"
 import * as Deploy from "./internal/cluster/Deploy.ts"
+import type { AnyNodes } from "./internal/cluster/Nodes.ts"
+import * as OnDiskNodes from "./internal/cluster/OnDiskCluster.ts"
 import * as ServiceNodes from "./internal/cluster/ServiceCluster.ts"
 import * as TestCluster from "./internal/cluster/TestCluster.ts"
+import type { Disk } from "./internal/disk/ServiceDisk.ts"
 import type { Invariant } from "./internal/invariants/MachineChecks.ts"
 import type { Network } from "./internal/network/Rpc.ts"
 
 export type { ClusterControl, ClusterOptions } from "./internal/cluster/ClusterControl.ts"
 export { NotReached } from "./internal/cluster/Nodes.ts"
 export type { ServiceChecks } from "./internal/cluster/ServiceCluster.ts"
+export { Disk, type DiskReader } from "./internal/disk/ServiceDisk.ts"
 export type { Invariant } from "./internal/invariants/MachineChecks.ts"
 export { Network, type Remote } from "./internal/network/Rpc.ts"
 export type { ServiceWorkload } from "./internal/simulation/ServiceSimulation.ts"
@@ -38,7 +44,12 @@ export {
   type SimulateOptions,
   simulateSeed
 } from "./internal/simulation/Simulate.ts"
-export { simulateService, type SimulateServiceOptions } from "./internal/simulation/SimulateService.ts"
+export {
+  simulateOnDisk,
+  type SimulateOnDiskOptions,
+  simulateService,
+  type SimulateServiceOptions
+} from "./internal/simulation/SimulateService.ts"
 export {
   addToSummary,
   emptySummary,
@@ -56,6 +67,7 @@ export {
   workload,
   type WorkloadFor
 } from "./internal/simulation/Workload.ts"
+export { holdClock } from "./internal/time/TestClockMover.ts"
 
 /**
  * A `TestClock` on which real time changes nothing, for a test that calls `TestClock.adjust` itself. The clock of `it.effect` waits only one
@@ -272,13 +284,13 @@ export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> 
    */
   readonly client: (name: string) => Network["Service"]
   /** The services of a running node, to look into it without the network. */
-  readonly app: (nodeId: string) => Context.Context<A | Raft.Raft>
+  readonly app: (nodeId: string) => Context.Context<A | Raft.Raft | Disk>
 }
 
 /**
  * Starts a cluster in which each node runs `Raft` with your service on top, until the scope closes. It needs the `TestClock`, which
  * `it.effect` provides. The service is the cluster's `app`: it is built anew at each start of a node, and ends with the node. Its
- * requirements other than `Raft` and {@link Network} come from the caller, and all nodes share them. To read `applyCh` in the test itself, pass `Layer.empty`.
+ * requirements other than `Raft`, {@link Network} and {@link Disk} come from the caller, and all nodes share them. To read `applyCh` in the test itself, pass `Layer.empty`.
  *
  * The safety properties of Raft are checked as in {@link make}. The test also fails if a fiber of the service dies unobserved, or if the
  * fiber that reads `applyCh` ends. The test kit cannot see your service's state, so check its answers, or set `compareSnapshots`.
@@ -306,7 +318,11 @@ export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> 
 export const makeService = <A, E, R>(
   service: Layer.Layer<A, E, R>,
   options: ServiceOptions<NoInfer<A>> = {}
-): Effect.Effect<ServiceCluster<A, E>, StartError | E, Scope.Scope | Exclude<R, Raft.Raft | Network>> =>
+): Effect.Effect<
+  ServiceCluster<A, E>,
+  StartError | E,
+  Scope.Scope | Exclude<R, Raft.Raft | Network | Disk>
+> =>
   Effect.gen(function* () {
     const config = yield* NodeOptions.toConfig(options.config, NodeOptions.configNames)
     const { compareSnapshots, describeCommand, failure } = options as ServiceNodes.ServiceChecks
@@ -317,12 +333,95 @@ export const makeService = <A, E, R>(
       describeCommand,
       failure
     })
-    yield* cluster.awaitApps as Effect.Effect<void, E>
-    const made: ServiceCluster<A, E> = {
-      ...Control.make<E>(cluster),
-      node: (nodeId) => cluster.local(Control.known(cluster, nodeId)),
-      client: cluster.clientNetwork,
-      app: (nodeId) => Control.appOf(cluster, nodeId)
-    }
-    return made
+    return yield* toServiceCluster<Raft.Raft["Service"], A | Raft.Raft | Disk, E>(cluster)
+  })
+
+/**
+ * The settings of {@link makeOnDisk}; all have a default.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface OnDiskOptions<A = never> extends Omit<ServiceOptions<A>, "compareSnapshots" | "config"> {
+  /** The `config` of every node. Set `snapshotEveryEntries` and `snapshotTrailingEntries` low, so that a follower that was down needs a copy of the state. */
+  readonly config?: OnDiskRaft.Options["config"]
+}
+
+/**
+ * A running cluster of a service on `OnDiskRaft`. `A` is what both layers provide, and `E` are their errors.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface OnDiskCluster<A, E = never> extends Omit<ServiceCluster<A, E>, "app" | "node"> {
+  /** The `OnDiskRaft` of a node's latest start. Its calls do not advance the time: pass them to `drive`. */
+  readonly node: (nodeId: string) => OnDiskRaft.OnDiskRaft["Service"]
+  /** The services of a running node, to look into it without the network. */
+  readonly app: (nodeId: string) => Context.Context<A | OnDiskRaft.OnDiskRaft | Disk>
+}
+
+/**
+ * Like {@link makeService}, for a service on `OnDiskRaft`. At each start of a node, `stateMachine` is built first, then Raft, and then
+ * `service`, which gets everything that `stateMachine` provides, as well as `OnDiskRaft` and {@link Network}. Both layers can ask for the
+ * node's {@link Disk}. The test also fails if two nodes return different results for a command.
+ *
+ * `stateMachine` may be a real engine, in a directory that it names after `Disk.name`. The kit uses {@link holdClock} to build and close
+ * that layer, for all calls of the port, and for the queries of `read`, so each run is the same. `kill` waits until the engine has
+ * closed. It cannot take the unflushed writes from a real engine, though.
+ *
+ * @example
+ * ```ts
+ * import type { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
+ * import { RaftTest } from "@effect-raft/testing"
+ * import { it } from "@effect/vitest"
+ * import { Effect, Layer } from "effect"
+ *
+ * declare const engine: Layer.Layer<OnDiskStateMachine, never, RaftTest.Disk>
+ *
+ * it.effect("a node takes commands after a power failure", () =>
+ *   Effect.gen(function* () {
+ *     const cluster = yield* RaftTest.makeOnDisk(engine, Layer.empty)
+ *     yield* cluster.kill("n1")
+ *     yield* cluster.start("n1")
+ *     yield* cluster.drive(cluster.node("n1").propose(Uint8Array.of(1)))
+ *   })
+ * )
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeOnDisk = <Engine, E1, R1, A, E2, R2>(
+  stateMachine: Layer.Layer<Engine | OnDiskRaft.OnDiskStateMachine, E1, R1>,
+  service: Layer.Layer<A, E2, R2>,
+  options: OnDiskOptions<NoInfer<A | Engine>> = {}
+): Effect.Effect<
+  OnDiskCluster<A | Engine, E1 | E2>,
+  StartError | E1 | E2,
+  | Scope.Scope
+  | Exclude<R1, Disk>
+  | Exclude<R2, Engine | OnDiskRaft.OnDiskStateMachine | OnDiskRaft.OnDiskRaft | Network | Disk>
+> =>
+  Effect.gen(function* () {
+    const config = yield* NodeOptions.toConfig(options.config, OnDiskService.configNames)
+    const { describeCommand, failure } = options as ServiceNodes.ServiceChecks
+    const settings = yield* Control.toSettings(options, config)
+    const cluster = yield* OnDiskNodes.make({
+      ...settings,
+      stateMachine,
+      app: service,
+      describeCommand,
+      failure
+    })
+    type Provided = A | Engine | OnDiskRaft.OnDiskRaft | Disk
+    return yield* toServiceCluster<OnDiskRaft.OnDiskRaft["Service"], Provided, E2>(cluster)
+  })
+
+/** Waits until the services are built. */
+const toServiceCluster = <Node, A, E>(cluster: AnyNodes<Node>) =>
+  Effect.as(cluster.awaitApps as Effect.Effect<void, E>, {
+    ...Control.make<E>(cluster),
+    node: (nodeId: string) => cluster.local(Control.known(cluster, nodeId)),
+    client: cluster.clientNetwork,
+    app: (nodeId: string) => Control.appOf<A>(cluster, nodeId)
   })

@@ -9,6 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import type { Host } from "../network/Rpc.ts"
+import { afterEachSleep } from "../time/Time.ts"
 
 export interface Options {
   readonly layer: Layer.Layer<never, unknown, unknown>
@@ -43,16 +44,10 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
   const killed = Deferred.makeUnsafe<void>()
   const isKilled = () => Deferred.isDoneUnsafe(killed)
   // A finalizer that waits delays the interruption of other fibers. No timer may wake those in a dead process.
-  const mortalClock: Clock.Clock = {
-    currentTimeMillis: clock.currentTimeMillis,
-    currentTimeMillisUnsafe: () => clock.currentTimeMillisUnsafe(),
-    currentTimeNanos: clock.currentTimeNanos,
-    currentTimeNanosUnsafe: () => clock.currentTimeNanosUnsafe(),
-    monotonicTimeNanos: clock.monotonicTimeNanos,
-    monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe(),
-    sleep: (duration) =>
-      Effect.flatMap(clock.sleep(duration), () => (isKilled() ? Effect.never : Effect.void))
-  }
+  const mortalClock = afterEachSleep(
+    clock,
+    Effect.suspend(() => (isKilled() ? Effect.never : Effect.void))
+  )
   const own = context.pipe(
     Context.add(Clock.Clock, mortalClock),
     Context.add(Random.Random, yield* Random.withSeed(Random.Random, seed))

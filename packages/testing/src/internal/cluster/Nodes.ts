@@ -98,7 +98,7 @@ export interface AnyNodes<Handle> {
     options?: { readonly within?: Duration.Input }
   ) => Effect.Effect<A, E | NotReached, R>
   /** Like `drive`, for an effect that must not be left half done: it continues after a failure in the testbed, and dies if it does not end. */
-  readonly finish: <E>(what: string, effect: Effect.Effect<void, E>) => Effect.Effect<void, E>
+  readonly finish: <A, E>(what: string, effect: Effect.Effect<A, E>) => Effect.Effect<A, E>
   /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
   readonly until: (
     what: string,

@@ -1,9 +1,12 @@
-/** A test cluster whose nodes run the `Raft` service, with a service of the test on top. */
+/** A test cluster whose nodes run the `Raft` service, with a service of the test on top. `OnDiskCluster` shares all but the node. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import type { NodeId } from "@effect-raft/core/Identity"
 import { Raft } from "@effect-raft/core/Raft"
 import { RaftService } from "@effect-raft/core/unstable"
+import * as MemoryDisk from "../disk/MemoryDisk.ts"
+import * as ServiceDisk from "../disk/ServiceDisk.ts"
 import * as SnapshotComparison from "../invariants/SnapshotComparison.ts"
 import { Network } from "../network/Rpc.ts"
 import type { AnyNodes } from "./Nodes.ts"
@@ -35,35 +38,70 @@ export interface ServiceChecks<A = never> {
 export interface Options extends TestNodes.Options, ServiceChecks {
   /** Called for each two snapshots that were compared. Without it, a test fails at its end if there were none. */
   readonly onSnapshotsCompared?: () => void
+  /** How long the calls of each `Disk` take. Default: no time. */
+  readonly diskDelay?: ServiceDisk.Delay | undefined
 }
 
-/** Starts a cluster that runs until the scope closes. The service is `options.app`. */
-export const make = ({ app, compareSnapshots = false, failure, onSnapshotsCompared, ...options }: Options) =>
-  TestNodes.make<Raft["Service"]>(
-    {
+interface Tools extends TestNodes.Tools {
+  /** The `Disk` of the node's latest run. */
+  readonly sessionOf: (nodeId: NodeId) => ServiceDisk.Session
+}
+
+/** Starts a cluster of any kind whose service, `options.app`, also gets a `Network` and a `Disk`. */
+export const start = <Handle>(
+  { app, diskDelay = () => Effect.void, failure, ...options }: Options,
+  makeKind: TestNodes.MakeKind<Handle, Tools>
+) =>
+  Effect.suspend(() => {
+    const { disk, volumeOf } = ServiceDisk.beside(options.disk ?? MemoryDisk.make())
+    const sessions = new Map<NodeId, ServiceDisk.Session>()
+    const sessionOf = (nodeId: NodeId) => sessions.get(nodeId)!
+    const settings = {
       ...options,
+      disk,
       app: app && failure ? withWatcher(app, failure) : app,
       describeCommand: options.describeCommand ?? describeAsText
-    },
-    (violate) => {
-      const decode = typeof compareSnapshots === "function" ? compareSnapshots : undefined
-      const comparison =
-        compareSnapshots === false ? undefined : SnapshotComparison.make(decode, violate, onSnapshotsCompared)
-      return {
-        start: (nodeOptions) =>
-          Effect.map(RaftService.make(nodeOptions), (raft) => comparison?.watch(raft) ?? raft),
-        servicesOf: (raft, { network, watcher }) => {
-          // With `failure`, the service itself tells why its reader has ended.
-          const watched = failure ? raft : { ...raft, applyCh: watcher.watchReaders(raft.applyCh) }
-          return Effect.succeed(Context.add(Context.make(Raft, watched), Network, network))
-        },
-        checkAtEnd:
-          onSnapshotsCompared === undefined && comparison
-            ? () => comparison.checkAtEnd(options.groupId)
-            : undefined
-      }
     }
-  )
+    return TestNodes.make<Handle>(settings, (violate, tools) => {
+      const kind = makeKind(violate, { ...tools, sessionOf })
+      return {
+        ...kind,
+        start: (nodeOptions, nodeId) => {
+          sessions.set(nodeId, volumeOf(tools.ownerOf(nodeId)).open(diskDelay))
+          return kind.start(nodeOptions, nodeId)
+        },
+        servicesOf: (node, run) =>
+          Effect.map(kind.servicesOf(node, run), (services) =>
+            Context.add(
+              Context.add(services, Network, run.network),
+              ServiceDisk.Disk,
+              sessionOf(run.nodeId).disk
+            )
+          )
+      }
+    })
+  })
+
+/** Starts a cluster on `Raft` that runs until the scope closes. */
+export const make = ({ compareSnapshots = false, onSnapshotsCompared, ...options }: Options) =>
+  start<Raft["Service"]>(options, (violate) => {
+    const decode = typeof compareSnapshots === "function" ? compareSnapshots : undefined
+    const comparison =
+      compareSnapshots === false ? undefined : SnapshotComparison.make(decode, violate, onSnapshotsCompared)
+    return {
+      start: (nodeOptions) =>
+        Effect.map(RaftService.make(nodeOptions), (raft) => comparison?.watch(raft) ?? raft),
+      servicesOf: (raft, { watcher }) => {
+        // With `failure`, the service itself tells why its reader has ended.
+        const watched = options.failure ? raft : { ...raft, applyCh: watcher.watchReaders(raft.applyCh) }
+        return Effect.succeed(Context.make(Raft, watched))
+      },
+      checkAtEnd:
+        onSnapshotsCompared === undefined && comparison
+          ? () => comparison.checkAtEnd(options.groupId)
+          : undefined
+    }
+  })
 
 /** Turns the service's failure into a fiber that dies, which `AppFailures` sees. */
 const withWatcher = (
@@ -73,7 +111,7 @@ const withWatcher = (
 
 const maxShownLength = 200
 
-const describeAsText = (command: Uint8Array): string => {
+export const describeAsText = (command: Uint8Array): string => {
   const text = new TextDecoder().decode(command)
   if (text === "" || /[\p{Cc}\uFFFD]/u.test(text)) return `${command.byteLength}B`
   return text.length > maxShownLength ? `${text.slice(0, maxShownLength)}…` : text

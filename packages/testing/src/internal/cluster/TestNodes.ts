@@ -34,7 +34,7 @@ import type { LinkSettings } from "../network/LinkFaults.ts"
 import * as MemoryNetwork from "../network/MemoryNetwork.ts"
 import * as Rpc from "../network/Rpc.ts"
 import * as TestClockMover from "../time/TestClockMover.ts"
-import type { Time } from "../time/Time.ts"
+import { inside, type Time } from "../time/Time.ts"
 import type { AppFailures } from "./AppFailures.ts"
 import { shownEvents } from "./Failures.ts"
 import * as NodeFailures from "./NodeFailures.ts"
@@ -110,18 +110,22 @@ export interface Kind<Handle> {
   readonly checkAtEnd?: (() => void) | undefined
 }
 
-/** Starts nodes that run until the scope closes. `makeKind` gets the function with which its checks fail the test. */
+/** The parts of a cluster that exist before its nodes. `context` has the services of the caller of `make`. */
+export interface Tools extends Pick<AnyNodes<never>, "addressOf" | "finish" | "ownerOf" | "time"> {
+  readonly context: Context.Context<never>
+}
+
+/** `violate` is the function with which the checks of the kind fail the test. */
+export type MakeKind<Handle, T = Tools> = (violate: (violation: Violation) => never, tools: T) => Kind<Handle>
+
+/** Starts nodes that run until the scope closes. */
 export const make = <Handle>(
   options: Options,
-  makeKind: (violate: (violation: Violation) => never) => Kind<Handle>
+  makeKind: MakeKind<Handle>
 ): Effect.Effect<AnyNodes<Handle>, StartError, Scope.Scope> =>
   Effect.flatMap(TestClockMover.current, (time) => time.track(makeOn(time, options, makeKind)))
 
-const makeOn = <Handle>(
-  time: Time,
-  options: Options,
-  makeKind: (violate: (violation: Violation) => never) => Kind<Handle>
-) =>
+const makeOn = <Handle>(time: Time, options: Options, makeKind: MakeKind<Handle>) =>
   Effect.gen(function* () {
     // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
     yield* Effect.yieldNow
@@ -160,7 +164,8 @@ const makeOn = <Handle>(
       const events = describeCommand && property === "Divergence" ? trace.story(shownEvents) : undefined
       failures.fail({ property, detail: where + message, cause: violation, events })
     })
-    const kind = makeKind(invariants.violate)
+    const finish: Tools["finish"] = (what, effect) => waits.finish(what, effect)
+    const kind = makeKind(invariants.violate, { addressOf, context, finish, ownerOf, time })
     const observer = new NodeObserver()
 
     // --- nodes ------------------------------------------------------------------------------------
@@ -257,7 +262,7 @@ const makeOn = <Handle>(
         },
         settingsOf: (address, direction) => network.settingsOf(linkTo(address, direction).link),
         hasOwnSettings: (address, direction) => network.hasOwnSettings(linkTo(address, direction).link),
-        awake: Effect.callback((resume) => network.unlessPaused(nodeId, () => resume(Effect.void))),
+        awake: Effect.callback((resume) => network.unlessPaused(nodeId, () => resume(Effect.void)), inside),
         serve: (handler) => runningApp(nodeId)?.serve(handler)
       })
     }

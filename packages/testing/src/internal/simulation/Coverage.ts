@@ -77,6 +77,11 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   rushCallsAnswered: number
   rushCallsAbandoned: number
   renewals: number
+  /** Crashes and power failures that hit a node in this call of its `OnDiskStateMachine`. An export lasts until its Scope closes. */
+  crashesInApply: number
+  crashesInFlush: number
+  crashesInExport: number
+  crashesInInstall: number
 }
 
 export const zero = (): Counters => ({
@@ -122,6 +127,10 @@ export const zero = (): Counters => ({
   rushCallsAnswered: 0,
   rushCallsAbandoned: 0,
   renewals: 0,
+  crashesInApply: 0,
+  crashesInFlush: 0,
+  crashesInExport: 0,
+  crashesInInstall: 0,
   tornWrites: 0,
   failedFsyncs: 0,
   failedWrites: 0,

@@ -75,6 +75,41 @@ const withClients = (fault: Fault, clients: ReadonlyArray<string>, rng: Rng): Fa
   return { ...fault, groups }
 }
 
+/**
+ * Adds what a storage engine needs to be tested: frequent compactions, followers that miss one, and crashes in its calls. Exports and
+ * installs are rare and short, so a crash at a random time would almost never hit one.
+ */
+export const withEngineFaults = (
+  plan: Plan,
+  { faults: kind }: DrawPlan.Bounds,
+  groupIds: ReadonlyArray<string | undefined>
+): Plan => {
+  const rng = makeRng(`${plan.seed}/engine`)
+  const config = {
+    ...plan.config,
+    snapshotEveryEntries: rng.oneOf([4, 8, 20]),
+    snapshotTrailingEntries: rng.oneOf([0, 0, 3])
+  }
+  if (kind === "none") return { ...plan, config }
+  const faults = [...plan.faults]
+  for (let at = rng.within([1_000, 2_000]); at < plan.durationMillis; at += rng.within([1_500, 3_000])) {
+    const groupId = rng.oneOf(groupIds)
+    const add = (atMillis: number, forMillis: number, fault: Fault) =>
+      faults.push({ atMillis, forMillis, ...(groupId && { groupId }), fault })
+    const call = rng.oneOf(["apply", "flush", "export", "install"] as const)
+    const needsCopy = call === "export" || call === "install"
+    const downMillis = needsCopy ? rng.within([600, 1_200]) : 0
+    if (needsCopy) add(at, downMillis, { _tag: "Crash", node: "follower", keepsUnsynced: rng.happens(0.5) })
+    add(at + downMillis, rng.within([1, 300]), {
+      _tag: "CrashInCall",
+      call,
+      afterMillis: rng.within([1, needsCopy ? 80 : call === "flush" ? 4 : 8]),
+      keepsUnsynced: rng.happens(0.5)
+    })
+  }
+  return { ...plan, config, faults: faults.sort((one, other) => one.atMillis - other.atMillis) }
+}
+
 /** The parts of a plan that the author of a service can act on. The others concern state machines, or Raft's insides. */
 export const settingsOf = (plan: Plan): object =>
   Struct.pick(plan, [

@@ -7,6 +7,7 @@ import type { AnyRaftError } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { AnyNodes } from "../cluster/Nodes.ts"
+import type { EngineCall } from "../cluster/OnDiskCluster.ts"
 import { reliable, Rng } from "../network/LinkFaults.ts"
 import type { Counters } from "./Coverage.ts"
 import type { NodeProcess } from "./NodeProcess.ts"
@@ -36,6 +37,8 @@ export interface Target {
   /** Takes a backup at a node, as soon as that is possible. Only state machines have backups and rushes. */
   readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
   readonly rush?: (rush: Rush, millis: number) => Effect.Effect<void>
+  /** Waits until a node begins this call of its storage engine, if the nodes have one. */
+  readonly awaitCall?: (call: EngineCall) => Effect.Effect<NodeId>
   readonly counters: Counters
 }
 
@@ -130,6 +133,20 @@ const crash = (
     yield* startIfDown(cluster, nodeId)
   })
 
+/** How long a `CrashInCall` waits for its call. */
+const awaitCallMillis = 2_000
+
+const crashInCall = Effect.fnUntraced(function* (
+  { awaitCall, cluster }: Target,
+  { afterMillis, call, keepsUnsynced }: Extract<Fault, { readonly _tag: "CrashInCall" }>,
+  whileDown: Effect.Effect<void>
+) {
+  const caller = yield* Effect.timeoutOption(awaitCall?.(call) ?? Effect.never, awaitCallMillis)
+  if (caller._tag === "None") return
+  yield* Effect.sleep(afterMillis)
+  yield* crash(cluster, caller.value, keepsUnsynced, whileDown)
+})
+
 /** Returns `undefined` if the fault is not possible now. `victim` is the node that the fault names. */
 const inject = (
   target: Target,
@@ -174,6 +191,8 @@ const inject = (
       return flap(network, fault, time)
     case "Crash":
       return crash(cluster, node, fault.keepsUnsynced, time)
+    case "CrashInCall":
+      return crashInCall(target, fault, time)
     case "Blackout":
       return Effect.forEach(cluster.nodeIds, (nodeId) => crash(cluster, nodeId, false, time), {
         concurrency: "unbounded",

@@ -32,6 +32,12 @@ export const Fault = Schema.TaggedUnion({
   Flap: { one: NodeId, other: NodeId, periodMillis: Schema.Int },
   /** The machine loses its power and restarts. `keepsUnsynced`: unsynced writes are not lost. */
   Crash: { node: Victim, keepsUnsynced: Schema.Boolean },
+  /** Like `Crash`, for the next node that begins this call of its `OnDiskStateMachine`, `afterMillis` into the call. */
+  CrashInCall: {
+    call: Schema.Literals(["apply", "flush", "export", "install"]),
+    afterMillis: Schema.Int,
+    keepsUnsynced: Schema.Boolean
+  },
   /** All machines lose their power at the same time. */
   Blackout: {},
   /** An orderly shutdown and a start. */

@@ -1,10 +1,9 @@
 /**
- * One simulated run of a service on `Raft`, in one group or in several.
+ * One simulated run of a service on `Raft` or `OnDiskRaft`, in one group or in several.
  *
  * The clusters and their faults are those of `Simulation`. The clients are the user's own clerks, which call the service over the
  * simulated network. The kit cannot see the service's state, so it judges the service by its answers.
  */
-import type { Raft } from "@effect-raft/core/Raft"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -14,6 +13,8 @@ import type * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import { shownEvents } from "../cluster/Failures.ts"
+import type { AnyNodes } from "../cluster/Nodes.ts"
+import * as OnDiskCluster from "../cluster/OnDiskCluster.ts"
 import * as ServiceCluster from "../cluster/ServiceCluster.ts"
 import type * as TestNodes from "../cluster/TestNodes.ts"
 import * as History from "../linearizability/History.ts"
@@ -21,7 +22,9 @@ import * as Linearizability from "../linearizability/Linearizability.ts"
 import { makeRng, type Rng } from "../network/LinkFaults.ts"
 import { Network } from "../network/Rpc.ts"
 import { clientName } from "./DrawServicePlan.ts"
+import * as EngineCalls from "./EngineCalls.ts"
 import * as Nemesis from "./Nemesis.ts"
+import { OutsideWaits } from "./OutsideWaits.ts"
 import type { Plan } from "./Plan.ts"
 import * as Run from "./Run.ts"
 import * as SimulatedCluster from "./SimulatedCluster.ts"
@@ -55,7 +58,9 @@ export interface ServiceWorkload<State, Input, Output> {
 
 export interface Service extends ServiceCluster.ServiceChecks {
   /** By the id of the group, which is `undefined` if there is only one. */
-  readonly layers: ReadonlyMap<string | undefined, Layer.Layer<never, unknown, Raft | Network>>
+  readonly layers: ReadonlyMap<string | undefined, Layer.Layer<never, unknown, unknown>>
+  /** With it, the nodes of all groups run `OnDiskRaft`. */
+  readonly stateMachine: OnDiskCluster.Options["stateMachine"] | undefined
   /** Overrides the settings of the plan. */
   readonly config: TestNodes.Options["config"]
 }
@@ -68,32 +73,54 @@ export const run = <State, Input, Output>(
   workload: ServiceWorkload<State, Input, Output>,
   plan: Plan,
   options: Run.Options
-): Run.Report<History.Operation<Input, Output>> =>
-  Run.execute(plan, options, (started) => simulate(started, service, workload))
+): Run.Report<History.Operation<Input, Output>> => {
+  const outside = new OutsideWaits()
+  const context = outside.install(options.context ?? Context.empty())
+  const report = Run.execute<History.Operation<Input, Output>>(plan, { ...options, context }, (started) =>
+    simulate(started, service, workload)
+  )
+  return { ...report, failure: report.failure && outside.explain(report.failure, plan.seed) }
+}
+
+/** How long a `Disk` waits. Scans are slow, so that commands are applied in the middle of an export. */
+const diskMillis = { Read: [1, 2], Scan: [1, 100], Write: [1, 3] } as const
+
+const startGroup = Effect.fnUntraced(function* (
+  run: Run.Run<unknown>,
+  { config, layers, stateMachine, ...checks }: Service,
+  groupId: string | undefined
+) {
+  const { counters, plan } = run
+  const calls = EngineCalls.make(counters)
+  const rng = makeRng(`${plan.seed}/disks/${groupId}`)
+  const own = {
+    ...checks,
+    app: layers.get(groupId),
+    diskDelay: (call) => Effect.sleep(rng.within(diskMillis[call])),
+    onSnapshotsCompared: () => void (counters.snapshotsCompared += 1)
+  } satisfies Partial<ServiceCluster.Options>
+  const target = yield* SimulatedCluster.start(run, {
+    groupId,
+    make: (given): Effect.Effect<AnyNodes<Nemesis.Operated>, unknown, Scope.Scope> => {
+      const settings = { ...given, ...own, config: { ...given.config, ...config } }
+      if (stateMachine === undefined) return ServiceCluster.make(settings)
+      const disk = calls.countCrashes(given.disk!)
+      return OnDiskCluster.make({ ...settings, disk, stateMachine, onCall: calls.onCall })
+    },
+    operate: (cluster, nodeId) => cluster.local(nodeId)
+  })
+  return { groupId, target: { ...target, awaitCall: calls.awaitCall } }
+})
 
 const simulate = Effect.fnUntraced(function* <State, Input, Output>(
   run: Run.Run<History.Operation<Input, Output>>,
-  { config, layers, ...checks }: Service,
+  service: Service,
   workload: ServiceWorkload<State, Input, Output>
 ) {
-  const { counters, plan, testbed } = run
+  const { plan, testbed } = run
   const recorder = yield* History.make<Input, Output>()
   run.history = () => Effect.runSync(recorder.operations)
-  const onSnapshotsCompared = () => void (counters.snapshotsCompared += 1)
-  const groups = yield* Effect.forEach(layers, ([groupId, app]) =>
-    SimulatedCluster.start(run, {
-      groupId,
-      make: (settings) =>
-        ServiceCluster.make({
-          ...settings,
-          ...checks,
-          app,
-          config: { ...settings.config, ...config },
-          onSnapshotsCompared
-        }),
-      operate: (cluster, nodeId) => cluster.local(nodeId)
-    }).pipe(Effect.map((target) => ({ groupId, target })))
-  )
+  const groups = yield* Effect.forEach(service.layers.keys(), (groupId) => startGroup(run, service, groupId))
   const targets = groups.map(({ target }) => target)
   const { clientNetwork, violated } = targets[0]!.cluster
   const context = yield* Effect.context<Scope.Scope>()

@@ -1,11 +1,13 @@
-/** Tests a service on `Raft` in many simulated runs, one for each seed. */
+/** Tests a service on `Raft` or `OnDiskRaft` in many simulated runs, one for each seed. */
 import { GroupId } from "@effect-raft/core/Identity"
+import type * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import type * as Raft from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { decodeOption, NodeOptions } from "@effect-raft/core/unstable"
+import { decodeOption, NodeOptions, OnDiskService } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { ServiceChecks } from "../cluster/ServiceCluster.ts"
+import type { Disk } from "../disk/ServiceDisk.ts"
 import { nothingCompared } from "../invariants/SnapshotComparison.ts"
 import type { Operation } from "../linearizability/History.ts"
 import type { Network } from "../network/Rpc.ts"
@@ -85,18 +87,100 @@ export const simulateService = <
   workload: Pick<ServiceWorkload<State, Input, Output>, "model"> &
     NoInfer<ServiceWorkload<State, Input, Output>>,
   options: NoInfer<SimulateServiceOptions<Common<LayerOf<Service>>, Input, Output>> = {}
-): Effect.Effect<Summary, never, Exclude<Layer.Services<LayerOf<Service>>, Raft.Raft | Network>> =>
+): Effect.Effect<Summary, never, Exclude<Layer.Services<LayerOf<Service>>, Raft.Raft | Network | Disk>> =>
+  sweepService(undefined, service, workload, options)
+
+/**
+ * Settings of a series of runs of a service on `OnDiskRaft`. `A` is what the layers of all its groups provide.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface SimulateOnDiskOptions<A, Input, Output> extends Omit<
+  SimulateServiceOptions<A, Input, Output>,
+  "compareSnapshots" | "config"
+> {
+  /** The `config` of every node. Default: the log is compacted every 4 to 20 entries, so that followers often need a copy of the state. */
+  readonly config?: OnDiskRaft.Options["config"]
+}
+
+/**
+ * Like {@link simulateService}, for a service on `OnDiskRaft`. The two layers are built as in `makeOnDisk`, and all groups have the same
+ * `stateMachine`. It must keep its data on the `Disk`: a simulation cannot wait for real I/O.
+ *
+ * The nodes compact their logs often, and also crash in the middle of `apply`, `flush`, `export` and `install`. The summary counts those
+ * crashes in `counters.crashesInApply` and so on. A run also fails if two nodes return different results for a command, or if a node
+ * refuses to start on what a crash has left.
+ *
+ * @example
+ * ```ts
+ * import type { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
+ * import { type Linearizability, RaftTest } from "@effect-raft/testing"
+ * import type { Layer } from "effect"
+ *
+ * declare const engine: Layer.Layer<OnDiskStateMachine, never, RaftTest.Disk>
+ * declare const service: Layer.Layer<never, never, OnDiskRaft>
+ * declare const workload: RaftTest.ServiceWorkload<Linearizability.KvState, Linearizability.KvInput, Linearizability.KvOutput>
+ *
+ * const test = RaftTest.simulateOnDisk(engine, service, workload, { runs: 20 })
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const simulateOnDisk = <
+  Engine,
+  E,
+  R,
+  Service extends Layer.Any | Readonly<Record<string, Layer.Any>>,
+  State,
+  Input,
+  Output
+>(
+  stateMachine: Layer.Layer<Engine | OnDiskRaft.OnDiskStateMachine, E, R>,
+  service: Service,
+  workload: Pick<ServiceWorkload<State, Input, Output>, "model"> &
+    NoInfer<ServiceWorkload<State, Input, Output>>,
+  options: NoInfer<SimulateOnDiskOptions<Common<LayerOf<Service>>, Input, Output>> = {}
+): Effect.Effect<
+  Summary,
+  never,
+  | Exclude<R, Disk>
+  | Exclude<
+      Layer.Services<LayerOf<Service>>,
+      Engine | OnDiskRaft.OnDiskStateMachine | OnDiskRaft.OnDiskRaft | Network | Disk
+    >
+> => sweepService(stateMachine, service, workload, options)
+
+const sweepService = <A, State, Input, Output>(
+  stateMachine: ServiceSimulation.Service["stateMachine"],
+  service: object,
+  workload: ServiceWorkload<State, Input, Output>,
+  options: SimulateOnDiskOptions<A, Input, Output> & Pick<ServiceChecks, "compareSnapshots">
+): Effect.Effect<Summary> =>
   Effect.gen(function* () {
     const context = yield* Effect.context()
     const { compareSnapshots, describeCommand, disks, failure } = options
-    const config = yield* NodeOptions.toConfig(options.config, NodeOptions.configNames)
+    const { configNames } = stateMachine === undefined ? NodeOptions : OnDiskService
+    const config = yield* NodeOptions.toConfig(options.config, configNames)
     const layers = new Map(Layer.isLayer(service) ? [[undefined, service]] : yield* toGroups(service))
-    const tested = { layers, config, compareSnapshots, describeCommand, failure } as ServiceSimulation.Service
+    const tested = {
+      layers,
+      stateMachine,
+      config,
+      compareSnapshots,
+      describeCommand,
+      failure
+    } as ServiceSimulation.Service
     const bounds = toBounds(options)
     const summary = yield* sweep({
       ...options,
       bounds,
-      draw: (seed) => DrawServicePlan.draw(String(seed), bounds, Array.from(layers.keys())),
+      draw: (seed) => {
+        const groupIds = Array.from(layers.keys())
+        const plan = DrawServicePlan.draw(String(seed), bounds, groupIds)
+        return stateMachine === undefined ? plan : DrawServicePlan.withEngineFaults(plan, bounds, groupIds)
+      },
       settingsOf: DrawServicePlan.settingsOf,
       run: (plan, trace) => ServiceSimulation.run(tested, workload, plan, { context, disks, trace })
     })

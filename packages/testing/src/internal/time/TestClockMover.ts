@@ -8,10 +8,12 @@ import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Scheduler from "effect/Scheduler"
 import type * as TestClock from "effect/testing/TestClock"
-import { Endless, endWaits, OfRuntime, type Time, type Wait } from "./Time.ts"
+import * as Holds from "./Holds.ts"
+import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
 
 /** By `stateUnsafe`, which a test's own wrapper of the clock has in common with it. */
 const movers = new WeakMap<object, Time>()
@@ -29,6 +31,33 @@ export const current: Effect.Effect<Time> = Effect.gen(function* () {
   if (!movers.has(key)) movers.set(key, make(clock, yield* Scheduler.Scheduler))
   return movers.get(key)!
 })
+
+/** By the scheduler of the fibers that it tracks. Their clock may be a wrapper, which does not lead to the mover. */
+const bySchedulers = new WeakMap<Scheduler.Scheduler, Time>()
+
+/**
+ * Runs real I/O inside a service of a test cluster, or inside `cluster.drive`. While the effect waits for a promise or an
+ * `Effect.callback`, the clock stands still and no other held effect begins, so the run does not depend on how long the I/O takes. The
+ * effect may also sleep, or wait for other fibers; time then passes as usual.
+ *
+ * `makeOnDisk` does this by itself for the state machine and for the queries of `read`. Outside of a test cluster the effect runs as it
+ * is. So it does in a simulation, which cannot wait for a promise and fails with `Stuck`.
+ *
+ * @example
+ * ```ts
+ * import { RaftTest } from "@effect-raft/testing"
+ * import { Effect } from "effect"
+ *
+ * declare const db: { readonly put: (key: string, value: string) => Promise<void> }
+ *
+ * const put = RaftTest.holdClock(Effect.promise(() => db.put("colour", "green")))
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const holdClock = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+  Scheduler.Scheduler.use((scheduler) => bySchedulers.get(scheduler)?.hold(effect) ?? effect)
 
 export const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock => "adjust" in clock
 
@@ -59,6 +88,14 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     quietUntilMillis = undefined
     if (isEarly) replan.openUnsafe()
   }
+
+  /** Keeps the mover running. A wait that ends just before it in the same moment may have begun the next hold. */
+  const endOfHolds: Wait = {
+    holds: () => !held.wantsTurn() && !held.isWaitingOutside(),
+    deadlineMillis: Infinity,
+    resume: constVoid
+  }
+  const held = Holds.make(() => add(endOfHolds))
 
   let turns = 0
   /** The turn since which a wait has seen the clock stand at one time. */
@@ -102,8 +139,9 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     for (let quiet = 0; quiet < quietTurns && waits.size > 0;) {
       const before = tasks.done
       yield* Effect.yieldNow
-      quiet = tasks.scheduled === before ? quiet + 1 : 0
-      if (quiet > 0) countTurn()
+      quiet = tasks.scheduled === before && !held.isWaitingOutside() ? quiet + 1 : 0
+      // An export may need thousands of holds in one moment.
+      if (quiet > 0 && !held.wantsTurn()) countTurn()
     }
   })
 
@@ -150,6 +188,10 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     while (waits.size > 0) {
       replan.closeUnsafe()
       yield* settle
+      if (held.wantsTurn()) {
+        held.giveTurn()
+        continue
+      }
       let timer = nextTimer()
       const isMomentOver = timer === undefined || timer[0] > endOfMoment()
       if (waits.size === 0 || (isMomentOver && endWaits(waits, endOfMoment()))) continue
@@ -160,6 +202,14 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     }
     isMoving = false
   })
+
+  const add = (added: Wait): void => {
+    waits.add(added)
+    replan.openUnsafe()
+    if (isMoving) return
+    isMoving = true
+    runFork(move)
+  }
 
   const wait = (holds: Wait["holds"], withinMillis: number) =>
     Effect.callback<boolean>((resume) => {
@@ -175,21 +225,19 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
           resume(result)
         }
       }
-      waits.add(added)
-      replan.openUnsafe()
-      if (!isMoving) {
-        isMoving = true
-        runFork(move)
-      }
+      add(added)
       return Effect.sync(end)
-    })
+    }, inside)
 
-  return {
+  const time: Time = {
     until: wait,
     advance: (duration) => Effect.asVoid(wait(undefined, Duration.toMillis(duration))),
     track: (effect) =>
-      Effect.ensuring(Effect.provideService(effect, Scheduler.Scheduler, scheduler), Effect.sync(onActivity))
+      Effect.ensuring(Effect.provideService(effect, Scheduler.Scheduler, scheduler), Effect.sync(onActivity)),
+    hold: (effect) => time.track(held.hold(effect))
   }
+  bySchedulers.set(scheduler, time)
+  return time
 }
 
 /**

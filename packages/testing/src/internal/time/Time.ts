@@ -4,9 +4,13 @@
  * A *moment* is everything that happens at one reading of the clock. It ends when no fiber is ready and no timer is due. Waits are
  * examined only then, so each ends at the moment at which its condition holds, and never sees that moment half done.
  */
+import type * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import type * as Fiber from "effect/Fiber"
+import { constVoid } from "effect/Function"
+import type * as Supervisor from "effect/Supervisor"
 
 export interface Time {
   /** Waits until `holds` returns true, but at most `withinMillis`. Returns whether it holds. */
@@ -14,6 +18,8 @@ export interface Time {
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>
   /** The clock stands still while this effect, or a fiber that it forks, is ready to run. */
   readonly track: <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
+  /** Runs an effect that may do real I/O (see `Holds`). A simulation cannot wait for that, and runs the effect as it is. */
+  readonly hold: <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
 }
 
 /** The time of a runtime that moves its own clock. Without one, the kit moves the `TestClock`. */
@@ -58,6 +64,34 @@ const examine = ({ deadlineMillis, holds }: Wait, nowMillis: number): Effect.Eff
   }
   return nowMillis >= deadlineMillis ? Effect.succeed(false) : undefined
 }
+
+/** The same clock, but each sleep is followed by `next`. */
+export const afterEachSleep = (clock: Clock.Clock, next: Effect.Effect<void>): Clock.Clock => ({
+  currentTimeMillis: clock.currentTimeMillis,
+  currentTimeMillisUnsafe: () => clock.currentTimeMillisUnsafe(),
+  currentTimeNanos: clock.currentTimeNanos,
+  currentTimeNanosUnsafe: () => clock.currentTimeNanosUnsafe(),
+  monotonicTimeNanos: clock.monotonicTimeNanos,
+  monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe(),
+  sleep: (duration) => Effect.andThen(clock.sleep(duration), next)
+})
+
+/** The options of the kit's own `Effect.callback`s, which {@link watchOutsideWaits} must not take for promises. */
+export const inside = { blockedOn: {} }
+
+/**
+ * Reports the waits for something outside of Effect: a promise or an `Effect.callback`. Effect names the Deferred, Queue, Latch or fiber
+ * that any other wait is for. `onEnd` is called for those other waits too.
+ */
+export const watchOutsideWaits = (on: {
+  readonly onBegin: (fiber: Fiber.Fiber<unknown, unknown>) => void
+  readonly onEnd: (fiber: unknown) => void
+}): Supervisor.Supervisor => ({
+  onStart: constVoid,
+  onEnd: constVoid,
+  onBlock: (fiber, blockedOn) => (blockedOn === undefined ? on.onBegin(fiber) : undefined),
+  onUnblock: on.onEnd
+})
 
 /** Fibers run without end, while no time passes. */
 export class Endless extends Error {

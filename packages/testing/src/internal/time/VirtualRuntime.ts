@@ -20,7 +20,7 @@ import { constVoid, identity } from "effect/Function"
 import type * as Scheduler from "effect/Scheduler"
 import * as LinkFaults from "../network/LinkFaults.ts"
 import { Rng, hashText } from "../network/LinkFaults.ts"
-import { Endless, endWaits, OfRuntime, type Time, type Wait } from "./Time.ts"
+import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
 
 /** No task is ready, no timer is set, and the program has not ended. */
 export class Stuck extends Error {
@@ -91,7 +91,12 @@ export class Execution<A, E> {
         Clock.Clock,
         makeClock(this.timers, () => this.nowMillis)
       ),
-      Effect.provideService(OfRuntime, { until: this.until, advance: Effect.sleep, track: identity }),
+      Effect.provideService(OfRuntime, {
+        until: this.until,
+        advance: Effect.sleep,
+        track: identity,
+        hold: identity
+      }),
       Effect.provideService(LinkFaults.Timers, (afterMillis, onTime) => {
         this.timers.push(dueMillisOf(this.nowMillis, afterMillis), onTime)
       })
@@ -113,7 +118,7 @@ export class Execution<A, E> {
       const wait: Wait = { holds, deadlineMillis, resume: (result) => resume(Effect.andThen(cancel, result)) }
       this.waits.add(wait)
       return cancel
-    })
+    }, inside)
 
   /** Returns whether the current moment is over, and has ended a wait. */
   private endWaits(): boolean {
@@ -189,7 +194,7 @@ const makeClock = (timers: TimerHeap, nowMillis: () => number): Clock.Clock => {
       return Effect.callback((resume) => {
         const timer = timers.push(dueMillisOf(nowMillis(), millis), () => resume(Effect.void))
         return Effect.sync(() => timers.cancel(timer))
-      })
+      }, inside)
     }
   }
 }

@@ -1,0 +1,48 @@
+/**
+ * Notices that a service waits for a promise, which never settles in a simulation. The runtime alone cannot tell, because Raft's timers
+ * keep it busy. The run would fail much later for a lack of liveness, and send its reader looking for a bug that is not there.
+ */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Supervisor from "effect/Supervisor"
+import { Failed } from "../cluster/Failures.ts"
+import { watchOutsideWaits } from "../time/Time.ts"
+
+/** An `Effect.callback` looks like a promise, but another fiber may resume it. So only a long wait counts, and only in a run that hangs. */
+const suspectNanos = 10_000_000_000n
+
+const livenessProperties = ["Liveness", "Every call ends"]
+
+export class OutsideWaits {
+  /** For each fiber that waits, whether it has waited long by now. */
+  private readonly waiting = new Map<unknown, () => boolean>()
+  private hasWaitedLong = false
+
+  /** Adds this watcher to the services of a run. */
+  install(context: Context.Context<never>): Context.Context<never> {
+    const own = watchOutsideWaits({
+      onBegin: (fiber) => {
+        const clock = fiber.getRef(Clock.Clock)
+        const beganNanos = clock.monotonicTimeNanosUnsafe()
+        this.waiting.set(fiber, () => clock.monotonicTimeNanosUnsafe() - beganNanos >= suspectNanos)
+      },
+      onEnd: (fiber) => {
+        if (this.waiting.get(fiber)?.() === true) this.hasWaitedLong = true
+        this.waiting.delete(fiber)
+      }
+    })
+    const outer = Context.get(context, Supervisor.Supervisor)
+    return Context.add(context, Supervisor.Supervisor, outer ? Supervisor.combine(outer, own) : own)
+  }
+
+  /** Returns the failure of the run, or the wait that has caused it. */
+  explain(failure: Failed, seed: string): Failed {
+    const isStuck = this.hasWaitedLong || Array.from(this.waiting.values()).some((isLong) => isLong())
+    if (!isStuck || !livenessProperties.includes(failure.property)) return failure
+    const detail =
+      "Your code has waited in vain for a promise or a callback. A simulation runs in one synchronous call, so it cannot wait for a promise, " +
+      "a socket or a real timer. Keep the data on RaftTest.Disk, or test real I/O with makeOnDisk, or with makeService and holdClock.\n" +
+      `The consequence: ${failure.detail}`
+    return new Failed({ property: "Stuck", detail }, seed, failure.events)
+  }
+}
