@@ -210,7 +210,7 @@ const tests: ReadonlyArray<Group> = [
   ],
   [
     "Test cluster of a service on Raft",
-    "The options of `RaftTest.makeService`",
+    "The options of `RaftTest.makeService`. `makeOnDisk` takes them too, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
     ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
     ["testing/src/RaftTest.ts", "ServiceOptions"],
     ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"]
@@ -223,7 +223,7 @@ const tests: ReadonlyArray<Group> = [
   ],
   [
     "Simulation of a service on Raft",
-    "The options of `RaftTest.simulateService`. It also takes `duration`, `disks`, `trace`, `seed` and `runs`, as `simulate` does",
+    "The options of `RaftTest.simulateService`. It also takes `duration`, `disks`, `trace`, `seed` and `runs`, as `simulate` does. `simulateOnDisk` takes the same options, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
     ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"],
     ["testing/src/internal/simulation/SimulateService.ts", "SimulateServiceOptions"]
   ]

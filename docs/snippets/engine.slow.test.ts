@@ -1,0 +1,84 @@
+import { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
+import { Linearizability, OnDiskStateMachineContract, RaftTest } from "@effect-raft/testing"
+import { assert, it } from "@effect/vitest"
+import { Context, Effect, Layer, Stream } from "effect"
+
+const encode = (value: string | number) => new TextEncoder().encode(String(value))
+const decode = (bytes: Uint8Array | undefined) => bytes && new TextDecoder().decode(bytes)
+
+/** Hands out the numbers 1, 2, 3 and so on. */
+const engine = Layer.effect(
+  OnDiskStateMachine,
+  Effect.gen(function* () {
+    const disk = yield* RaftTest.Disk
+    const readCount = Effect.map(disk.get("count"), (bytes) => Number(decode(bytes) ?? 0))
+    return {
+      position: Effect.map(disk.get("position"), decode),
+      isEmpty: Effect.map(readCount, (count) => count === 0),
+      apply: Effect.fnUntraced(function* (commands, position) {
+        const count = yield* readCount
+        yield* disk.write(
+          Object.entries({ count: encode(count + commands.length), position: encode(position) })
+        )
+        return commands.map((_, at) => encode(count + at + 1))
+      }),
+      flush: disk.flush,
+      export: Effect.map(readCount, (count) => Stream.make(encode(count))),
+      install: (bytes) =>
+        Effect.flatMap(Stream.mkString(Stream.decodeText(bytes)), (count) =>
+          disk.write([["count", encode(count)]])
+        )
+    }
+  })
+)
+
+class Tickets extends Context.Service<Tickets, { readonly take: () => Effect.Effect<number, Error> }>()(
+  "app/Tickets"
+) {}
+
+const service = Layer.effect(
+  Tickets,
+  OnDiskRaft.useSync((raft) => ({
+    take: () => Effect.map(raft.propose(encode("take")), (result) => Number(decode(result)))
+  }))
+)
+
+const commands = Array.from({ length: 4 }, () => encode("take"))
+
+for (const { name, run } of OnDiskStateMachineContract.cases({ open: () => engine, commands })) {
+  it.effect(name, () => run)
+}
+
+it.effect("no number is handed out twice after a power failure on all nodes", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.makeOnDisk(engine, service)
+    const tickets = cluster.client("ann").connect(Tickets, "n1")
+    assert.strictEqual(yield* cluster.drive(tickets.take()), 1)
+
+    for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
+    for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
+    assert.strictEqual(yield* cluster.drive(tickets.take()), 2)
+  })
+)
+
+const workload: RaftTest.ServiceWorkload<number, "take", number> = {
+  model: {
+    initial: 0,
+    key: String,
+    step: (count, _, output) =>
+      output === Linearizability.Unknown || output === count + 1 ? count + 1 : undefined
+  },
+  next: () => "take",
+  makeClerk: ({ addresses }) =>
+    RaftTest.Network.useSync(({ connect }) => {
+      let requests = 0
+      return () => connect(Tickets, addresses[requests++ % addresses.length]!).take()
+    })
+}
+
+it.effect("the tickets are in order under random faults", () =>
+  Effect.gen(function* () {
+    const { counters } = yield* RaftTest.simulateOnDisk(engine, service, workload, { runs: 2, clients: 2 })
+    assert.isAbove(counters.crashesInApply + counters.crashesInFlush, 0)
+  })
+)
