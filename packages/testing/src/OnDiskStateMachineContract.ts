@@ -115,8 +115,8 @@ const isSame = (one: unknown, other: unknown): boolean => Difference.find(one, o
 const applyInBatches = Effect.fnUntraced(function* (
   engine: Engine,
   commands: ReadonlyArray<Uint8Array>,
-  size = commands.length,
-  from = 0
+  size: number = commands.length,
+  from: number = 0
 ) {
   const results: Array<Uint8Array> = []
   for (let at = 0; at < commands.length; at += size) {
