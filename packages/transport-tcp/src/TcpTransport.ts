@@ -23,6 +23,7 @@ import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
 import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
 import * as Handshake from "./internal/net/Handshake.ts"
 import * as Listener from "./internal/net/Listener.ts"
@@ -126,22 +127,24 @@ export const make: (
     })
     yield* serve((accepted) => PeerListener.handle(accepted, { ...tcp, groups, warn }))
 
+    /** Otherwise two nodes of one group could both find it closed. */
+    const opening = Semaphore.makeUnsafe(1)
     const open = Effect.fnUntraced(function* (endpoint: EndpointOptions) {
       const { groupId } = endpoint
+      const current = groups.open.get(groupId)?.identity.nodeId
       const problem =
+        (current &&
+          `node ${current} of group ${groupId} is open here already; a port serves only one node of each group`) ??
         validateAttributes(endpoint) ??
         (security._tag === "Tls" ? security.credentials.requireNode(endpoint.nodeId) : undefined)
       if (problem !== undefined) return yield* listenFailed(tcp.listen, problem)
       const opened = yield* TcpEndpoint.make(endpoint, { tcp, security, warn })
-      const register = Effect.suspend(() => {
-        const current = groups.open.get(groupId)?.identity.nodeId
-        if (current === undefined) return Effect.succeed(groups.open.set(groupId, opened))
-        const detail = `node ${current} of group ${groupId} is open here already; a port serves only one node of each group`
-        return Effect.fail(listenFailed(tcp.listen, detail))
-      })
-      yield* Effect.acquireRelease(register, () => Effect.sync(() => groups.open.delete(groupId)))
+      yield* Effect.acquireRelease(
+        Effect.sync(() => groups.open.set(groupId, opened)),
+        () => Effect.sync(() => groups.open.delete(groupId))
+      )
       return opened
-    })
+    }, Semaphore.withPermit(opening))
 
     return { transport: RaftTransport.of({ open }), address }
   }

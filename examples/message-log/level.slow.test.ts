@@ -1,0 +1,68 @@
+/** The partition on a real LevelDB. The nodes run in this process, on virtual time. */
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { OnDiskRaft, RaftStorage, RaftTransport } from "@effect-raft/core"
+import { OnDiskStateMachineContract, RaftTest } from "@effect-raft/testing"
+import { afterAll, assert, it } from "@effect/vitest"
+import { Context, Effect, Layer, Stream } from "effect"
+import { TestClock } from "effect/testing"
+import { layerLevel } from "./Database.ts"
+import * as Log from "./Log.ts"
+import * as Partition from "./Partition.ts"
+
+const root = mkdtempSync(join(tmpdir(), "message-log-"))
+afterAll(() => rmSync(root, { recursive: true }))
+
+const engineIn = (...path: Array<string>) =>
+  Layer.provideMerge(Partition.layer, layerLevel(join(root, ...path)))
+const message = (sequence: number) => ({ producer: "ann", sequence, body: `message ${sequence}` })
+
+const commands = [message(1), message(1), "not a message", message(2), message(3)].map(Partition.toBytes)
+for (const { name, run } of OnDiskStateMachineContract.cases({
+  open: (place) => engineIn(place),
+  commands
+})) {
+  it.effect(name, () => run)
+}
+
+const makeCluster = Effect.fnUntraced(function* (directory: string) {
+  const engine = Layer.unwrap(RaftTest.Disk.useSync(({ name }) => engineIn(directory, name)))
+  const config = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
+  const cluster = yield* RaftTest.makeOnDisk(engine, Log.layer, { config })
+  return { cluster, logAt: (nodeId: string) => Context.get(cluster.app(nodeId), Log.Log) }
+})
+
+it.effect("a node that was down for long gets a copy, and then recognizes a duplicate too", () =>
+  Effect.gen(function* () {
+    const { cluster, logAt } = yield* makeCluster("behind")
+    yield* cluster.kill("n3")
+    yield* cluster.awaitLeader()
+    for (let sequence = 1; sequence <= 20; sequence++)
+      yield* cluster.drive(logAt("n1").publish(message(sequence)))
+    yield* cluster.start("n3")
+    yield* cluster.advance("2 seconds")
+
+    assert.strictEqual(yield* cluster.drive(logAt("n3").publish(message(20))), 19)
+    assert.deepStrictEqual(yield* cluster.drive(logAt("n3").consume(18)), ["message 19", "message 20"])
+  })
+)
+
+it.effect("a new cluster begins with the export of an old one", () =>
+  Effect.gen(function* () {
+    const { cluster, logAt } = yield* makeCluster("old")
+    yield* cluster.drive(logAt("n1").publish(message(1)))
+    const copy = yield* cluster.drive(Stream.runCollect(cluster.node("n2").export))
+
+    const options = { nodeId: "m1", members: { m1: "memory:m1" } }
+    const node = Layer.unwrap(
+      Effect.as(OnDiskRaft.seed(options, Stream.fromIterable(copy)), OnDiskRaft.layer(options))
+    )
+    const seeded = Log.layer.pipe(
+      Layer.provide(node),
+      Layer.provide([engineIn("new"), RaftStorage.layerMemory, RaftTransport.layerMemory])
+    )
+    const bodies = Log.Log.use(({ consume }) => consume(0)).pipe(Effect.provide(seeded))
+    assert.deepStrictEqual(yield* TestClock.withLive(bodies), ["message 1"])
+  })
+)
