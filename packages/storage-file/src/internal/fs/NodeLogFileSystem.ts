@@ -15,6 +15,7 @@ import * as Layer from "effect/Layer"
 import * as DirectoryLock from "./DirectoryLock.ts"
 import { codeOf, errnoMessage, ioFailed } from "./FileErrors.ts"
 import { FsyncPolicy, slowMillis } from "./FsyncPolicy.ts"
+import * as LargeFiles from "./LargeFiles.ts"
 import {
   lengthOf,
   type LogDirectory,
@@ -118,11 +119,7 @@ const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
         renaming("rename", at(from), (done) => Fs.rename(at(from), at(to), done))
       ),
     remove: (name) =>
-      changingNames(
-        "remove",
-        name,
-        renaming("remove", at(name), (done) => Fs.rm(at(name), done))
-      ),
+      changingNames("remove", name, LargeFiles.remove(at(name), ioFailed("remove", at(name)))),
     sync: syncDirectoryInPool(directory)
   }
 }
@@ -169,9 +166,6 @@ interface LogFileOptions {
   readonly expectLock: () => void
 }
 
-/** Closing a removed file frees its blocks. From this size on that would block the event loop. */
-const largeFileBytes = 64 * 1024 * 1024
-
 const toLogFile = (path: string, descriptor: number, options: LogFileOptions): LogFile => {
   const { expectLock, allocated } = options
   const { sizeBytes } = allocated
@@ -187,6 +181,14 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
     unsyncedBytes += bytes + zeros.byteLength
   }
   const expectLockAndName = makeExpectLockAndName(path, descriptor, expectLock)
+  // Closing a removed file may free its blocks, which for a large one would block the event loop.
+  const close =
+    sizeBytes < LargeFiles.largeFileBytes
+      ? attempt("close", path, () => Fs.closeSync(descriptor))
+      : Effect.ensuring(
+          inPool<void>("close", path, (done) => Fs.close(descriptor, (cause) => done(cause))),
+          LargeFiles.hold(path)
+        )
   return {
     sizeBytes: attempt("look at", path, () => Fs.fstatSync(descriptor).size),
     read: (position, bytes, into = unfilled(bytes)) =>
@@ -202,12 +204,7 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
       unsyncedBytes = 0
       return Effect.andThen(fsync(path, descriptor, bytes), expectLockAndName)
     }),
-    close: Effect.catch(
-      sizeBytes < largeFileBytes
-        ? attempt("close", path, () => Fs.closeSync(descriptor))
-        : inPool<void>("close", path, (done) => Fs.close(descriptor, (cause) => done(cause))),
-      (error) => Effect.logWarning("A file of the log could not be closed", error)
-    )
+    close: Effect.catch(close, (error) => Effect.logWarning("A file of the log could not be closed", error))
   }
 }
 

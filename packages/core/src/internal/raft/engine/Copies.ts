@@ -94,7 +94,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       Scope.use(exporting),
       Effect.catchDefect((defect) => Effect.fail(toIoFailed("export", defect))),
       Effect.andThen(snapshots.reader),
-      // The reader keeps the file open, so its space is free as soon as the transfer ends.
+      // The reader keeps the file open, so its space is freed when the transfer ends.
       Effect.tap(removeCopy(meta)),
       Effect.tapError(() => removeCopy(meta))
     )

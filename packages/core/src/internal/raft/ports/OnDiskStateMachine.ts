@@ -12,7 +12,7 @@ import type { StorageError } from "./RaftStorage.ts"
  * Raft makes one call at a time. Only your own reads and the streams of `export` run beside them. If `apply`, `flush` or `install`
  * fails, the node stops with `MachineFailure`.
  *
- * A node that stops interrupts the call that is running, but a promise goes on. If your engine stays open for a later node, make its
+ * A node that stops interrupts the call that is running, but a promise keeps running. If your engine stays open for a later node, make its
  * writes `Effect.uninterruptible`. Otherwise that node may read the position before the last write has ended, and apply a command twice.
  *
  * After a crash or a power failure, the engine must have the result of some whole number of calls, and at least of all those before
