@@ -10,7 +10,7 @@ const make = Effect.gen(function* () {
 
   /** Returns the message's offset. After any error it is safe to send the same message again. */
   const publish = (message: Message) =>
-    Effect.map(raft.propose(toBytes(message)), (result): number | null => JSON.parse(toText(result)))
+    Effect.map(raft.propose(toBytes(message)), (result) => JSON.parse(toText(result)) as number | null)
 
   /** Up to 100 messages from this offset on. */
   const consume = (from: number) =>

@@ -7,6 +7,9 @@ import { Database, type Row } from "./Database.ts"
 export const Message = Schema.Struct({ producer: Schema.String, sequence: Schema.Int, body: Schema.String })
 export type Message = typeof Message.Type
 
+/** What the database has about a producer's last message. */
+type Last = { readonly sequence: number; readonly offset: number | null }
+
 export const toBytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
 export const toText = (bytes: Uint8Array) => new TextDecoder().decode(bytes)
 const decodeMessage = Schema.decodeOption(Schema.fromJsonString(Message))
@@ -27,7 +30,9 @@ export const layer = Layer.effect(
       const get = (key: string) => (writes.has(key) ? Effect.succeed(writes.get(key)) : db.get(key))
 
       const append = Effect.fnUntraced(function* ({ body, producer, sequence }: Message) {
-        const last = JSON.parse((yield* get(`producer/${producer}`)) ?? '{"sequence":0,"offset":null}')
+        const last = JSON.parse(
+          (yield* get(`producer/${producer}`)) ?? '{"sequence":0,"offset":null}'
+        ) as Last
         if (sequence <= last.sequence) return sequence === last.sequence ? last.offset : null
         const offset = Number((yield* get("next")) ?? 0)
         writes.set(keyOf(offset), body)
@@ -56,7 +61,7 @@ export const layer = Layer.effect(
       let isComplete = false
       yield* Stream.runForEachArray(Stream.splitLines(Stream.decodeText(bytes)), (lines) => {
         isComplete = lines.at(-1) === lastLine
-        return db.write(lines.filter((line) => line !== lastLine).map((line) => JSON.parse(line)))
+        return db.write(lines.filter((line) => line !== lastLine).map((line) => JSON.parse(line) as Row))
       })
       if (!isComplete) return yield* Effect.fail("the copy is cut off")
     })

@@ -17,7 +17,13 @@ import { layerLevel } from "../../examples/message-log/Database.ts"
 import { layer as layerLog, Log } from "../../examples/message-log/Log.ts"
 import * as Partition from "../../examples/message-log/Partition.ts"
 
-const { directory, http, members, nodeId, seedMebibytes } = JSON.parse(process.argv[2]!)
+const { directory, http, members, nodeId, seedMebibytes } = JSON.parse(process.argv[2]!) as {
+  directory: string
+  http: string
+  members: Record<string, string>
+  nodeId: string
+  seedMebibytes: number
+}
 const messagesPerMebibyte = 64
 const makeBody = () => randomBytes(12 * 1024).toString("base64")
 const count = seedMebibytes * messagesPerMebibyte

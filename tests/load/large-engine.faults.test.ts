@@ -40,8 +40,9 @@ Command.scenario(
         yield* Effect.log(`${name} is ready after`, took)
         return running
       })
-      const statusOfLeader = Effect.map(Http.request("GET", `http://${http.n1}/status`), ({ text }) =>
-        JSON.parse(text)
+      const statusOfLeader = Effect.map(
+        Http.request("GET", `http://${http.n1}/status`),
+        ({ text }) => JSON.parse(text) as { commitIndex: number; role: string; term: number }
       )
       const markOfLeader = () =>
         readdirSync(join(root, "n1/raft")).findLast((name) => name.endsWith(".snapshot"))

@@ -26,7 +26,7 @@ export const drive = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect
 })
 
 /** Starts no node. n1 wins the first election. */
-export const make = Effect.fnUntraced(function* (size = 3) {
+export const make = Effect.fnUntraced(function* (size: number = 3) {
   const nodeIds = Array.from({ length: size }, (_, at) => `n${at + 1}`)
   const members = Object.fromEntries(nodeIds.map((nodeId) => [nodeId, `memory:${nodeId}`]))
   const config = { snapshotEveryEntries: 10, snapshotTrailingEntries: 2 }

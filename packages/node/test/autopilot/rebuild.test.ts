@@ -33,7 +33,7 @@ const config = {
 describe.each([
   ["with", Autopilot.layer(RaftNode)],
   ["without", undefined]
-])("%s the autopilot", (_, app) =>
+])("%s the autopilot", (_, app) => {
   clusterTestOf(Sum)(
     "a copy of a damaged leader does not outvote the correct node, and writes still commit",
     { size: 3, isDeterministic: false, config, app },
@@ -57,7 +57,7 @@ describe.each([
         assert.deepStrictEqual([cluster.stateOf(correct), cluster.stateOf(leader)], [61, 1060])
       })
   )
-)
+})
 
 clusterTest("an emptied node is ready only when it is a voter again, and says why", { size: 3 }, (cluster) =>
   Effect.gen(function* () {

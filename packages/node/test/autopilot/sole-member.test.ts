@@ -88,7 +88,7 @@ it.effect("it creates no cluster if a peer expects it, but refuses it for its st
   )
 )
 
-it("it listens for longer at a name, which its peers may have cached", () => {
+it("a sole member listens for longer at a name, which its peers may have cached", () => {
   const millis = ["10.0.0.1:7001", "[::1]:7001", "localhost:7001", "db-0.db:7001"].map(
     SoleMember.listenMillis
   )

@@ -20,7 +20,7 @@ const readers = new Map<string, Set<Latch.Latch>>()
 
 /** Counts a descriptor of the large file at `path` as open, until the returned effect has run. */
 export const hold = (path: string): Effect.Effect<void> => {
-  const [closed, ofPath] = [Latch.makeUnsafe(false), readers.get(path) ?? new Set()]
+  const [closed, ofPath] = [Latch.makeUnsafe(false), readers.get(path) ?? new Set<Latch.Latch>()]
   readers.set(path, ofPath.add(closed))
   return Effect.sync(() => {
     ofPath.delete(closed)

@@ -58,7 +58,7 @@ export const make = Effect.fnUntraced(function* (options: NodeOptions.NumericOpt
   return yield* BareNode.start(options, {
     readsWaitUntil: "Applied",
     checkStore: (recovered) => Position.find(machine, recovered),
-    make: Effect.fnUntraced(function* (raft, startIndex) {
+    make: Effect.fnUntraced(function* (raft: Raft, startIndex: LogIndex.LogIndex | undefined) {
       const engine = yield* Engine.make(raft.node, machine, startIndex)
       const cost = new EngineApplication.EngineCost("a command", false)
       const { forwarding, propose } = makePropose(raft, cost)

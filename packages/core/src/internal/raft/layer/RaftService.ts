@@ -58,7 +58,7 @@ export const make = (options: NodeOptions.NumericOptions) =>
         : BareNode.refuseDirectory(
             "it has the log of an OnDiskRaft, whose state is in a storage engine. The data is intact. Use a different directory, or start OnDiskRaft.layer on it"
           ),
-    make: Effect.fnUntraced(function* (raft) {
+    make: Effect.fnUntraced(function* (raft: Raft.Raft) {
       const channel = yield* ApplyChannel.make
       const start = makeStart(raft)
       const snapshot = makeSnapshot(raft, channel.deliveredIndex)

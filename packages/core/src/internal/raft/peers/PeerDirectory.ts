@@ -21,7 +21,7 @@ import type { NodeId } from "../model/NodeId.ts"
 export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>) => {
   const atStart = peers(state())
   /** The addresses that are newer than those in the log. */
-  const learned = new Map(Array.from(configured).filter(([peer]) => atStart.has(peer as NodeId)))
+  const learned = new Map(Array.from(configured).filter(([peer]) => atStart.has(peer)))
   const changed = Latch.makeUnsafe(true)
   const current = () =>
     new Map(Array.from(peers(state()), ([peer, logged]) => [peer, learned.get(peer) ?? logged] as const))
