@@ -112,8 +112,9 @@ describe("the address of a peer", () => {
   it("comes from the log if the member was removed and added again at the address that the log had", () => {
     const directory = addressAt(() => restarted)
     const membership = Membership.ofVoters({ n1: "n1" })
-    const first = { index: LogIndex.zero, membership }
-    const without = { ...restarted, membership, configurations: { first, later: [] } }
+    const { configurations } = restarted
+    const later = [...configurations.later, { index: LogIndex.LogIndex.make(4), membership }]
+    const without = { ...restarted, membership, configurations: { ...configurations, later } }
     directory.onTurn(restarted, without)
     directory.onTurn(without, restarted)
     assert.strictEqual(directory.peers().get(n4), PeerDirectory.peers(restarted).get(n4))

@@ -41,7 +41,11 @@ export const make = (state: () => NodeState, configured: ReadonlyMap<string, Pee
     onTurn: (before: NodeState, after: NodeState) => {
       if (!mayHaveChanged(before, after)) return
       const logged = peers(after)
-      for (const [peer, address] of peers(before)) if (logged.get(peer) !== address) learned.delete(peer)
+      // A removed member stays a peer for a while, and may be added again in that time.
+      const isAdded = (peer: NodeId) =>
+        !Membership.isMember(before.membership, peer) && Membership.isMember(after.membership, peer)
+      for (const [peer, address] of peers(before))
+        if (logged.get(peer) !== address || isAdded(peer)) learned.delete(peer)
       changed.openUnsafe()
     },
     /** A peer has introduced itself with this address. */
