@@ -30,9 +30,8 @@ export const layer = Layer.effect(
       const get = (key: string) => (writes.has(key) ? Effect.succeed(writes.get(key)) : db.get(key))
 
       const append = Effect.fnUntraced(function* ({ body, producer, sequence }: Message) {
-        const last = JSON.parse(
-          (yield* get(`producer/${producer}`)) ?? '{"sequence":0,"offset":null}'
-        ) as Last
+        const stored = yield* get(`producer/${producer}`)
+        const last = JSON.parse(stored ?? '{"sequence":0,"offset":null}') as Last
         if (sequence <= last.sequence) return sequence === last.sequence ? last.offset : null
         const offset = Number((yield* get("next")) ?? 0)
         writes.set(keyOf(offset), body)

@@ -38,7 +38,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "only what a snapshot on disk covers may go (paper, 7)",
     file: "raft/consensus/Snapshotting.ts",
-    find: "const index = Compaction.lastToDrop(known, { previous: state.snapshot, snapshot }, context)",
+    find: "const index = Compaction.lastToDrop(known, { previous: state.snapshot, snapshot, sizeBytes }, context)",
     replace: "const index = LogIndex.min(known.log.lastIndex, LogIndex.plus(snapshot.lastIndex, 1))"
   },
   {
