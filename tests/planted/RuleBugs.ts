@@ -75,7 +75,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a vote for a longer log of an older term",
-    seed: 1167,
+    seed: 1196,
     claim: "the log with the later last term is more up-to-date (paper, 5.4.1)",
     file: "raft/consensus/RaftLog.ts",
     find: "other.lastLogTerm > log.lastTerm ||",
