@@ -1,4 +1,4 @@
-/** Parses the options of nodes, clients and adapters. */
+/** Parses the options that do not use `OptionSchema.ts` yet, which replaces this file. */
 import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
