@@ -138,7 +138,10 @@ export interface ClientOptions {
    * seconds.
    */
   readonly timeout?: Duration.Input | undefined
-  /** The timeout for connecting to a node. Default: 1 second. */
+  /**
+   * The timeout for connecting to a node, including TLS. It doubles each time that node misses it, up to four times this
+   * value. Default: 1 second.
+   */
   readonly connectTimeout?: Duration.Input | undefined
   /** After this time without a reply from the leader, the client asks another node who leads. Default: 50 ms. */
   readonly stallTimeout?: Duration.Input | undefined

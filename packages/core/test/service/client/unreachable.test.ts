@@ -6,7 +6,7 @@ import * as TestClock from "effect/testing/TestClock"
 import { ConnectFailed, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
 import { StateDiverged } from "../../../src/RaftError.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
-import { clientTest, makeClient } from "../../support/ClientTest.ts"
+import { addressOf, clientTest, makeClient } from "../../support/ClientTest.ts"
 import { Tally } from "../../support/Tally.ts"
 
 it.effect("a client stops connecting when all its calls have timed out, until the next call", () =>
@@ -75,5 +75,44 @@ clientTest("a call after a refusal by all nodes tries all nodes again", { size: 
     yield* cluster.drive(Effect.flip(client.Append({ text: "x" })))
     yield* remote.clientNetwork.listen("second", clientService)
     assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
+  })
+)
+
+for (const far of ["every node", "only the leader"])
+  clientTest(
+    `a call succeeds if connecting to ${far} takes longer than the connect timeout`,
+    { size: 3 },
+    (cluster, remote) =>
+      Effect.gen(function* () {
+        const leader = addressOf(yield* cluster.awaitLeader())
+        const { transport } = remote.clientNetwork
+        const client = yield* makeClient(Tally, {
+          endpoints: cluster.nodeIds.map(addressOf),
+          clusterName: "test"
+        }).pipe(
+          Effect.provideService(RaftClientTransport, {
+            ...transport,
+            connect: (options) =>
+              Effect.delay(
+                transport.connect(options),
+                far === "every node" || options.endpoint === leader ? 1200 : 1
+              )
+          })
+        )
+        assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" }), { within: "20 seconds" }), 1)
+      })
+  )
+
+it.effect("the connect timeout of a frozen node stops growing at four seconds", () =>
+  Effect.gen(function* () {
+    const client = yield* makeClient(Tally, { endpoints: ["a"], timeoutMillis: 60_000 }).pipe(
+      Effect.provideService(RaftClientTransport, {
+        validateAddress: () => undefined,
+        connect: () => Effect.never
+      })
+    )
+    const call = yield* Effect.forkChild(Effect.flip(client.Append({ text: "x" })))
+    yield* TestClock.adjust("61 seconds")
+    assert.include((yield* Fiber.join(call)).message, "no reply within 4000 ms")
   })
 )

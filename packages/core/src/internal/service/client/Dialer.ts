@@ -84,12 +84,16 @@ export const make = (settings: Settings) => {
     closed: Deferred.Deferred<void>
   ) {
     const opened = yield* Deferred.make<ClientConnection, ConnectFailed>()
-    const detail = `no reply within ${connectTimeoutMillis} ms`
+    const timeoutMillis = connectTimeoutMillis * endpoints.timeoutFactorOf(endpoint)
+    const detail = `no reply within ${timeoutMillis} ms`
     const clusterId = MutableRef.get(settings.clusterId)
     yield* transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
       Effect.timeoutOrElse({
-        duration: connectTimeoutMillis,
-        orElse: () => Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
+        duration: timeoutMillis,
+        orElse: () => {
+          endpoints.timedOut(endpoint)
+          return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
+        }
       }),
       Effect.tap((connection) => checkCluster(endpoint, connection)),
       Effect.tap((connection) => Deferred.succeed(opened, connection)),

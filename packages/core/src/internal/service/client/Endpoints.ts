@@ -11,6 +11,9 @@ import { Unreachable } from "../../../RaftError.ts"
 /** For how many failures per endpoint a failed redirect is ignored. */
 const ignoredRounds = 2
 
+/** How far the connect timeout can grow. A node that is frozen delays the client for that long. */
+const maxTimeoutFactor = 4
+
 /** Why a client has left a node. */
 export interface Departure {
   readonly problem: string
@@ -27,6 +30,8 @@ export class Endpoints {
   /** How often a node was down. Used instead of a clock. */
   private outages = 0
   private readonly ignoredUntil = new Map<string, number>()
+  /** Per endpoint, because the leader may be far away while another node is near. */
+  private readonly timeoutFactors = new Map<string, number>()
   /** Failures since a node last served the client, and how many of the latest ones were refusals. */
   private failures = 0
   private refusals = 0
@@ -67,6 +72,16 @@ export class Endpoints {
     const rounds = this.failures / this.configured.length
     if (rounds === 1 && this.hint !== undefined) return 0
     return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
+  }
+
+  /** The multiple of the connect timeout that an endpoint gets. It doubles with each timeout, until a node serves the client. */
+  timeoutFactorOf(endpoint: string): number {
+    return this.timeoutFactors.get(endpoint) ?? 1
+  }
+
+  timedOut(endpoint: string): void {
+    if (this.timeoutFactors.size > this.configured.length * 4) this.timeoutFactors.clear()
+    this.timeoutFactors.set(endpoint, Math.min(maxTimeoutFactor, 2 * this.timeoutFactorOf(endpoint)))
   }
 
   forgetFailures(): void {
@@ -119,6 +134,7 @@ export class Endpoints {
     if (hasServed) {
       this.leaderless = this.leaderProblem = undefined
       this.ignoredUntil.delete(endpoint)
+      this.timeoutFactors.clear()
       if (this.configured.includes(endpoint)) this.at = this.configured.indexOf(endpoint) + 1
     }
     this.failures = hasServed ? 0 : this.failures + 1
