@@ -58,7 +58,7 @@ export interface Limits {
   readonly subscriptions?: number
   /** The live queries of one caller. Default: 1,024. */
   readonly subscriptionsPerCaller?: number
-  /** The bytes that have arrived of unfinished HTTP bodies above 16 KiB. Default: 256 MiB. */
+  /** The bytes that have arrived of unfinished HTTP bodies above 16 KiB, and as many bytes of waiting WebSocket calls. Default: 256 MiB. */
   readonly uploadBytes?: number
   /** At least the size of your largest command. Default: 16 MiB. */
   readonly uploadBytesPerCaller?: number

@@ -1,6 +1,7 @@
 /** The commands and one-time queries of a socket, which a page sends without waiting for replies. */
 import { describe, expect, it } from "@effect/vitest"
 import { Effect } from "effect"
+import { queryObjects } from "node:v8"
 import * as Rpcs from "../src/internal/Rpcs.ts"
 import * as SocketQueue from "../src/internal/SocketQueue.ts"
 import { serve } from "./support/Served.ts"
@@ -91,5 +92,51 @@ it.effect("a socket's commands are limited, and counted apart from its queries",
     expect(yield* request(Rpcs.toOnce("Mine"), { input: {} })).toMatchObject(success([]))
     yield* heldBack.released.open
     expect(yield* next(first!)).toMatchObject(success(1))
+  })
+)
+
+it.effect.each(["run", "are cancelled", "lose their socket"] as const)(
+  "waiting commands count against their caller's bytes on all sockets, until they %s",
+  (end) =>
+    Effect.gen(function* () {
+      const { connect, heldBack } = yield* serve({ limits: { uploadBytesPerCaller: 20_000 } })
+      const [first, second, bob] = [yield* connect(ann), yield* connect(ann), yield* connect({ user: "bob" })]
+      const read = ({ request }: typeof first) => request(Rpcs.toOnce("Mine"), { input: {} })
+      const input = { text: "padded", padding: "x".repeat(10_000) }
+      first.startRequest("Add", { key: "a", input: { text: heldBack.text } })
+      yield* heldBack.arrived.await
+      const add = (key: string, follows: string) => first.startRequest("Add", { key, follows, input })
+      const [b, c] = [add("b", "a"), add("c", "b")]
+      expect(yield* read(first)).toMatchObject(failure(429))
+      expect(yield* read(second)).toMatchObject(failure(429))
+      expect(yield* read(bob)).toMatchObject(success([]))
+
+      if (end === "run") yield* heldBack.released.open
+      if (end === "are cancelled") first.socket.send(JSON.stringify({ _tag: "Interrupt", requestId: b }))
+      if (end === "lose their socket") {
+        first.socket.close()
+        // The server may notice the close later than the next request.
+        yield* Effect.repeat(read(second), { until: (reply) => JSON.stringify(reply).includes("Success") })
+      } else yield* first.next(c)
+      expect(yield* read(second)).toMatchObject(success(expect.any(Array)))
+    })
+)
+
+it.effect("waiting commands take about as much memory as their frames, whatever their JSON contains", () =>
+  Effect.gen(function* () {
+    const { connect, heldBack } = yield* serve()
+    const { request, startRequest } = yield* connect(ann)
+    const measureHeap = () => {
+      // This collects the garbage first.
+      queryObjects(WeakRef)
+      return process.memoryUsage().heapUsed
+    }
+    const input = { text: heldBack.text, padding: Array.from({ length: 5000 }, () => ({})) }
+    const before = measureHeap()
+    startRequest("Add", { key: "0", input })
+    for (let at = 1; at < SocketQueue.maxCalls; at++)
+      startRequest("Add", { key: `${at}`, follows: `${at - 1}`, input })
+    expect(yield* request(Rpcs.toOnce("Mine"), { input: {} })).toMatchObject(success([]))
+    expect(measureHeap() - before).toBeLessThan(3 * SocketQueue.maxCalls * Rpcs.maxWaitingBytes)
   })
 )

@@ -136,6 +136,9 @@ const makeCounter = <Limit extends string>(
     /** Counts until the Scope closes. */
     scoped: (caller: Caller.Caller, inputBytes = 0) =>
       Effect.acquireRelease(acquire(caller, inputBytes), release(caller)),
+    /** Counts until the returned function is called, which must happen exactly once. */
+    held: (caller: Caller.Caller, inputBytes: number) =>
+      Effect.map(acquire(caller, inputBytes), (weight) => () => add(caller.id, -weight)),
     /** Returns a function that counts further bytes. They all count until the Scope closes. */
     growing: (caller: Caller.Caller) =>
       Effect.suspend(() => {
@@ -224,6 +227,8 @@ export const make = (settings: Settings) => {
     countStream: (sender: Caller.Caller) =>
       Effect.flatMap(Server, (server) => streamsOf(server).scoped(sender)),
     countUpload: makeCounter(shared, "uploadBytes", "bytes of unfinished uploads", 1).growing,
+    /** Counted apart from uploads, so that stalled uploads cannot block the commands of pages. */
+    countWaiting: makeCounter(shared, "uploadBytes", "bytes of waiting calls", 1).held,
     runCommand: makeRunner("commands", "writes"),
     runQuery: makeRunner("queries", "reads"),
     countSubscription: makeCounter(shared, "subscriptions", "live queries", 1024).scoped

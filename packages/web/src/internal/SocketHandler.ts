@@ -212,7 +212,8 @@ export const make = Effect.fnUntraced(function* (
     const connection = { caller, queries: makeQueries(caller), endMillis, close, calls: 0 }
     const { setBusy } = yield* Server
     setBusy(request.source, () => connection.calls > 0)
-    const served = Effect.provideService(serve, Connection, connection).pipe(
+    const served = serve((bytes) => admission.countWaiting(caller, bytes)).pipe(
+      Effect.provideService(Connection, connection),
       Effect.catchTag("BadFrame", () =>
         admission.report("badFrame", "has closed a socket that sent an invalid frame")
       ),

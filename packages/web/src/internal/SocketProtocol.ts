@@ -71,6 +71,9 @@ const makeSender = (writer: Socket.Writer) => {
   return { send, hasCapacity }
 }
 
+/** Roughly the memory that a waiting call needs besides its frame. */
+const waitingOverheadBytes = 1024
+
 export interface Options {
   /** Gets each request with the size of its frame, and returns the request that the `RpcServer` is to run. */
   readonly route: (request: Request, bytes: number) => RequestEncoded
@@ -83,6 +86,8 @@ export interface Options {
 interface Client extends ReturnType<typeof makeSender> {
   readonly id: number
   readonly queue: SocketQueue.SocketQueue
+  /** Counts bytes against the limit of the socket's caller, until the returned function is called. */
+  readonly countWaiting: (bytes: number) => Effect.Effect<() => void, ApiError>
   /** Forks with the services of the socket. */
   readonly runFork: (effect: Effect.Effect<void>) => void
 }
@@ -117,40 +122,75 @@ export const make = Effect.fnUntraced(function* ({ kindOf, refuseExcess, route }
   })
 
   /** Answers without the `RpcServer`, whose fiber and Schemas would cost nearly as much as the command. */
-  const refuse = (client: Client, { id }: Request, error: ApiError) =>
+  const refuse = (client: Client, id: Request["id"], error: ApiError) =>
     send(client.id, {
       _tag: "Exit",
       requestId: id,
       exit: { _tag: "Failure", cause: [{ _tag: "Fail", error }] }
     })
 
-  const receiveRequest = (client: Client, request: Request, bytes: number): Effect.Effect<void, BadFrame> => {
-    const { queue, runFork } = client
-    if (queue.has(request.id)) return Effect.fail(new BadFrame())
-    const start = () => deliver(client.id, route(request, bytes))
+  /**
+   * A waiting call keeps only the text of its frame, and parses it again when it starts, because parsed JSON can take twenty times
+   * the memory that was counted. So no closure in here may refer to `payload`.
+   */
+  const enqueue = (
+    client: Client,
+    kind: SocketQueue.Call["kind"],
+    { id, payload, tag }: Request,
+    text: string
+  ) => {
+    const bytes = Buffer.byteLength(text)
+    const fields: Record<string, unknown> = Predicate.isObject(payload) ? payload : {}
+    const [key, follows] = [fields["key"], fields["follows"]].map(SocketQueue.toKey)
+    // A large call never waits.
+    const parsed = bytes > Rpcs.maxWaitingBytes ? { payload } : undefined
+    const start = () => {
+      const request: Request = {
+        _tag: "Request",
+        id,
+        tag,
+        payload: (parsed ?? (JSON.parse(text) as Request)).payload
+      }
+      client.runFork(deliver(client.id, route(request, bytes)))
+    }
+    const add = (uncount: () => void) => {
+      if (!clients.has(client.id)) return uncount()
+      const release = () => {
+        text = ""
+        uncount()
+      }
+      client.queue.add({
+        id,
+        kind,
+        bytes,
+        key,
+        follows,
+        start,
+        release,
+        refuse: (error) => client.runFork(refuse(client, id, error))
+      })
+    }
+    return client.countWaiting(bytes + waitingOverheadBytes).pipe(
+      Effect.map(add),
+      Effect.uninterruptible,
+      Effect.catch((error) => refuse(client, id, error))
+    )
+  }
+
+  const receiveRequest = (client: Client, request: Request, text: string): Effect.Effect<void, BadFrame> => {
+    if (client.queue.has(request.id)) return Effect.fail(new BadFrame())
     const kind = kindOf(request.tag)
-    if (kind === undefined) return start()
-    if (queue.isFull(kind)) return Effect.flatMap(refuseExcess, (error) => refuse(client, request, error))
-    const { follows, key }: Record<string, unknown> = Predicate.isObject(request.payload)
-      ? request.payload
-      : {}
-    queue.add({
-      id: request.id,
-      kind,
-      bytes,
-      key,
-      follows,
-      start: () => runFork(start()),
-      refuse: (error) => runFork(refuse(client, request, error))
-    })
-    return Effect.void
+    if (kind === undefined) return deliver(client.id, route(request, Buffer.byteLength(text)))
+    return client.queue.isFull(kind)
+      ? Effect.flatMap(refuseExcess, (error) => refuse(client, request.id, error))
+      : enqueue(client, kind, request, text)
   }
 
   const receive = (client: Client, frame: string | Uint8Array): Effect.Effect<void, BadFrame> => {
     const text = Predicate.isString(frame) ? frame : new TextDecoder().decode(frame)
     const message = Option.getOrUndefined(decodeMessage(text))
     if (message === undefined) return Effect.fail(new BadFrame())
-    if (message._tag === "Request") return receiveRequest(client, message, Buffer.byteLength(frame))
+    if (message._tag === "Request") return receiveRequest(client, message, text)
     if (message._tag !== "Interrupt") return deliver(client.id, message)
     // The `RpcServer` does not know a call that still waits, and would answer at the cost of a fiber.
     const isWaiting = client.queue.isWaiting(message.requestId)
@@ -159,7 +199,7 @@ export const make = Effect.fnUntraced(function* ({ kindOf, refuseExcess, route }
   }
 
   /** Upgrades the current request, and serves its socket until it fails, which includes a close. */
-  const serve = Effect.gen(function* () {
+  const serve = Effect.fnUntraced(function* (countWaiting: Client["countWaiting"]) {
     const request = yield* HttpServerRequest
     const socket = yield* Effect.orDie(request.upgrade)
     const writer = yield* socket.writer
@@ -168,6 +208,7 @@ export const make = Effect.fnUntraced(function* ({ kindOf, refuseExcess, route }
       ...makeSender(writer),
       id: nextClientId++,
       queue: SocketQueue.make(queues),
+      countWaiting,
       runFork: Effect.runForkWith(yield* Effect.context())
     }
     yield* Effect.acquireRelease(

@@ -16,8 +16,11 @@ type RequestId = string | number
 /** How many commands a socket may have, and as many one-time queries. */
 export const maxCalls = 256
 
-/** A longer key is invalid, and must not stay in memory. */
 const maxKeyLength = 255
+
+/** `null` stands for an invalid key, which could be large and must not stay in memory. */
+export const toKey = (key: unknown) =>
+  key === undefined || (typeof key === "string" && key.length <= maxKeyLength) ? key : null
 
 const skipped = Errors.make(
   Rpcs.skippedStatus,
@@ -28,12 +31,13 @@ export interface Call {
   readonly id: RequestId
   readonly kind: keyof PortQueues
   readonly bytes: number
-  /** These two are not validated yet. */
-  readonly key: unknown
-  readonly follows: unknown
+  readonly key: ReturnType<typeof toKey>
+  readonly follows: ReturnType<typeof toKey>
   readonly start: () => void
   /** Must lead to a call of `end`. */
   readonly refuse: (error: ApiError) => void
+  /** Called once, when the call has started, or has ended without starting. */
+  readonly release: () => void
 }
 
 /** What a command needs to know of the one before it. */
@@ -41,11 +45,12 @@ interface Link {
   readonly key: string | undefined
   /** `undefined` until it has ended. */
   hasRun?: boolean
-  onEnd?: () => void
+  onEnd?: (() => void) | undefined
 }
 
 interface Entry {
   readonly kind: Call["kind"]
+  readonly release: Call["release"]
   readonly link: Link
   isStarted: boolean
   endRequest?: EndRequest | undefined
@@ -63,6 +68,7 @@ export const make = (queues: PortQueues | undefined) => {
     const start = () => {
       entry.isStarted = true
       call.start()
+      call.release()
     }
     // A large call starts at once: most of its cost is spent by now, and the limits of its caller must count its memory.
     if (queues === undefined || call.bytes > Rpcs.maxWaitingBytes) return start()
@@ -74,9 +80,9 @@ export const make = (queues: PortQueues | undefined) => {
   }
 
   const add = (call: Call): void => {
-    const { bytes, follows, id, key, kind } = call
-    const link = { key: typeof key === "string" && key.length <= maxKeyLength ? key : undefined }
-    const entry: Entry = { kind, link, isStarted: false }
+    const { bytes, follows, id, key, kind, release } = call
+    const link = { key: key ?? undefined }
+    const entry: Entry = { kind, release, link, isStarted: false }
     entries.set(id, entry)
     counts[kind]++
     if (kind === "reads") return enter(call, entry)
@@ -98,9 +104,12 @@ export const make = (queues: PortQueues | undefined) => {
     if (entry === undefined) return
     entries.delete(id)
     counts[entry.kind]--
+    if (!entry.isStarted) entry.release()
     entry.endRequest?.(outcome)
     entry.link.hasRun = hasRun
     entry.link.onEnd?.()
+    // Otherwise a running command would keep a whole chain of cancelled ones in memory.
+    entry.link.onEnd = undefined
   }
 
   return {
@@ -110,7 +119,10 @@ export const make = (queues: PortQueues | undefined) => {
     add,
     end,
     close: () => {
-      for (const { endRequest } of entries.values()) endRequest?.("abandoned")
+      for (const { endRequest, isStarted, release } of entries.values()) {
+        if (!isStarted) release()
+        endRequest?.("abandoned")
+      }
       entries.clear()
     }
   }
