@@ -139,4 +139,6 @@ export type AnyRaftError = RaftError<AnyReason>
  */
 export const fromReason = <Reason extends SpecificReason | OtherReason>(
   reason: Reason
-): Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>> => Generic.fromReason(reason)
+): Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>> =>
+  // The compiler checks that every reason has its place. It cannot see that an `OtherReason` stays what it is.
+  Generic.fromReason<AnyReason>(reason) as Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>>

@@ -118,7 +118,7 @@ export const RaftErrorReason = SpecificReason.pipe(
   Schema.decodeTo(
     Schema.declare(isReason, { expected: "a reason of a state machine's method" }),
     SchemaTransformation.transform({
-      decode: (reason) => toGroup(reason) as RaftErrorReason,
+      decode: (reason): RaftErrorReason => toGroup<RaftErrorReason>(reason),
       encode: (reason): SpecificReason => specificOf(reason)
     })
   )

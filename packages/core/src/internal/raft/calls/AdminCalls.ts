@@ -8,8 +8,8 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { MembershipRejected, TransferFailed } from "../errors/Administration.ts"
-import type { Reason } from "../errors/Reason.ts"
-import { NotLeader, OutcomeUnknown } from "../errors/Unavailable.ts"
+import type { Stop } from "../errors/Reason.ts"
+import { NotLeader, OutcomeUnknown, type Overloaded } from "../errors/Unavailable.ts"
 import type { Endpoint } from "../ports/RaftTransport.ts"
 import type { Action, MembershipAppended, TransferRefusal } from "../consensus/Action.ts"
 import type { MembershipRequested, TransferRequested } from "../consensus/Event.ts"
@@ -20,10 +20,13 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
+type Refusal = NotLeader | Overloaded | Stop
+type ChangeFailure = MembershipRejected | OutcomeUnknown | Refusal
+
 export interface Options {
   readonly config: ResolvedConfig
   /** Adds a request to the mailbox, or returns why it is refused. */
-  readonly enqueue: (event: MembershipRequested | TransferRequested) => Reason | undefined
+  readonly enqueue: (event: MembershipRequested | TransferRequested) => Overloaded | Stop | undefined
   readonly endpoint: Endpoint
   /** The peers whose handshakes fail. */
   readonly refusals: () => Refusals
@@ -38,12 +41,12 @@ export type AdminCalls = ReturnType<typeof make>
 export const make = (options: Options) => {
   const { endpoint, reachability } = options
   /** By the index and term at which they are in this leader's log. */
-  const changes = new PendingRequests<EntryId, Membership>(options)
+  const changes = new PendingRequests<EntryId, Membership, MembershipRejected | OutcomeUnknown>(options)
   /** By their target and the term in which they began. */
-  const transfers = new PendingRequests<TransferBegun, NodeId>(options)
+  const transfers = new PendingRequests<TransferBegun, NodeId, TransferFailed>(options)
 
   /** Changes the membership if this node is the leader. Ends when the change is committed. */
-  const changeMembership = (change: MembershipChange): Effect.Effect<Membership, Reason> =>
+  const changeMembership = (change: MembershipChange): Effect.Effect<Membership, ChangeFailure> =>
     Effect.suspend(() => {
       const address = "address" in change ? change.address : undefined
       const detail = address === undefined ? undefined : endpoint.validateAddress(address)
@@ -56,7 +59,7 @@ export const make = (options: Options) => {
     })
 
   /** Transfers leadership to `to`, or to the best successor. Ends when this node knows the next leader. */
-  const transferLeadership = (to: NodeId | null): Effect.Effect<NodeId, Reason> =>
+  const transferLeadership = (to: NodeId | null): Effect.Effect<NodeId, TransferFailed | Refusal> =>
     transfers.run(
       (requestId) => ({ _tag: "TransferRequested", requestId, to }),
       () => unfinished(to, "no new leader is known yet")
@@ -144,7 +147,7 @@ export const make = (options: Options) => {
       settleTransfers(after)
     },
     /** The node stops. */
-    failAll: (reason: Reason) => {
+    failAll: (reason: Stop) => {
       failBegunChanges()
       changes.endWhere(() => Effect.fail(reason))
       transfers.endWhere((begun) =>
@@ -161,7 +164,7 @@ const rejected = (
   reason: "NotLeader" | MembershipRejection,
   state: NodeState,
   { refusals }: Options
-): Reason => {
+): MembershipRejected | NotLeader => {
   if (reason === "NotLeader") return new NotLeader({ leader: leaderOf(state) })
   // The rules see only that the learner has no entries, not why.
   const refusal =
@@ -186,13 +189,13 @@ interface TransferBegun {
 }
 
 /** A call that waits for the outcome of a request. `begun` is known when the request is in effect. */
-interface PendingRequest<Begun, A> {
-  readonly outcome: Deferred.Deferred<A, Reason>
+interface PendingRequest<Begun, A, E> {
+  readonly outcome: Deferred.Deferred<A, E | Refusal>
   begun: Begun | undefined
 }
 
-class PendingRequests<Begun, A> {
-  private readonly byId = new Map<number, PendingRequest<Begun, A>>()
+class PendingRequests<Begun, A, E> {
+  private readonly byId = new Map<number, PendingRequest<Begun, A, E>>()
   private nextId = 0
   private readonly options: Options
 
@@ -207,12 +210,12 @@ class PendingRequests<Begun, A> {
   /** Passes a request to the rules and waits for its outcome. */
   run(
     toEvent: (requestId: number) => MembershipRequested | TransferRequested,
-    onTimeout: (begun: Begun | undefined) => Reason
-  ): Effect.Effect<A, Reason> {
+    onTimeout: (begun: Begun | undefined) => E
+  ): Effect.Effect<A, E | Refusal> {
     return Effect.suspend(() => {
       const { config, enqueue } = this.options
       const requestId = this.nextId++
-      const pending: PendingRequest<Begun, A> = { outcome: Deferred.makeUnsafe(), begun: undefined }
+      const pending: PendingRequest<Begun, A, E> = { outcome: Deferred.makeUnsafe(), begun: undefined }
       this.byId.set(requestId, pending)
       const refusal = enqueue(toEvent(requestId))
       if (refusal !== undefined) this.end(requestId, Effect.fail(refusal))
@@ -232,14 +235,14 @@ class PendingRequests<Begun, A> {
     if (pending !== undefined) pending.begun = begun
   }
 
-  end(requestId: number, outcome: Effect.Effect<A, Reason>): void {
+  end(requestId: number, outcome: Effect.Effect<A, E | Refusal>): void {
     const pending = this.byId.get(requestId)
     this.byId.delete(requestId)
     if (pending !== undefined) Deferred.doneUnsafe(pending.outcome, outcome)
   }
 
   /** Ends the requests for which `outcomeOf` returns an outcome. */
-  endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, Reason> | undefined): void {
+  endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, E | Refusal> | undefined): void {
     for (const [requestId, { begun }] of Array.from(this.byId)) {
       const outcome = outcomeOf(begun)
       if (outcome !== undefined) this.end(requestId, outcome)

@@ -72,7 +72,7 @@ export const makeStatusWatch = (
  */
 export const atLeader = <A, Failure>(
   node: ObservedNode<Failure>,
-  attempt: (leader: NodeId, term: Term) => Effect.Effect<A, Failure>,
+  attempt: (leader: NodeId, term: Term) => Effect.Effect<A, Failure | NotLeader>,
   beganMillis?: number
 ): Effect.Effect<A, Failure | NoLeader> =>
   Effect.suspend(() => {
@@ -105,4 +105,4 @@ export const atLeader = <A, Failure>(
     return tryNow
   })
 
-const isNotLeader = (reason: unknown): boolean => reason instanceof NotLeader
+const isNotLeader = (reason: unknown): reason is NotLeader => reason instanceof NotLeader

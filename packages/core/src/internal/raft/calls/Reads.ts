@@ -3,8 +3,8 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import type { Reason } from "../errors/Reason.ts"
-import { NoLeader } from "../errors/Unavailable.ts"
+import type { Reason, Stop } from "../errors/Reason.ts"
+import { NoLeader, NotLeader, type Overloaded } from "../errors/Unavailable.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import type { MachineId } from "../model/MachineId.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
@@ -22,12 +22,15 @@ export interface Options {
  */
 export type ReadableIndex = (machine?: MachineId) => number
 
+/** Why Raft fails a read. After `NotLeader` the read is retried. */
+export type ReadFailure = NoLeader | Overloaded | Stop
+
 type Check<Failure> = () => Failure | undefined
 
 /** A node that can confirm reads. */
 export interface ReadingNode<Failure = Reason> extends ObservedNode<Failure> {
   /** Waits until the applied state is recent enough for a linearizable read, and returns the read index. */
-  readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, Failure>
+  readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, Failure | NotLeader>
   /**
    * Calls `f`, which reads the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
    * the node has stopped, or with what `check` returns just before.
@@ -48,7 +51,7 @@ export const read = <A, Failure extends Reason>(
     return Effect.matchEffect(node.confirmRead(options), {
       onSuccess: readApplied,
       onFailure: (reason) =>
-        reason._tag === "NotLeader"
+        reason instanceof NotLeader
           ? Effect.flatMap(confirmAtNextLeader(node, options, beganMillis), readApplied)
           : Effect.fail(reason)
     })
@@ -66,14 +69,14 @@ export const confirmAtNextLeader = <Failure>(
       duration: Math.max(0, beganMillis + requestTimeoutMillis - node.nowMillis()),
       orElse: () => Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
     })
-  return atLeader(node, attempt, beganMillis)
+  return atLeader<LogIndex, Failure | NoLeader>(node, attempt, beganMillis)
 }
 
 interface PendingRead {
   readonly beganMillis: number
   readonly machine: MachineId | undefined
   /** Succeeds with the read index. */
-  readonly confirmed: Deferred.Deferred<LogIndex, Reason>
+  readonly confirmed: Deferred.Deferred<LogIndex, ReadFailure | NotLeader>
 }
 
 /** Reads that a quorum has confirmed, and that wait until the entry at `readIndex` is applied. */
@@ -82,7 +85,10 @@ interface ConfirmedReads {
   readonly readIds: ReadonlyArray<number>
 }
 
-const end = (read: PendingRead | undefined, outcome: Effect.Effect<LogIndex, Reason>): void => {
+const end = (
+  read: PendingRead | undefined,
+  outcome: Effect.Effect<LogIndex, ReadFailure | NotLeader>
+): void => {
   if (read !== undefined) Deferred.doneUnsafe(read.confirmed, outcome)
 }
 
@@ -111,10 +117,10 @@ export class PendingReads {
   /** Registers a read and waits. `enqueue` passes its id to the rules, or returns why it is refused. */
   run(
     beganMillis: number,
-    enqueue: (readId: number) => Reason | undefined,
+    enqueue: (readId: number) => ReadFailure | undefined,
     machine?: MachineId
-  ): Effect.Effect<LogIndex, Reason> {
-    const confirmed = Deferred.makeUnsafe<LogIndex, Reason>()
+  ): Effect.Effect<LogIndex, ReadFailure | NotLeader> {
+    const confirmed = Deferred.makeUnsafe<LogIndex, ReadFailure | NotLeader>()
     const readId = this.byId.add({ beganMillis, confirmed, machine })
     const refusal = enqueue(readId)
     if (refusal !== undefined) this.fail([readId], refusal)
@@ -159,7 +165,7 @@ export class PendingReads {
     this.confirmed = this.confirmed.filter(({ readIds }) => readIds.some((readId) => this.has(readId)))
   }
 
-  fail(readIds: ReadonlyArray<number>, reason: Reason): void {
+  fail(readIds: ReadonlyArray<number>, reason: ReadFailure | NotLeader): void {
     for (const readId of readIds) end(this.byId.take(readId), Effect.fail(reason))
   }
 
@@ -176,7 +182,7 @@ export class PendingReads {
     return this.byId.oldest()?.beganMillis
   }
 
-  failAll(reason: Reason): void {
+  failAll(reason: Stop): void {
     for (const read of this.byId.takeWhile(() => true)) end(read, Effect.fail(reason))
   }
 }

@@ -1,7 +1,7 @@
 /** The error of all calls, and the groups into which it sorts the specific reasons. */
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
-import type { Outcome, Reason } from "./Reason.ts"
+import { isStop, type Outcome, type Reason, type Stop } from "./Reason.ts"
 
 /**
  * One reason that stands for several which a caller treats alike. `cause` is the specific one, and `message`, `outcome` and
@@ -67,17 +67,38 @@ export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{
   }
 }
 
-/** Puts a specific reason into its group, if it has one. */
-export const toGroup = (cause: Reason): Reason =>
-  cause.group === undefined ? cause : new ReasonGroup({ _tag: cause.group, cause: cause as Reason<string> })
+/**
+ * Puts a specific reason into its group, if it has one. It must be one of `R`, or the cause of one. Every `R` includes
+ * `NodeStopped`, whose causes depend on the node's application, so any `Stop` is accepted.
+ */
+export const toGroup = <R extends Reason>(cause: CauseOf<R>): R =>
+  (cause.group === undefined
+    ? cause
+    : new ReasonGroup({ _tag: cause.group, cause: cause as Reason<string> })) as R
 
-/** Raft cannot know the reasons of its application, so the method that returns the error declares `R`. */
-export const fromReason = <R extends Reason>(reason: Reason): RaftError<R> =>
-  new RaftError({ reason: toGroup(reason) as R })
+export const fromReason = <R extends Reason>(reason: CauseOf<R>): RaftError<R> =>
+  new RaftError({ reason: toGroup<R>(reason) })
 
+/** Does not compile if the call can fail with a reason that is missing from `R`. */
 export const toRaftError = <A, R extends Reason>(
-  call: Effect.Effect<A, Reason>
+  call: Effect.Effect<A, CauseOf<R>>
 ): Effect.Effect<A, RaftError<R>> => Effect.mapErrorEager(call, fromReason<R>)
+
+/**
+ * `toRaftError` for a proposal. The compiler cannot check its reasons, because proposals also carry those of the
+ * application. A reason that is not listed becomes a defect, so the fuzzer and every test that meets it fail.
+ */
+export const assertReasons = <R extends Reason>(
+  classes: ReadonlyArray<new (...args: never) => CauseOf<R>>
+) => {
+  const isDeclared = (reason: Reason): reason is CauseOf<R> =>
+    isStop(reason) || classes.some((Class) => reason instanceof Class)
+  const check = (reason: Reason) =>
+    isDeclared(reason) ? Effect.fail(fromReason<R>(reason)) : Effect.die(reason)
+  return <A>(call: Effect.Effect<A, Reason>): Effect.Effect<A, RaftError<R>> => Effect.catch(call, check)
+}
+
+type CauseOf<R extends Reason> = NoInfer<Specific<R>> | Stop
 
 type Specific<R> = R extends ReasonGroup<infer Cause> ? Cause : R
 

@@ -13,10 +13,16 @@ import * as Engine from "../engine/Engine.ts"
 import * as EngineApplication from "../engine/EngineApplication.ts"
 import * as Position from "../engine/Position.ts"
 import { CommandTooLarge, InvalidArgument } from "../errors/Calls.ts"
-import { fromReason, type RaftError, type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
+import {
+  assertReasons,
+  fromReason,
+  type RaftError,
+  type ReasonGroup,
+  toRaftError
+} from "../errors/RaftError.ts"
 import { isStop, type Reason } from "../errors/Reason.ts"
 import type { NodeStopped } from "../errors/Stops.ts"
-import { Lagging, type NoLeader, NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
+import { Lagging, NoLeader, NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
 import { newStore } from "../model/ClusterIdentity.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Term from "../model/Term.ts"
@@ -77,6 +83,14 @@ const forwardedReasons = makeReasonCodec(
   isStop
 )
 
+const toProposeError = assertReasons<ProposeReason>([
+  NoLeader,
+  OutcomeUnknown,
+  Overloaded,
+  InvalidArgument,
+  CommandTooLarge
+])
+
 const makePropose = (raft: Raft, cost: EngineApplication.EngineCost) => {
   const { calls } = raft
   // The application answers every command with bytes.
@@ -109,7 +123,7 @@ const makePropose = (raft: Raft, cost: EngineApplication.EngineCost) => {
   return {
     forwarding,
     propose: (command: Uint8Array) =>
-      toRaftError<Uint8Array, ProposeReason>(
+      toProposeError(
         command instanceof Uint8Array
           ? submit(command)
           : Effect.flatMap(validate("propose", { command }), (valid) => submit(valid.command))
@@ -120,7 +134,9 @@ const makePropose = (raft: Raft, cost: EngineApplication.EngineCost) => {
 const makeRead = (raft: Raft, engine: Engine.Engine) => {
   const { applier, node } = raft
   const observed = BareNode.observe(raft)
-  const confirm = Reads.read({ ...observed, readApplied: Effect.sync }, constVoid, { mayUseLease: false })
+  const confirm = Reads.read<void, Reads.ReadFailure>({ ...observed, readApplied: Effect.sync }, constVoid, {
+    mayUseLease: false
+  })
   const isRunning = Effect.suspend(() => {
     const reason = node.supervisor.stopped()
     return reason === undefined ? Effect.void : Effect.fail(reason)
@@ -145,7 +161,7 @@ const makeRead = (raft: Raft, engine: Engine.Engine) => {
       options === undefined && Effect.isEffect(query)
         ? linearizable
         : toRaftError<void, ReadReason>(
-            Effect.flatMapEager(validate("read", { query, options }), (valid): Effect.Effect<void, Reason> =>
+            Effect.flatMapEager(validate("read", { query, options }), (valid) =>
               valid.options?.consistency === "stale" ? isRunning : confirm
             )
           )

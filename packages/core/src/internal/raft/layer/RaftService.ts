@@ -3,14 +3,12 @@
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
-import { type CommandTooLarge, InvalidArgument } from "../errors/Calls.ts"
-import { type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
-import type { Reason } from "../errors/Reason.ts"
+import { CommandTooLarge, InvalidArgument } from "../errors/Calls.ts"
+import { assertReasons, type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
 import * as Reads from "../calls/Reads.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import type { NodeStopped } from "../errors/Stops.ts"
-import type { NoLeader, NotLeader, Overloaded } from "../errors/Unavailable.ts"
-import type { EntryId } from "../model/LogEntry.ts"
+import { type NoLeader, NotLeader, Overloaded } from "../errors/Unavailable.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type * as Raft from "../Raft.ts"
 import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
@@ -63,9 +61,10 @@ export const make = (options: NodeOptions.NumericOptions) =>
       const start = makeStart(raft)
       const snapshot = makeSnapshot(raft, channel.deliveredIndex)
       const observed = BareNode.observe(raft)
-      const confirm = () => Reads.confirmAtNextLeader(observed, { mayUseLease: false }, raft.node.nowMillis())
+      const confirm = () =>
+        Reads.confirmAtNextLeader<Reads.ReadFailure>(observed, { mayUseLease: false }, raft.node.nowMillis())
       const methods = {
-        start: (command: Uint8Array) => toRaftError<EntryId, StartReason>(start(command)),
+        start: (command: Uint8Array) => toStartError(start(command)),
         applyCh: Queue.asDequeue(channel.queue),
         snapshot: (index: number, bytes: Uint8Array) =>
           toRaftError<void, SnapshotReason>(snapshot(index, bytes)),
@@ -74,6 +73,8 @@ export const make = (options: NodeOptions.NumericOptions) =>
       return { application: channel.application, methods }
     })
   })
+
+const toStartError = assertReasons<StartReason>([NotLeader, Overloaded, InvalidArgument, CommandTooLarge])
 
 const makeStart = (raft: Raft.Raft) => (given: Uint8Array) =>
   Effect.flatMapEager(validate("start", { command: given }), ({ command }) => {
@@ -90,7 +91,7 @@ const makeSnapshot = ({ node, snapshotter }: Raft.Raft, deliveredIndex: () => nu
   /** The index of the last snapshot that was handed in, which may not be durable yet. */
   let savedIndex = LogIndex.zero
 
-  const save = (index: LogIndex.LogIndex, chunks: ReadonlyArray<Uint8Array>): Reason | undefined => {
+  const save = (index: LogIndex.LogIndex, chunks: ReadonlyArray<Uint8Array>): InvalidArgument | undefined => {
     const { configurations, contradiction, log, snapshot } = node.state()
     if (index <= Math.max(savedIndex, snapshot?.lastIndex ?? 0)) return undefined
     if (index > deliveredIndex()) {

@@ -5,7 +5,7 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import type { Reason } from "../errors/Reason.ts"
+import type { Reason, Stop } from "../errors/Reason.ts"
 import { ShuttingDown } from "../errors/Stops.ts"
 import { NotLeader, Overloaded } from "../errors/Unavailable.ts"
 import * as AdminCalls from "../calls/AdminCalls.ts"
@@ -37,7 +37,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const { config, mailbox, nowMillis, proposals, reads, supervisor } = node
 
   /** Adds a request to the mailbox, or returns why it is refused. */
-  const enqueue = (request: Request): Reason | undefined =>
+  const enqueue = (request: Request): Overloaded | Stop | undefined =>
     supervisor.stopped() ??
     (mailbox.offerRequest(request)
       ? undefined
@@ -177,7 +177,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       isStopping = true
     },
     /** The node stops: closes the mailbox and answers every proposal. */
-    failProposals: (reason: Reason) => {
+    failProposals: (reason: Stop) => {
       const unhandled = mailbox.close()
       admission.queue.refuseAll(reason)
       proposals.failAll()
@@ -186,7 +186,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
           Deferred.doneUnsafe(mail.proposal.outcome, Effect.fail(reason))
     },
     /** The node stops: answers all other calls. */
-    failOthers: (reason: Reason) => {
+    failOthers: (reason: Stop) => {
       reads.failAll(reason)
       admin.failAll(reason)
       forwarder.failAll()

@@ -1,5 +1,7 @@
 import type * as Effect from "effect/Effect"
-import type { Reason } from "../errors/Reason.ts"
+import type { MembershipRejected } from "../errors/Administration.ts"
+import type { Stop } from "../errors/Reason.ts"
+import type { NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
 import type { Membership, MembershipChange } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
@@ -8,7 +10,9 @@ export interface AutopilotPort {
   /** Set while an autopilot runs. */
   hooks: AutopilotHooks | undefined
   /** Like the node's `changeMembership`, but without the veto. */
-  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, Reason>
+  readonly changeMembership: (
+    change: MembershipChange
+  ) => Effect.Effect<Membership, MembershipRejected | NotLeader | OutcomeUnknown | Overloaded | Stop>
   /** The members to which the node has a connection now. */
   readonly connected: () => ReadonlyArray<NodeId>
   /** Whether the node is no member, or is being removed. It is then not ready. */
