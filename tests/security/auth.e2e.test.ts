@@ -250,10 +250,10 @@ scenario("passwords and tokens work on every node, and streams that are open end
     yield* Effect.all(anonymous)
     expect((yield* Effect.flip(nativeKv.put("k", bytes("")))).message).toContain("give a user and a password")
     // It logged in while that had no meaning, and does so again after its first denial.
-    expect((yield* Effect.flip(early.get("k"))).reason._tag).toBe("AccessDenied")
+    expect((yield* Effect.flip(early.get("k"))).reason._tag).toBe("Denied")
     expect(Option.isSome(yield* early.get("public/a"))).toBe(true)
     const guessing = yield* logIn(other, "no")
-    const denial = { reason: { kind: "InvalidCredentials" } }
+    const denial = { reason: { cause: { kind: "InvalidCredentials" } } }
     expect(yield* Effect.flip(guessing.get("public/a"))).toMatchObject(denial)
     expect(yield* Effect.flip(guessing.put("k", bytes("")))).toMatchObject(denial)
 
@@ -299,7 +299,9 @@ scenario("passwords and tokens work on every node, and streams that are open end
       asRoot
     )
     yield* kv.put("own", bytes("hers"))
-    expect((yield* Effect.flip(kv.put("k", bytes("")))).reason).toMatchObject({ kind: "PermissionDenied" })
+    expect((yield* Effect.flip(kv.put("k", bytes("")))).reason.cause).toMatchObject({
+      kind: "PermissionDenied"
+    })
 
     // After the change of leader, with the same token.
     const create = { request_union: { _tag: "create_request" as const, value: publicKeys } }
@@ -310,7 +312,9 @@ scenario("passwords and tokens work on every node, and streams that are open end
     yield* etcd.call("UserRevokeRole", { name: "ann", role: "public" }, asRoot)
     yield* etcd.call("Put", { key: bytes("public/late") }, asRoot)
     expect((yield* Queue.take(watch)).cancel_reason).toContain("permission denied")
-    expect(yield* Effect.flip(Queue.take(followed))).toMatchObject({ reason: { kind: "PermissionDenied" } })
+    expect(yield* Effect.flip(Queue.take(followed))).toMatchObject({
+      reason: { cause: { kind: "PermissionDenied" } }
+    })
   })
 )
 
@@ -326,7 +330,7 @@ scenario("a native client logs in again after a denial, so it recovers once its 
     yield* etcd.call("RoleGrantPermission", { name: "public", perm: { ...publicKeys, permType: 2 } }, asRoot)
     const kv = yield* logIn(place, "next")
     const put = kv.put("public/a", bytes("hers"))
-    const denial = { reason: { kind: "InvalidCredentials" } }
+    const denial = { reason: { cause: { kind: "InvalidCredentials" } } }
 
     // The application got its new password before the store did.
     expect(yield* Effect.flip(put)).toMatchObject(denial)

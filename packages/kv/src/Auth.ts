@@ -19,7 +19,7 @@ export type { Credentials, Password, Permission } from "./internal/auth/AuthApi.
 export { AuthError } from "./internal/auth/AuthError.ts"
 
 /**
- * Manages users and roles, and checks clients. A `KvError` with the reason `AccessDenied` means that the caller may not do
+ * Manages users and roles, and checks clients. A `KvError` with the reason `Denied` means that the caller may not do
  * this. All changes need the role root, and a certificate with the role `operator` if the client has one.
  *
  * @example

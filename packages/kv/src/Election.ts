@@ -24,6 +24,7 @@ import * as Lock from "./Lock.ts"
 import { heldBy, queueOf } from "./internal/LockQueue.ts"
 import type { Entry } from "./internal/store/Entry.ts"
 import type { Changes, Reset } from "./internal/Changes.ts"
+import * as Errors from "./internal/Errors.ts"
 
 /**
  * Runs a task while this process is the leader. If it loses the leadership, the task is interrupted, and begins again when the process is the leader
@@ -38,7 +39,11 @@ export const runWhileLeader =
   (name: string, options?: Lock.Options) =>
   <A, E, R>(
     task: (leader: Lock.Held) => Effect.Effect<A, E, R>
-  ): Effect.Effect<A, E | KvError.KvError, Exclude<R, Scope.Scope> | Kv> =>
+  ): Effect.Effect<
+    A,
+    E | KvError.KvError<Exclude<KvError.LockReason, KvError.LeaseLost>>,
+    Exclude<R, Scope.Scope> | Kv
+  > =>
     // An error of the task is not one of the lock.
     Lock.withLock(
       name,
@@ -49,6 +54,7 @@ export const runWhileLeader =
         while: (error) => error.reason._tag === "LeaseLost" || error.isRetryable,
         schedule: Schedule.spaced("1 second")
       }),
+      Errors.ruleOut("LeaseLost"),
       Effect.flatten
     )
 
@@ -69,7 +75,9 @@ export interface Leader extends Lock.Held {
  * @category functions
  * @since 0.1.0
  */
-export const observe = (name: string): Stream.Stream<Option.Option<Leader>, KvError.KvError, Kv> =>
+export const observe = (
+  name: string
+): Stream.Stream<Option.Option<Leader>, KvError.KvError<KvError.ReadReason>, Kv> =>
   Stream.unwrap(Kv.useSync((kv) => kv.follow({ prefix: `${name}/` }))).pipe(
     Stream.mapAccum(
       () => new Map<string, Entry>(),

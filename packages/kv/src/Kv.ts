@@ -161,7 +161,7 @@ const encoder = new TextEncoder()
 export const getText = (
   key: string,
   options?: { readonly consistency?: Consistency }
-): Effect.Effect<Option.Option<string>, KvError.KvError, Kv> =>
+): Effect.Effect<Option.Option<string>, KvError.KvError<KvError.ReadReason>, Kv> =>
   Effect.map(
     Kv.use((kv) => kv.get(key, options)),
     Option.map(({ value }) => decoder.decode(value))
@@ -177,4 +177,5 @@ export const putText = (
   key: string,
   text: string,
   options?: PutOptions
-): Effect.Effect<Revision, KvError.KvError, Kv> => Kv.use((kv) => kv.put(key, encoder.encode(text), options))
+): Effect.Effect<Revision, KvError.KvError<KvError.PutReason>, Kv> =>
+  Kv.use((kv) => kv.put(key, encoder.encode(text), options))

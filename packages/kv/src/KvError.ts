@@ -1,14 +1,10 @@
 /**
- * The error of key-value operations: `KvError`, with a tagged `reason`, as `RaftError`. `outcome` says whether a failed write may have
- * taken effect.
+ * The error of key-value operations: `KvError`, with a tagged `reason`. The reasons and their groups are those of `RaftError`,
+ * plus the store's own, which are defined here. The type of each method lists the reasons that it can fail with.
  */
-import {
-  AccessDenied,
-  Forbidden,
-  type Outcome,
-  QuotaExceeded,
-  RaftErrorReason
-} from "@effect-raft/core/RaftError"
+import type * as RaftError from "@effect-raft/core/RaftError"
+import { Invalid, Permanent, Temporary } from "@effect-raft/core/unstable"
+import * as Data from "effect/Data"
 import * as Schema from "effect/Schema"
 import { maxResultBytes, maxScannedKeys } from "./internal/machine/RangeRequest.ts"
 import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
@@ -22,7 +18,7 @@ import { format, LeaseId } from "./internal/store/LeaseId.ts"
  * @category errors
  * @since 0.1.0
  */
-export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("ConditionFailed", {
+export class ConditionFailed extends Permanent<ConditionFailed>()("ConditionFailed", {
   key: Key,
   /** The revision of the current value; `null` if there is none. */
   revision: Schema.NullOr(Revision)
@@ -40,7 +36,7 @@ export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("Cond
  * @category errors
  * @since 0.1.0
  */
-export class KeyInvalid extends Schema.TaggedError<KeyInvalid>()("KeyInvalid", { detail: Schema.String }) {
+export class InvalidKey extends Invalid<InvalidKey>()("InvalidKey", { detail: Schema.String }) {
   override get message() {
     return `Invalid key: ${this.detail}`
   }
@@ -52,7 +48,7 @@ export class KeyInvalid extends Schema.TaggedError<KeyInvalid>()("KeyInvalid", {
  * @category errors
  * @since 0.1.0
  */
-export class RevisionInvalid extends Schema.TaggedError<RevisionInvalid>()("RevisionInvalid", {
+export class InvalidRevision extends Invalid<InvalidRevision>()("InvalidRevision", {
   revision: Schema.Number
 }) {
   override get message() {
@@ -66,7 +62,7 @@ export class RevisionInvalid extends Schema.TaggedError<RevisionInvalid>()("Revi
  * @category errors
  * @since 0.1.0
  */
-export class LimitInvalid extends Schema.TaggedError<LimitInvalid>()("LimitInvalid", {
+export class InvalidLimit extends Invalid<InvalidLimit>()("InvalidLimit", {
   limit: Schema.Number
 }) {
   override get message() {
@@ -80,7 +76,7 @@ export class LimitInvalid extends Schema.TaggedError<LimitInvalid>()("LimitInval
  * @category errors
  * @since 0.1.0
  */
-export class ValueTooLarge extends Schema.TaggedError<ValueTooLarge>()("ValueTooLarge", {
+export class ValueTooLarge extends Invalid<ValueTooLarge>()("ValueTooLarge", {
   /** The size of the value, or the number of bytes that were read. */
   bytes: Schema.Natural,
   maxBytes: Schema.Natural
@@ -96,7 +92,7 @@ export class ValueTooLarge extends Schema.TaggedError<ValueTooLarge>()("ValueToo
  * @category errors
  * @since 0.1.0
  */
-export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
+export class Compacted extends Temporary<Compacted>()("Compacted", {
   /** The first revision that the history reaches. */
   oldest: Schema.Natural,
   /** The current revision, if the request was for a single one. */
@@ -116,7 +112,7 @@ export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
  * @category errors
  * @since 0.1.0
  */
-export class FutureRevision extends Schema.TaggedError<FutureRevision>()("FutureRevision", {
+export class FutureRevision extends Permanent<FutureRevision>()("FutureRevision", {
   revision: Schema.Natural,
   current: Schema.Natural
 }) {
@@ -131,7 +127,7 @@ export class FutureRevision extends Schema.TaggedError<FutureRevision>()("Future
  * @category errors
  * @since 0.1.0
  */
-export class LeaseInvalid extends Schema.TaggedError<LeaseInvalid>()("LeaseInvalid", {
+export class InvalidTtl extends Invalid<InvalidTtl>()("InvalidTtl", {
   /** `NaN` if it is not a duration. */
   ttlMillis: Schema.Number
 }) {
@@ -148,7 +144,7 @@ export class LeaseInvalid extends Schema.TaggedError<LeaseInvalid>()("LeaseInval
  * @category errors
  * @since 0.1.0
  */
-export class LeaseIdInvalid extends Schema.TaggedError<LeaseIdInvalid>()("LeaseIdInvalid", {
+export class InvalidLeaseId extends Invalid<InvalidLeaseId>()("InvalidLeaseId", {
   /** The id, in decimal. */
   id: Schema.String
 }) {
@@ -163,7 +159,7 @@ export class LeaseIdInvalid extends Schema.TaggedError<LeaseIdInvalid>()("LeaseI
  * @category errors
  * @since 0.1.0
  */
-export class LeaseExists extends Schema.TaggedError<LeaseExists>()("LeaseExists", { lease: LeaseId }) {
+export class LeaseExists extends Permanent<LeaseExists>()("LeaseExists", { lease: LeaseId }) {
   override get message() {
     return `Lease ${format(this.lease)} exists already. Choose another id, or let the store generate one`
   }
@@ -175,7 +171,7 @@ export class LeaseExists extends Schema.TaggedError<LeaseExists>()("LeaseExists"
  * @category errors
  * @since 0.1.0
  */
-export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNotFound", { lease: LeaseId }) {
+export class LeaseNotFound extends Permanent<LeaseNotFound>()("LeaseNotFound", { lease: LeaseId }) {
   override get message() {
     return `Lease ${format(this.lease)} does not exist, or has ended. Request a new one`
   }
@@ -187,7 +183,7 @@ export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNot
  * @category errors
  * @since 0.1.0
  */
-export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { lease: LeaseId }) {
+export class LeaseFull extends Permanent<LeaseFull>()("LeaseFull", { lease: LeaseId }) {
   override get message() {
     return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, which is the limit; a key counts once for each 512 characters. Request another lease for more keys`
   }
@@ -199,7 +195,7 @@ export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { le
  * @category errors
  * @since 0.1.0
  */
-export class TooManyLeases extends Schema.TaggedError<TooManyLeases>()("TooManyLeases", {}) {
+export class TooManyLeases extends Permanent<TooManyLeases>()("TooManyLeases", {}) {
   override get message() {
     return `There are ${maxLeases} leases, which is the limit. Revoke some, or use one lease for several keys`
   }
@@ -211,7 +207,7 @@ export class TooManyLeases extends Schema.TaggedError<TooManyLeases>()("TooManyL
  * @category errors
  * @since 0.1.0
  */
-export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
+export class LeaseLost extends Permanent<LeaseLost>()("LeaseLost", {
   lease: LeaseId,
   detail: Schema.String
 }) {
@@ -226,7 +222,7 @@ export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
  * @category errors
  * @since 0.1.0
  */
-export class LockBusy extends Schema.TaggedError<LockBusy>()("LockBusy", {
+export class LockBusy extends Permanent<LockBusy>()("LockBusy", {
   lock: Schema.String,
   /** The value of the holder's key when the wait began; empty if it could not be read. */
   holder: Schema.String,
@@ -244,7 +240,7 @@ export class LockBusy extends Schema.TaggedError<LockBusy>()("LockBusy", {
  * @category errors
  * @since 0.1.0
  */
-export class TooManyOperations extends Schema.TaggedError<TooManyOperations>()("TooManyOperations", {
+export class TooManyOperations extends Invalid<TooManyOperations>()("TooManyOperations", {
   detail: Schema.String
 }) {
   override get message() {
@@ -258,7 +254,7 @@ export class TooManyOperations extends Schema.TaggedError<TooManyOperations>()("
  * @category errors
  * @since 0.1.0
  */
-export class DuplicateKey extends Schema.TaggedError<DuplicateKey>()("DuplicateKey", { key: Schema.String }) {
+export class DuplicateKey extends Invalid<DuplicateKey>()("DuplicateKey", { key: Schema.String }) {
   override get message() {
     return `The transaction writes ${JSON.stringify(this.key)} twice, but it may write each key only once. Remove one of the writes`
   }
@@ -270,7 +266,7 @@ export class DuplicateKey extends Schema.TaggedError<DuplicateKey>()("DuplicateK
  * @category errors
  * @since 0.1.0
  */
-export class KeyNotFound extends Schema.TaggedError<KeyNotFound>()("KeyNotFound", { key: Key }) {
+export class KeyNotFound extends Permanent<KeyNotFound>()("KeyNotFound", { key: Key }) {
   override get message() {
     return `${JSON.stringify(this.key)} has no value or lease to keep, because it does not exist. Give the value and the lease explicitly`
   }
@@ -282,7 +278,7 @@ export class KeyNotFound extends Schema.TaggedError<KeyNotFound>()("KeyNotFound"
  * @category errors
  * @since 0.1.0
  */
-export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeTooLarge", {
+export class RangeTooLarge extends Permanent<RangeTooLarge>()("RangeTooLarge", {
   /** The number of keys that it removes, or has looked at so far. */
   count: Schema.Natural
 }) {
@@ -297,7 +293,7 @@ export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeToo
  * @category errors
  * @since 0.1.0
  */
-export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("ResultTooLarge", {
+export class ResultTooLarge extends Permanent<ResultTooLarge>()("ResultTooLarge", {
   bytes: Schema.Natural
 }) {
   override get message() {
@@ -311,7 +307,7 @@ export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("Result
  * @category errors
  * @since 0.1.0
  */
-export class SchemaMismatch extends Schema.TaggedError<SchemaMismatch>()("SchemaMismatch", {
+export class SchemaMismatch extends Permanent<SchemaMismatch>()("SchemaMismatch", {
   key: Schema.String,
   detail: Schema.String
 }) {
@@ -321,107 +317,129 @@ export class SchemaMismatch extends Schema.TaggedError<SchemaMismatch>()("Schema
 }
 
 /**
- * The nodes refuse this client or its request, for example because they belong to another cluster. A retry does not
- * help.
+ * The call itself is wrong, and would fail again. It had no effect. `cause` says what is wrong.
  *
  * @category errors
  * @since 0.1.0
  */
-export class Refused extends Schema.TaggedError<Refused>()("Refused", { detail: Schema.String }) {
-  override get message() {
-    return `Refused: ${this.detail}`
-  }
-}
+export type InvalidInput = RaftError.ReasonGroup<
+  | RaftError.InvalidInput["cause"]
+  | InvalidKey
+  | InvalidRevision
+  | InvalidLimit
+  | InvalidTtl
+  | InvalidLeaseId
+  | ValueTooLarge
+  | TooManyOperations
+  | DuplicateKey
+>
+
+type CallReason =
+  | InvalidInput
+  | RaftError.Denied
+  | RaftError.NotLeader
+  | RaftError.NoLeader
+  | RaftError.Unreachable
+  | RaftError.Lagging
+  | RaftError.Overloaded
+  | RaftError.NodeStopped
+  | RaftError.RolloutPending
 
 /**
- * The operation has not taken effect and can be retried: no leader, overload, shutdown, …
+ * The reasons that all reads share.
  *
  * @category errors
  * @since 0.1.0
  */
-export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable", {
-  detail: Schema.String,
-  /** The reason of the `RaftError`, if the node is in this process. */
-  raft: Schema.optionalKey(RaftErrorReason)
-}) {
-  override get message() {
-    return `Unavailable: ${this.detail}`
-  }
-}
+export type ReadReason = CallReason | RaftError.QueryStalled | RaftError.AnswerTooLarge
 
 /**
- * The write may have taken effect, or may still do so. Read the state to find out.
+ * The reasons that all writes share. If a write may have taken effect, its reason is always `OutcomeUnknown`.
  *
  * @category errors
  * @since 0.1.0
  */
-export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("OutcomeUnknown", {
-  detail: Schema.String,
-  /** The index of the command in the leader's log, if it is known. */
-  index: Schema.optionalKey(Schema.Natural),
-  term: Schema.optionalKey(Schema.Natural)
-}) {
-  override get message() {
-    return `The outcome is unknown: ${this.detail}`
-  }
-}
+export type WriteReason =
+  | CallReason
+  | RaftError.OutcomeUnknown
+  | RaftError.SessionExpired
+  | RaftError.QuotaExceeded
+  | RaftError.CommandFailed
+  | RaftError.InvalidReply
 
 /**
- * The reasons of a {@link KvError}, to be told apart by `_tag`.
+ * The reasons of `put`.
  *
  * @category errors
  * @since 0.1.0
  */
-export const KvErrorReason = Schema.Union([
-  ConditionFailed,
-  KeyInvalid,
-  RevisionInvalid,
-  LimitInvalid,
-  ValueTooLarge,
-  Compacted,
-  FutureRevision,
-  LeaseInvalid,
-  LeaseIdInvalid,
-  LeaseExists,
-  LeaseNotFound,
-  LeaseFull,
-  TooManyLeases,
-  LeaseLost,
-  LockBusy,
-  TooManyOperations,
-  DuplicateKey,
-  KeyNotFound,
-  RangeTooLarge,
-  ResultTooLarge,
-  QuotaExceeded,
-  SchemaMismatch,
-  Forbidden,
-  AccessDenied,
-  Refused,
-  Unavailable,
-  OutcomeUnknown
-])
-export type KvErrorReason = typeof KvErrorReason.Type
+export type PutReason = WriteReason | ConditionFailed | LeaseNotFound | LeaseFull
 
 /**
- * The error of all calls. `reason` says what has happened, and `outcome` whether a write may have taken effect.
+ * The reasons of `txn`.
  *
  * @category errors
  * @since 0.1.0
  */
-export class KvError extends Schema.TaggedError<KvError>()("KvError", { reason: KvErrorReason }) {
-  override get message() {
+export type TxnReason =
+  | ReadReason
+  | WriteReason
+  | KeyNotFound
+  | RangeTooLarge
+  | ResultTooLarge
+  | LeaseNotFound
+  | LeaseFull
+
+/**
+ * The reasons of a lock or an election.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type LockReason = ReadReason | WriteReason | TooManyLeases | LeaseLost | LockBusy
+
+/**
+ * The reasons of all methods, to be told apart by `_tag`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type KvErrorReason =
+  | PutReason
+  | TxnReason
+  | LockReason
+  | Compacted
+  | FutureRevision
+  | LeaseExists
+  | SchemaMismatch
+
+/**
+ * The error of a call that can fail with these reasons. Without the type parameter, it is the error of any method.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class KvError<Reason extends KvErrorReason = KvErrorReason> extends Data.TaggedError("KvError")<{
+  readonly reason: Reason
+}> {
+  /** Without this declaration, `instanceof` would give `reason` the type `any`. */
+  declare static readonly [Symbol.hasInstance]: (value: unknown) => value is KvError
+
+  /** What has happened. Tell the reasons apart by `_tag`. */
+  declare readonly reason: Reason
+
+  override get message(): string {
     return this.reason.message
   }
 
   /** Whether a failed write may have taken effect. */
-  get outcome(): Outcome {
+  get outcome(): RaftError.Outcome {
     return this.reason._tag === "OutcomeUnknown" ? "unknown" : "none"
   }
 
   /** Whether the same call may succeed later. `outcome` says whether a write may have taken effect already. */
   get isRetryable(): boolean {
-    const { _tag } = this.reason
-    return _tag === "Unavailable" || _tag === "OutcomeUnknown" || _tag === "Compacted"
+    // The work of the store's queries is bounded, so none of them is the cause of a stall.
+    return this.reason.isRetryable || this.reason._tag === "QueryStalled"
   }
 }

@@ -64,15 +64,41 @@ export type Followed<Key, Value> =
  * @since 0.1.0
  */
 export interface KvSchema<Key, Value> {
-  readonly get: (key: Key) => Effect.Effect<Option.Option<Entry<Key, Value>>, KvError.KvError, Kv>
-  readonly put: (key: Key, value: Value, options?: PutOptions) => Effect.Effect<Revision, KvError.KvError, Kv>
+  readonly get: (
+    key: Key
+  ) => Effect.Effect<
+    Option.Option<Entry<Key, Value>>,
+    KvError.KvError<KvError.ReadReason | KvError.SchemaMismatch>,
+    Kv
+  >
+  readonly put: (
+    key: Key,
+    value: Value,
+    options?: PutOptions
+  ) => Effect.Effect<Revision, KvError.KvError<KvError.PutReason | KvError.SchemaMismatch>, Kv>
   readonly delete: (
     key: Key,
     options?: { readonly ifMatch?: Revision }
-  ) => Effect.Effect<boolean, KvError.KvError, Kv>
-  readonly deleteAll: Effect.Effect<number, KvError.KvError, Kv>
-  readonly entries: Stream.Stream<Entry<Key, Value>, KvError.KvError, Kv>
-  readonly follow: Stream.Stream<Followed<Key, Value>, KvError.KvError, Kv>
+  ) => Effect.Effect<
+    boolean,
+    KvError.KvError<KvError.WriteReason | KvError.ConditionFailed | KvError.SchemaMismatch>,
+    Kv
+  >
+  readonly deleteAll: Effect.Effect<
+    number,
+    KvError.KvError<KvError.ReadReason | KvError.WriteReason | KvError.RangeTooLarge>,
+    Kv
+  >
+  readonly entries: Stream.Stream<
+    Entry<Key, Value>,
+    KvError.KvError<KvError.ReadReason | KvError.Compacted | KvError.SchemaMismatch>,
+    Kv
+  >
+  readonly follow: Stream.Stream<
+    Followed<Key, Value>,
+    KvError.KvError<KvError.ReadReason | KvError.SchemaMismatch>,
+    Kv
+  >
 }
 
 /**
@@ -96,7 +122,9 @@ export const make = <Key, Value, EncodedValue>(options: {
   const keyOf = (key: string) => matching(key, fromText(key.slice(prefix.length)))
   const textOf = (key: Key) => Effect.map(matching(prefix, toText(key)), (text) => prefix + text)
 
-  const entryOf = (stored: StoredEntry): Effect.Effect<Entry<Key, Value>, KvError.KvError> =>
+  const entryOf = (
+    stored: StoredEntry
+  ): Effect.Effect<Entry<Key, Value>, KvError.KvError<KvError.SchemaMismatch>> =>
     Effect.zipWith(
       keyOf(stored.key),
       matching(stored.key, fromJson(decoder.decode(stored.value))),
@@ -105,14 +133,14 @@ export const make = <Key, Value, EncodedValue>(options: {
 
   const changeOf = (
     change: StoredChanges["changes"][number]
-  ): Effect.Effect<Change<Key, Value>, KvError.KvError> =>
+  ): Effect.Effect<Change<Key, Value>, KvError.KvError<KvError.SchemaMismatch>> =>
     change._tag === "Put"
       ? Effect.map(entryOf(change.entry), (entry) => ({ _tag: "Put", entry }))
       : Effect.map(keyOf(change.key), (key) => ({ _tag: "Delete", key }))
 
   const followedOf = (
     item: StoredReset | StoredChanges
-  ): Effect.Effect<Followed<Key, Value>, KvError.KvError> =>
+  ): Effect.Effect<Followed<Key, Value>, KvError.KvError<KvError.SchemaMismatch>> =>
     item._tag === "Reset"
       ? Effect.map(Effect.forEach(item.entries, entryOf), (entries) => ({
           _tag: "Reset",

@@ -56,7 +56,7 @@ export interface Lease {
   /** For the option `lease` of a put. */
   readonly id: Id
   /** Never succeeds. Fails when the lease has ended, or may end soon because no renewal was confirmed. */
-  readonly lost: Effect.Effect<never, KvError.KvError>
+  readonly lost: Effect.Effect<never, KvError.KvError<KvError.LeaseLost>>
 }
 
 /**
@@ -87,15 +87,21 @@ export interface LeaseOperations {
   readonly grant: (
     ttl: Duration.Input,
     options?: { readonly id?: Id | undefined }
-  ) => Effect.Effect<Id, KvError.KvError>
+  ) => Effect.Effect<Id, KvError.KvError<KvError.WriteReason | KvError.LeaseExists | KvError.TooManyLeases>>
   /** Restarts the time of a lease, and returns its TTL in milliseconds. */
-  readonly renew: (id: Id) => Effect.Effect<number, KvError.KvError>
+  readonly renew: (
+    id: Id
+  ) => Effect.Effect<number, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
   /** Ends a lease, and deletes its keys. */
-  readonly revoke: (id: Id) => Effect.Effect<void, KvError.KvError>
+  readonly revoke: (
+    id: Id
+  ) => Effect.Effect<void, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
   /** The remaining time and the keys of a lease. Takes an entry of the log, like a write. */
-  readonly get: (id: Id) => Effect.Effect<LeaseStatus, KvError.KvError>
+  readonly get: (
+    id: Id
+  ) => Effect.Effect<LeaseStatus, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
   /** The ids of all leases, the oldest first. */
-  readonly list: Effect.Effect<ReadonlyArray<Id>, KvError.KvError>
+  readonly list: Effect.Effect<ReadonlyArray<Id>, KvError.KvError<KvError.ReadReason>>
 }
 
 /**
@@ -104,10 +110,10 @@ export interface LeaseOperations {
  * @category functions
  * @since 0.1.0
  */
-export const whileHeld = <A, E, R>(
-  lease: Lease,
+export const whileHeld = <A, E, R, Lost>(
+  lease: { readonly lost: Effect.Effect<never, Lost> },
   effect: Effect.Effect<A, E, R>
-): Effect.Effect<A, E | KvError.KvError, R> =>
+): Effect.Effect<A, E | Lost, R> =>
   // A race ends before the interrupted effect has ended, and then another process could get a lock too early.
   Effect.acquireUseRelease(
     Effect.forkChild(effect),

@@ -64,7 +64,7 @@ export const withLock =
   (name: string, { ttl = "10 seconds", value = "", ...waiting }: Options = {}) =>
   <A, E, R>(
     use: (held: Held) => Effect.Effect<A, E, R>
-  ): Effect.Effect<A, E | KvError.KvError, Exclude<R, Scope.Scope> | Kv> =>
+  ): Effect.Effect<A, E | KvError.KvError<KvError.LockReason>, Exclude<R, Scope.Scope> | Kv> =>
     Effect.scoped(
       Effect.gen(function* () {
         const kv = yield* Kv
@@ -79,7 +79,7 @@ export const withLock =
         )
         // Without its key, the next process gets the lock, although the lease continues.
         const lost = Effect.raceFirst(lease.lost, changeOf(kv, held, lease.id))
-        return yield* Lease.whileHeld({ ...lease, lost }, use(held))
+        return yield* Lease.whileHeld({ lost }, use(held))
       })
     )
 
@@ -109,7 +109,7 @@ const acquire = (
   ttl: Duration.Input,
   value: string,
   holderKey: Deferred.Deferred<string>
-): Effect.Effect<Held, KvError.KvError> => {
+): Effect.Effect<Held, KvError.KvError<KvError.LockReason>> => {
   const key = keyOf(name, lease)
   // A node that lags behind still forwards renewals. A waiter there would not notice its turn, and would block all after it.
   const readQueue = keysBelow(kv, name).pipe(
@@ -136,7 +136,17 @@ const acquire = (
     }
   }).pipe(
     Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
-    Effect.catchReason("KvError", "LeaseNotFound", () => lost(lease, "it has ended"))
+    Effect.catchReason("KvError", "LeaseNotFound", () => lost(lease, "it has ended")),
+    Effect.catchReason("KvError", "LeaseFull", () => lost(lease, "another process has filled it with keys")),
+    Errors.ruleOut(
+      "ConditionFailed",
+      "LeaseNotFound",
+      "LeaseFull",
+      "Compacted",
+      "FutureRevision",
+      "RangeTooLarge",
+      "ResultTooLarge"
+    )
   )
 }
 

@@ -5,5 +5,6 @@
  *
  * @since 0.1.0
  */
+export { passwordsBound } from "./internal/Errors.ts"
 export * as KvImport from "./internal/KvImport.ts"
 export * as LocalWatch from "./internal/watch/LocalWatch.ts"

@@ -8,6 +8,7 @@ import * as Stream from "effect/Stream"
 import * as Election from "../src/Election.ts"
 import { Kv } from "../src/Kv.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
+import type { KvError } from "../src/KvError.ts"
 
 const value = Uint8Array.of(1)
 const limit = { within: "1 minute" } as const
@@ -49,8 +50,10 @@ it.effect("while all machines are off, a write and a watch end as Unavailable, w
     const { clientOf, drive } = yield* start("all off", "off", "down")
     const kv = yield* clientOf()
     for (const call of [Effect.asVoid(kv.put("a", value)), Stream.runDrain(kv.watch("a"))]) {
-      const { outcome, reason } = yield* drive(Effect.flip(call), { within: "11 seconds" })
-      assert.deepStrictEqual([reason._tag, outcome], ["Unavailable", "none"])
+      const { outcome, reason } = yield* drive(Effect.flip<void, KvError, never>(call), {
+        within: "11 seconds"
+      })
+      assert.deepStrictEqual([reason._tag, outcome], ["Unreachable", "none"])
     }
   })
 )
@@ -65,8 +68,8 @@ it.effect("calls and elections fail with Refused when the only node that answers
       kv
     )
     for (const call of [Effect.asVoid(kv.put("a", value)), Effect.asVoid(kv.get("a")), election]) {
-      const { message, reason } = yield* drive(Effect.flip(call), limit)
-      assert.strictEqual(reason._tag, "Refused")
+      const { message, reason } = yield* drive(Effect.flip<void, KvError, never>(call), limit)
+      assert.include(reason, { _tag: "Unreachable", isRetryable: false })
       assert.include(message, "another cluster")
     }
   })
@@ -79,7 +82,10 @@ it.effect("an open watch fails with Refused when its node has gone, and only ano
     const watch = yield* Effect.forkChild(Effect.flip(Stream.runDrain(kv.watch("a"))))
     yield* advance(2_000)
     yield* kill(leader)
-    assert.strictEqual((yield* drive(Fiber.join(watch), limit)).reason._tag, "Refused")
+    assert.include((yield* drive(Fiber.join(watch), limit)).reason, {
+      _tag: "Unreachable",
+      isRetryable: false
+    })
   })
 )
 
@@ -90,7 +96,10 @@ it.effect("a call fails as Unavailable, not as Refused, while a node of its clus
     yield* Effect.forEach([leader, other!], kill)
     yield* advance(5_000)
     const kv = yield* clientOf(survivor!)
-    assert.strictEqual((yield* drive(Effect.flip(kv.get("a")), limit)).reason._tag, "Unavailable")
+    assert.include((yield* drive(Effect.flip(kv.get("a")), limit)).reason, {
+      _tag: "Unreachable",
+      isRetryable: true
+    })
   })
 )
 

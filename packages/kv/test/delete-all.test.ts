@@ -28,7 +28,7 @@ it.effect("a deletion that fails after its first step says that keys may be gone
     }
     const error = yield* Effect.flip(kv.deleteAll({ prefix: "" }))
     assert.strictEqual(error.outcome, "unknown")
-    assert.match(error.message, /2048 keys were removed, and then: Unavailable: .*no leader/)
+    assert.match(error.message, /2048 keys were removed, and then: .*no leader/)
     assert.strictEqual(yield* kv.deleteAll({ prefix: "" }), 3000 - 2048)
   }).pipe(Effect.provide(KvMachine.layerMemory))
 )

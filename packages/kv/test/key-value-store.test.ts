@@ -58,7 +58,7 @@ describe("the key-value store of Effect", () => {
         const seen: Array<string> = []
         // The other process writes between the first read and its write.
         const interfere = () =>
-          seen.length === 0 ? kv.put("app/count", new TextEncoder().encode("5")) : Effect.void
+          seen.length === 0 ? Effect.orDie(kv.put("app/count", new TextEncoder().encode("5"))) : Effect.void
         const racing = Layer.succeed(Kv, { ...kv, get: (key) => Effect.tap(kv.get(key), interfere) })
         const store = yield* Effect.provide(
           KeyValueStore,

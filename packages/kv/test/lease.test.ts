@@ -1,11 +1,12 @@
 /** Leases that a process holds: `Kv.lease`. */
+import { OutcomeUnknown, specificOf } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
-import * as KvError from "../src/KvError.ts"
+import type { KvError } from "../src/KvError.ts"
 import * as Lease from "../src/Lease.ts"
 import * as KvNodes from "./support/KvNodes.ts"
 import { because } from "../src/internal/Errors.ts"
@@ -106,7 +107,7 @@ describe("a lease", () => {
       const { advance, drive, kv } = yield* KvNodes.make("lease")
       const { leases } = kv()
       let left = 4
-      const unknown = Effect.fail(because(new KvError.OutcomeUnknown({ detail: "the leader stepped down" })))
+      const unknown = Effect.fail(because(new OutcomeUnknown({ detail: "the leader stepped down" })))
       const renew = (id: bigint) => Effect.suspend(() => (left-- > 0 ? unknown : leases.renew(id)))
       const loss = yield* watchLoss(yield* drive(LeaseHolder.hold({ ...leases, renew }, "5 seconds")))
       yield* advance("6 seconds")
@@ -120,7 +121,7 @@ describe("a lease", () => {
       const { leases } = kv()
       const holdAfter = (failures: number) => {
         let left = failures
-        const unknown = Effect.fail(because(new KvError.OutcomeUnknown({ detail: "no answer" })))
+        const unknown = Effect.fail(because(new OutcomeUnknown({ detail: "no answer" })))
         const grant = () => Effect.suspend(() => (left-- > 0 ? unknown : leases.grant("5 seconds")))
         return drive(LeaseHolder.hold({ ...leases, grant }, "5 seconds"))
       }
@@ -160,10 +161,12 @@ describe("a lease", () => {
   it.effect("of less than a second, or that does not exist, is refused", () =>
     Effect.gen(function* () {
       const { drive, kv } = yield* KvNodes.make("lease")
-      const reasonsOf = (call: Effect.Effect<unknown, { readonly reason: { readonly _tag: string } }>) =>
-        Effect.map(Effect.flip(drive(call)), (error) => ("reason" in error ? error.reason._tag : error._tag))
-      assert.strictEqual(yield* reasonsOf(kv().leases.grant(999)), "LeaseInvalid")
-      assert.strictEqual(yield* reasonsOf(kv().leases.grant("110000 days")), "LeaseInvalid")
+      const reasonsOf = (call: Effect.Effect<unknown, KvError>) =>
+        Effect.map(Effect.flip(drive(call)), (error) =>
+          "reason" in error ? specificOf(error.reason)._tag : error._tag
+        )
+      assert.strictEqual(yield* reasonsOf(kv().leases.grant(999)), "InvalidTtl")
+      assert.strictEqual(yield* reasonsOf(kv().leases.grant("110000 days")), "InvalidTtl")
       assert.strictEqual(yield* reasonsOf(kv().leases.renew(7n)), "LeaseNotFound")
       assert.strictEqual(yield* reasonsOf(kv().put("a", value, { lease: 7n })), "LeaseNotFound")
     })

@@ -1,4 +1,5 @@
 /** Locks and elections in a cluster in virtual time. */
+import { Overloaded } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, describe, it } from "@effect/vitest"
@@ -9,7 +10,6 @@ import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as Election from "../src/Election.ts"
 import { Kv } from "../src/Kv.ts"
-import * as KvError from "../src/KvError.ts"
 import * as Lock from "../src/Lock.ts"
 import { heldBy } from "../src/internal/LockQueue.ts"
 import * as Txn from "../src/Txn.ts"
@@ -91,7 +91,7 @@ describe("a lock", () => {
   it.effect("is taken and passed on by clients that cannot open more streams", () =>
     Effect.gen(function* () {
       const { advance, events, kv, task } = yield* start
-      const refused = Stream.fail(because(new KvError.Unavailable({ detail: "1024 streams are open" })))
+      const refused = Stream.fail(because(new Overloaded({ bound: "maxStreams", limit: 1024 })))
       const full = { ...kv(), entries: () => refused, follow: () => refused, watch: () => refused }
       for (const name of ["one", "two"]) {
         const locked = Effect.provideService(Lock.withLock("deploy")(task(name, 5)), Kv, full)

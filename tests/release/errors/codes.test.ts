@@ -2,7 +2,7 @@
  * What a caller is told in each situation, at every door. Programs decide by these codes, so they are a promise, however the
  * reasons are named and grouped. `codes.txt` is the table: change a row only on purpose.
  */
-import { fromReason, type RaftError, SpecificReason } from "@effect-raft/core/RaftError"
+import { fromReason, Overloaded, type RaftError, SpecificReason } from "@effect-raft/core/RaftError"
 import { JsonCall } from "@effect-raft/core/unstable"
 import type { EtcdError } from "@effect-raft/etcd/internal/protocol/EtcdError"
 import * as Backend from "@effect-raft/etcd/internal/services/Backend"
@@ -26,6 +26,10 @@ const describeEtcd = ({ code, message }: EtcdError): string =>
 const describeBody = (body: { readonly error: string; readonly reason?: string }): string =>
   body.reason === undefined ? body.error : `${body.error} ${body.reason}`
 
+/** Only a query can stall its node. */
+const ofStore = (error: RaftError) =>
+  error.reason._tag === "QueryStalled" ? KvErrors.ofRead(error) : KvErrors.ofWrite(error)
+
 const columns: Record<string, (error: RaftError) => unknown> = {
   outcome: (error) => error.outcome,
   isRetryable: (error) => error.isRetryable,
@@ -35,10 +39,10 @@ const columns: Record<string, (error: RaftError) => unknown> = {
   "node's port": (error) => describeBody(NodeHttp.toFailure(error)),
   "store's read": (error) => KvErrors.ofRead(error).reason._tag,
   "store's write": (error) => KvErrors.ofWrite(error).reason._tag,
-  "store's HTTP": (error) => describeBody(KvHttp.ofWrite(KvErrors.ofWrite(error))),
-  "etcd's write": (error) => describeEtcd(Backend.ofKv(KvErrors.ofWrite(error))),
+  "store's HTTP": (error) => describeBody(KvHttp.ofWrite(ofStore(error))),
+  "etcd's write": (error) => describeEtcd(Backend.ofKv(ofStore(error))),
   "etcd's other calls": (error) => describeEtcd(Backend.ofRaft(error)),
-  "command exits": (error) => commandFailed(KvErrors.ofWrite(error)).exitCode,
+  "command exits": (error) => commandFailed(ofStore(error)).exitCode,
   "node exits": (error) => {
     ExitCode.assign(error)
     return Runtime.getErrorExitCode(error)
@@ -62,4 +66,9 @@ it("every situation has the outcome, the statuses and the exit codes that the ta
     )
   ])
   assert.deepStrictEqual([["situation", ...Object.keys(columns)], ...rows], pinned)
+})
+
+it("a login that finds too many passwords waiting gets etcd's code Unavailable", () => {
+  const reason = new Overloaded({ bound: KvErrors.passwordsBound, limit: 1 })
+  assert.strictEqual(Backend.ofKv(KvErrors.because(reason)).code, 14)
 })

@@ -2,7 +2,7 @@
 import { readdirSync } from "node:fs"
 import * as path from "node:path"
 import * as RaftError from "../../../packages/core/src/RaftError.ts"
-import type { KvErrorReason } from "../../../packages/kv/src/KvError.ts"
+import type { InvalidInput, KvErrorReason } from "../../../packages/kv/src/KvError.ts"
 import { packages, read, summaryOf } from "./Source.ts"
 import { code, table } from "./Table.ts"
 
@@ -73,13 +73,10 @@ const split = "Split the request"
 const reread = "Read the current state, then decide"
 const room = "Delete keys or revoke leases"
 const regrant = "Stop the work that needs the lease, and get a new one"
-const credentials = "Check certificates, credentials and the cluster's name"
 const later = "Retry later"
 
-const kvAdvice: Record<KvErrorReason["_tag"], string> = {
-  Unavailable: later,
+const kvAdvice: Advice<Exclude<KvErrorReason, RaftError.RaftErrorReason | InvalidInput>> = {
   LockBusy: later,
-  OutcomeUnknown: reread,
   ConditionFailed: reread,
   Compacted: reread,
   FutureRevision: reread,
@@ -87,23 +84,22 @@ const kvAdvice: Record<KvErrorReason["_tag"], string> = {
   LeaseExists: reread,
   LeaseLost: regrant,
   LeaseNotFound: regrant,
-  QuotaExceeded: room,
   LeaseFull: room,
   TooManyLeases: room,
-  ValueTooLarge: split,
-  TooManyOperations: split,
   RangeTooLarge: split,
   ResultTooLarge: split,
-  KeyInvalid: fix,
-  RevisionInvalid: fix,
-  LimitInvalid: fix,
-  LeaseInvalid: fix,
-  LeaseIdInvalid: fix,
-  DuplicateKey: fix,
-  SchemaMismatch: fix,
-  Forbidden: credentials,
-  AccessDenied: credentials,
-  Refused: credentials
+  SchemaMismatch: fix
+}
+
+const kvCauseAdvice: Advice<Exclude<InvalidInput["cause"], RaftError.SpecificReason>> = {
+  InvalidKey: fix,
+  InvalidRevision: fix,
+  InvalidLimit: fix,
+  InvalidTtl: fix,
+  InvalidLeaseId: fix,
+  ValueTooLarge: split,
+  TooManyOperations: split,
+  DuplicateKey: fix
 }
 
 const { Compacted, MembershipRejected, SpecificReason, TransferFailed } = RaftError
@@ -164,8 +160,12 @@ export const overloadKinds = (): string =>
     .match(/- `\w+`: .*/g)!
     .join("\n")
 
-export const kvErrors = (): string =>
+export const kvErrors = (): string => toList(kvAdvice)
+
+export const kvCauses = (): string => toList(kvCauseAdvice)
+
+const toList = (byTag: Record<string, string>): string =>
   Array.from(
-    Map.groupBy(Object.entries(kvAdvice), ([, advice]) => advice),
+    Map.groupBy(Object.entries(byTag), ([, advice]) => advice),
     ([advice, reasons]) => `- **${advice}:**\n  ${reasons.map(([tag]) => code(tag)).join(", ")}.`
   ).join("\n")

@@ -54,7 +54,7 @@ export const limits = (): string =>
         limit("core/machines/definition/PayloadLimits", name!),
         "`InvalidCommand`, `InvalidQuery`"
       ]),
-      ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`KeyInvalid`"],
+      ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`InvalidKey`"],
       ["value size, by default", formatBytes(defaultMaxValueBytes), "`ValueTooLarge`"],
       [
         "highest and default quota of the key-value store",

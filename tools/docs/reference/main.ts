@@ -1,7 +1,7 @@
 /** `pnpm docs:reference`: writes four pages of docs/reference from the sources. A test fails while one is out of date. */
 import { writeFileSync } from "node:fs"
 import * as path from "node:path"
-import { causes, kvErrors, methodErrors, otherErrors, overloadKinds } from "./Errors.ts"
+import { causes, kvCauses, kvErrors, methodErrors, otherErrors, overloadKinds } from "./Errors.ts"
 import { limits } from "./Limits.ts"
 import { metrics } from "./Metrics.ts"
 import { settings } from "./Settings.ts"
@@ -88,8 +88,14 @@ puts that into its group again. It doesn't cover the three reasons of other meth
 ## KvError
 
 The store fails with a [\`KvError\`](../../packages/kv/src/KvError.ts). Its outcome is \`unknown\` only for \`OutcomeUnknown\`.
+It uses the reasons and groups above, such as \`NoLeader\`, \`Overloaded\` and \`Denied\`, and the type of each method lists
+the reasons that it can fail with. The store adds these reasons:
 
-${kvErrors()}`
+${kvErrors()}
+
+It also adds these causes of \`InvalidInput\`:
+
+${kvCauses()}`
   )
 })
 

@@ -141,36 +141,25 @@ export const commandFailed = (
     case "InvalidOptions":
       return ExitCode.misuse(error.message)
     case "KvError":
-      return new ExitCode.CommandFailed({ message: error.message, exitCode: exitCodes[error.reason._tag] })
+      return new ExitCode.CommandFailed({ message: error.message, exitCode: exitCodeOf(error) })
   }
 }
 
-const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
-  ConditionFailed: ExitCode.failed,
-  KeyInvalid: ExitCode.usage,
-  RevisionInvalid: ExitCode.usage,
-  LimitInvalid: ExitCode.usage,
-  ValueTooLarge: ExitCode.usage,
-  Compacted: ExitCode.failed,
-  FutureRevision: ExitCode.failed,
-  LeaseInvalid: ExitCode.usage,
-  LeaseIdInvalid: ExitCode.usage,
-  LeaseExists: ExitCode.failed,
-  LeaseNotFound: ExitCode.failed,
-  LeaseFull: ExitCode.failed,
-  TooManyLeases: ExitCode.failed,
-  LeaseLost: ExitCode.failed,
-  LockBusy: ExitCode.failed,
-  TooManyOperations: ExitCode.usage,
-  DuplicateKey: ExitCode.usage,
-  KeyNotFound: ExitCode.failed,
-  RangeTooLarge: ExitCode.failed,
-  ResultTooLarge: ExitCode.failed,
-  QuotaExceeded: ExitCode.failed,
-  SchemaMismatch: ExitCode.failed,
-  Forbidden: ExitCode.usage,
-  AccessDenied: ExitCode.usage,
-  Refused: ExitCode.usage,
-  Unavailable: ExitCode.unavailable,
-  OutcomeUnknown: ExitCode.outcomeUnknown
+const exitCodeOf = ({ isRetryable, reason }: KvError): number => {
+  switch (reason._tag) {
+    case "OutcomeUnknown":
+      return ExitCode.outcomeUnknown
+    case "Compacted":
+      return ExitCode.failed
+    case "InvalidInput":
+    case "Denied":
+    case "Unreachable":
+    case "RolloutPending":
+    case "CommandFailed":
+    case "InvalidReply":
+    case "AnswerTooLarge":
+      return isRetryable ? ExitCode.unavailable : ExitCode.usage
+    default:
+      return isRetryable ? ExitCode.unavailable : ExitCode.failed
+  }
 }

@@ -1,5 +1,6 @@
 /** What the comparison with real etcd (`tests/interop`) does not reach: sizes, followers, and bad input. */
 import { assert, it } from "@effect/vitest"
+import { invalidInput } from "@effect-raft/kv/internal/Errors"
 import * as KvError from "@effect-raft/kv/KvError"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
@@ -159,8 +160,8 @@ it("the store's errors reach an etcd client without names from TypeScript", () =
   for (const reason of [
     new KvError.RangeTooLarge({ count: 20_001 }),
     new KvError.ResultTooLarge({ bytes: 1 }),
-    new KvError.RevisionInvalid({ revision: -1 }),
-    new KvError.LimitInvalid({ limit: -1 }),
+    invalidInput(new KvError.InvalidRevision({ revision: -1 })).reason,
+    invalidInput(new KvError.InvalidLimit({ limit: -1 })).reason,
     new KvError.LeaseFull({ lease: 1n }),
     new KvError.TooManyLeases()
   ])

@@ -1,7 +1,7 @@
 import { assert, it } from "@effect/vitest"
 import { Overloaded } from "@effect-raft/core/RaftError"
 import { Kv } from "@effect-raft/kv/Kv"
-import { KvError, Unavailable } from "@effect-raft/kv/KvError"
+import { KvError } from "@effect-raft/kv/KvError"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -77,7 +77,7 @@ it.live("a caller that gives up while its key is being written leaves no key", (
 )
 
 const overloaded = new KvError({
-  reason: new Unavailable({ detail: "a rush", raft: new Overloaded({ bound: "queryWaitMillis", limit: 1 }) })
+  reason: new Overloaded({ bound: "queryWaitMillis", limit: 1 })
 })
 
 it.live("a waiter whose read is refused in a rush keeps its place, and gets the lock", () =>

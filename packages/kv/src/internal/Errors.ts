@@ -1,75 +1,126 @@
 /** Turns the failures of the state machine's methods, and invalid arguments, into a `KvError`. */
-import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
+import {
+  InvalidCommand,
+  InvalidQuery,
+  OutcomeUnknown,
+  type RaftError,
+  Unreachable,
+  type AccessDenied,
+  type Denied
+} from "@effect-raft/core/RaftError"
+import { toGroup } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as KvError from "../KvError.ts"
 import { maxOverheadBytes } from "./machine/KeyCodecs.ts"
 import type { TxnProblem } from "./machine/TxnCommand.ts"
 
-export const because = (reason: KvError.KvErrorReason): KvError.KvError => new KvError.KvError({ reason })
+type Reason = KvError.KvErrorReason
 
-export const fail = (reason: KvError.KvErrorReason): Effect.Effect<never, KvError.KvError> =>
-  Effect.fail(because(reason))
+/** The `bound` of `Overloaded` when too many passwords are waiting to be checked. */
+export const passwordsBound = "the limit of passwords waiting to be checked"
 
-/** The error of a failed read, or of a write without effect. */
-export const ofRead = ({ message, reason }: RaftError): KvError.KvError => {
-  if (reason._tag === "Denied") return because(reason.cause)
-  if (reason._tag === "QuotaExceeded") return because(reason)
-  // The work of the store's queries is bounded, so none of them is the cause of a stall.
-  if (reason.isRetryable || reason._tag === "QueryStalled")
-    return because(new KvError.Unavailable({ detail: message, raft: reason }))
-  return because(new KvError.Refused({ detail: reason._tag === "Unreachable" ? reason.detail : message }))
+export const because = <R extends Reason>(reason: R): KvError.KvError<R> => new KvError.KvError({ reason })
+
+export const fail = <R extends Reason>(reason: R) => Effect.fail(because(reason))
+
+export const denied = (cause: AccessDenied) => because(toGroup<Denied>(cause))
+
+export const invalidInput = (cause: KvError.InvalidInput["cause"]) =>
+  because(toGroup<KvError.InvalidInput>(cause))
+
+export const refuse = (cause: KvError.InvalidInput["cause"]) => Effect.fail(invalidInput(cause))
+
+/** The error of a failed read. */
+export const ofRead = ({ message: detail, reason }: RaftError): KvError.KvError<KvError.ReadReason> => {
+  switch (reason._tag) {
+    // These are the reasons of commands and of SQL. No node gives them for a read of the store, but the protocol allows it.
+    case "OutcomeUnknown":
+    case "SessionExpired":
+      return because(new Unreachable({ waitedMillis: 1, detail }))
+    case "AlreadyAcknowledged":
+    case "StaleToken":
+    case "CommandFailed":
+    case "InvalidReply":
+    case "QuotaExceeded":
+    case "QueryTooExpensive":
+      return invalidInput(new InvalidQuery({ detail }))
+    default:
+      return because(reason)
+  }
 }
 
 /** The error of a failed write. `valueBytes` is the size of its value, if it has one. */
-export const ofWrite = (error: RaftError | KvError.KvErrorReason, valueBytes?: number): KvError.KvError => {
-  if (error._tag !== "RaftError") return because(error)
-  const reason = specificOf(error.reason)
-  if (reason._tag === "OutcomeUnknown") {
-    const { detail, index, term } = reason
-    const position = { ...(index !== undefined && { index }), ...(term !== undefined && { term }) }
-    return because(new KvError.OutcomeUnknown({ detail, ...position }))
+export const ofWrite = (
+  { message: detail, outcome, reason }: RaftError,
+  valueBytes?: number
+): KvError.KvError<KvError.WriteReason> => {
+  if (outcome === "unknown" && reason._tag !== "OutcomeUnknown")
+    return because(new OutcomeUnknown({ detail }))
+  if (reason._tag === "InvalidInput" && reason.cause._tag === "CommandTooLarge") {
+    const maxBytes = Math.max(0, reason.cause.maxBytes - maxOverheadBytes)
+    return invalidInput(new KvError.ValueTooLarge({ bytes: valueBytes ?? reason.cause.bytes, maxBytes }))
   }
-  if (reason._tag === "CommandTooLarge") {
-    const maxBytes = Math.max(0, reason.maxBytes - maxOverheadBytes)
-    return because(new KvError.ValueTooLarge({ bytes: valueBytes ?? reason.bytes, maxBytes }))
+  switch (reason._tag) {
+    // No node gives these for a write of the store that had no effect, but the protocol allows it.
+    case "AlreadyAcknowledged":
+    case "StaleToken":
+    case "AnswerTooLarge":
+    case "QueryStalled":
+    case "QueryTooExpensive":
+      return invalidInput(new InvalidCommand({ detail }))
+    default:
+      return because(reason)
   }
-  return error.outcome === "unknown"
-    ? because(new KvError.OutcomeUnknown({ detail: error.message }))
-    : ofRead(error)
 }
 
+const isRaftError = (error: RaftError | Reason): error is RaftError => error._tag === "RaftError"
+
 /** Runs a command of the state machine. */
-export const write = <A>(
-  command: Effect.Effect<A, RaftError | KvError.KvErrorReason>,
+export const write = <A, R extends Reason = never>(
+  command: Effect.Effect<A, RaftError | R>,
   valueBytes?: number
-): Effect.Effect<A, KvError.KvError> => Effect.mapError(command, (error) => ofWrite(error, valueBytes))
+): Effect.Effect<A, KvError.KvError<KvError.WriteReason | R>> =>
+  Effect.mapError(command, (error) => (isRaftError(error) ? ofWrite(error, valueBytes) : because(error)))
 
-export const invalidKey = (detail: string) => fail(new KvError.KeyInvalid({ detail }))
+/** Removes reasons from the type of a call that has handled them, or whose arguments rule them out. They become defects. */
+export const ruleOut =
+  <Tag extends Reason["_tag"]>(...tags: ReadonlyArray<Tag>) =>
+  <A, E extends KvError.KvError, R>(call: Effect.Effect<A, E, R>) => {
+    type Rest = KvError.KvError<Exclude<E["reason"], { readonly _tag: Tag }>>
+    const remains = (error: KvError.KvError): error is Rest => !tags.some((tag) => tag === error.reason._tag)
+    return Effect.catch(call, (error): Effect.Effect<never, Rest> =>
+      remains(error) ? Effect.fail(error) : Effect.die(error)
+    )
+  }
 
-export const invalidRevision = (revision: number) => fail(new KvError.RevisionInvalid({ revision }))
+export const invalidKey = (detail: string) => refuse(new KvError.InvalidKey({ detail }))
 
-export const invalidLease = (id: bigint) => fail(new KvError.LeaseIdInvalid({ id: String(id) }))
+export const invalidRevision = (revision: number) => refuse(new KvError.InvalidRevision({ revision }))
+
+export const invalidLease = (id: bigint) => refuse(new KvError.InvalidLeaseId({ id: String(id) }))
 
 /** Runs a query of the state machine that can be refused. */
-export const read = <A>(
-  query: Effect.Effect<A, RaftError | KvError.KvErrorReason>
-): Effect.Effect<A, KvError.KvError> =>
-  Effect.mapError(query, (error) => (error._tag === "RaftError" ? ofRead(error) : because(error)))
+export const read = <A, R extends Reason = never>(
+  query: Effect.Effect<A, RaftError | R>
+): Effect.Effect<A, KvError.KvError<KvError.ReadReason | R>> =>
+  Effect.mapError(query, (error) => (isRaftError(error) ? ofRead(error) : because(error)))
 
 /** Fails for a transaction or a range that is refused before it is sent. */
-export const invalidRequest = (problem: TxnProblem): Effect.Effect<never, KvError.KvError> => {
+export const invalidRequest = (
+  problem: TxnProblem
+): Effect.Effect<never, KvError.KvError<KvError.InvalidInput>> => {
   switch (problem._tag) {
-    case "KeyInvalid":
+    case "InvalidKey":
       return invalidKey(problem.message)
-    case "RevisionInvalid":
+    case "InvalidRevision":
       return invalidRevision(problem.revision)
-    case "LeaseIdInvalid":
+    case "InvalidLeaseId":
       return invalidLease(problem.id)
-    case "LimitInvalid":
-      return fail(new KvError.LimitInvalid({ limit: problem.limit }))
+    case "InvalidLimit":
+      return refuse(new KvError.InvalidLimit({ limit: problem.limit }))
     case "DuplicateKey":
-      return fail(new KvError.DuplicateKey({ key: problem.key }))
+      return refuse(new KvError.DuplicateKey({ key: problem.key }))
     case "TooManyOperations":
-      return fail(new KvError.TooManyOperations({ detail: problem.message }))
+      return refuse(new KvError.TooManyOperations({ detail: problem.message }))
   }
 }

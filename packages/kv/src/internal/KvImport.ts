@@ -29,7 +29,7 @@ import { maxLeases, maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
 export interface KvImport {
   /** The lease's time begins when the restored cluster starts, and is clamped to a second up to 285 years. Fails with `TooManyLeases`. */
   readonly addLease: (id: Lease.Id, ttlMillis: number) => Effect.Effect<void, KvError.KvError>
-  /** Its lease must be there. Fails as a put does, and with `RevisionInvalid` above the revision of the state. */
+  /** Its lease must be there. Fails as a put does, and with `InvalidRevision` above the revision of the state. */
   readonly add: (entry: Entry) => Effect.Effect<void, KvError.KvError>
   /** The bytes of the backup. Add nothing once it runs. */
   readonly backup: Stream.Stream<Uint8Array>
@@ -40,14 +40,14 @@ export const make = (revision: number): KvImport => {
   const store = new KvStore()
   return {
     addLease: (id, ttlMillis) =>
-      Effect.suspend(() => {
+      Effect.suspend((): Effect.Effect<void, KvError.KvError> => {
         if (store.leases.get(id) !== undefined) return Errors.fail(new KvError.LeaseExists({ lease: id }))
         if (store.leases.size >= maxLeases) return Errors.fail(new KvError.TooManyLeases())
         store.leases.grant(id, Math.min(maxTtlMillis, Math.max(minTtlMillis, Math.ceil(ttlMillis))), 0)
         return Effect.void
       }),
     add: (entry) =>
-      Effect.suspend(() => {
+      Effect.suspend((): Effect.Effect<void, KvError.KvError> => {
         const problem = KvKey.validate(entry.key)
         if (problem !== undefined) return Errors.invalidKey(problem)
         const invalid = [entry.revision, entry.createRevision].find(

@@ -1,4 +1,5 @@
 /** The service `Kv`, made of the methods of its state machine. It checks all arguments, so that errors say which is invalid. */
+import { OutcomeUnknown } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as KvError from "../KvError.ts"
@@ -25,7 +26,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
     if (problem !== undefined) return Errors.invalidKey(problem)
     const bytes = value.byteLength
     if (bytes > maxValueBytes)
-      return Errors.fail(new KvError.ValueTooLarge({ bytes, maxBytes: maxValueBytes }))
+      return Errors.refuse(new KvError.ValueTooLarge({ bytes, maxBytes: maxValueBytes }))
     const condition = conditionOf(options)
     const lease = options?.lease
     if (isInvalidRevision(options?.ifMatch)) return Errors.invalidRevision(options.ifMatch)
@@ -59,7 +60,10 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
       const { _tag, ...payload }: TxnCommand.TxnOperation = Txn.txn(parts)
       const problem = TxnCommand.validate(payload)
       if (problem !== undefined) return Errors.invalidRequest(problem)
-      const call = TxnCommand.isReadOnly(payload)
+      const call: Effect.Effect<
+        TxnCommand.TxnDone,
+        KvError.KvError<KvError.TxnReason>
+      > = TxnCommand.isReadOnly(payload)
         ? Errors.read(machine.ReadTxn(payload, options))
         : Errors.write(machine.Txn(payload))
       return Effect.map(call, (done) => ({
@@ -89,19 +93,29 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
         machine.Delete(revision === undefined ? { key } : { key, condition: { _tag: "IfMatch", revision } })
       )
     },
-    deleteAll: Effect.fnUntraced(function* (keys) {
-      let rest = KeyRange.from(keys)
-      let removed = 0
-      while (true) {
-        // A page of long keys ends earlier.
-        const { next } = yield* afterRemoving(removed, range(rest, { limit: keysOfStep, keysOnly: true }))
-        const step = next === null ? rest : { from: rest.from, to: next.from }
-        const { results } = yield* afterRemoving(removed, txn({ then: [Txn.delete(step)] }))
-        removed += results[0]?.count ?? 0
-        if (next === null) return removed
-        rest = next
-      }
-    }),
+    deleteAll: Effect.fnUntraced(
+      function* (keys) {
+        let rest = KeyRange.from(keys)
+        let removed = 0
+        while (true) {
+          // A page of long keys ends earlier.
+          const { next } = yield* afterRemoving(removed, range(rest, { limit: keysOfStep, keysOnly: true }))
+          const step = next === null ? rest : { from: rest.from, to: next.from }
+          const { results } = yield* afterRemoving(removed, txn({ then: [Txn.delete(step)] }))
+          removed += results[0]?.count ?? 0
+          if (next === null) return removed
+          rest = next
+        }
+      },
+      Errors.ruleOut(
+        "Compacted",
+        "FutureRevision",
+        "ResultTooLarge",
+        "KeyNotFound",
+        "LeaseNotFound",
+        "LeaseFull"
+      )
+    ),
     compact: (revision) =>
       isStateRevision(revision)
         ? Errors.write(machine.Compact({ revision }))
@@ -111,7 +125,8 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
         Effect.map((revision): CompareAndSetResult => ({ swapped: true, revision })),
         Effect.catchReason("KvError", "ConditionFailed", ({ revision }) =>
           Effect.succeed<CompareAndSetResult>({ swapped: false, revision })
-        )
+        ),
+        Errors.ruleOut("ConditionFailed", "LeaseNotFound", "LeaseFull")
       ),
     watch: (range, options) => WatchStreams.watch(machine, range, options),
     follow: (range, options) => WatchStreams.follow(machine, range, options),
@@ -125,19 +140,20 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
 const keysOfStep = 2048
 
 /** Once a step of `deleteAll` has removed keys, no later failure may say that the call had no effect. */
-const afterRemoving = <A>(removed: number, step: Effect.Effect<A, KvError.KvError>) =>
+const afterRemoving = <A, R extends KvError.KvErrorReason>(
+  removed: number,
+  step: Effect.Effect<A, KvError.KvError<R>>
+): Effect.Effect<A, KvError.KvError<R | OutcomeUnknown>> =>
   removed === 0
     ? step
     : Effect.catch(step, ({ message }) =>
-        Errors.fail(
-          new KvError.OutcomeUnknown({ detail: `${removed} keys were removed, and then: ${message}` })
-        )
+        Errors.fail(new OutcomeUnknown({ detail: `${removed} keys were removed, and then: ${message}` }))
       )
 
 const entriesOrFailure = (
   answer: RangeAnswer,
   revision = 0
-): Effect.Effect<Txn.RangeResult, KvError.KvError> => {
+): Effect.Effect<Txn.RangeResult, KvError.KvError<KvError.Compacted | KvError.FutureRevision>> => {
   if (answer._tag === "Entries") return Effect.succeed(TxnResults.toRangeResult(answer))
   const { oldest, revision: current } = answer
   return Errors.fail(

@@ -40,7 +40,7 @@ const revokePauses = Schedule.concat(Schedule.recurs(3), Schedule.spaced("100 mi
 const isWorthAnotherRevoke = (error: KvError.KvError | Cause.TimeoutError): boolean =>
   error._tag === "TimeoutError" ||
   error.reason._tag === "OutcomeUnknown" ||
-  (error.reason._tag === "Unavailable" && error.reason.raft?._tag === "Overloaded")
+  error.reason._tag === "Overloaded"
 
 /** `NaN` if it is not a duration. The type allows texts that `Duration` refuses, and `Duration` takes `NaN` as 0. */
 const millisOf = (ttl: Duration.Input): number =>
@@ -51,7 +51,11 @@ const millisOf = (ttl: Duration.Input): number =>
 /** With `failFast`, `revoke` suits a finalizer: it does not wait for a cluster that is gone. */
 export const operations = (machine: KvMachine["Service"], { failFast = false } = {}): LeaseOperations => {
   const withId =
-    <A>(command: (payload: { readonly lease: bigint }) => Parameters<typeof Errors.write<A>>[0]) =>
+    <A>(
+      command: (payload: {
+        readonly lease: bigint
+      }) => Parameters<typeof Errors.write<A, KvError.LeaseNotFound>>[0]
+    ) =>
     (lease: bigint) =>
       LeaseId.isValid(lease) ? Errors.write(command({ lease })) : Errors.invalidLease(lease)
   return {
@@ -60,7 +64,7 @@ export const operations = (machine: KvMachine["Service"], { failFast = false } =
       const ttlMillis = Math.ceil(millisOf(ttl))
       return ttlMillis >= minTtlMillis && ttlMillis <= maxTtlMillis
         ? Errors.write(machine.LeaseGrant(id === undefined ? { ttlMillis } : { ttlMillis, id }))
-        : Errors.fail(new KvError.LeaseInvalid({ ttlMillis }))
+        : Errors.refuse(new KvError.InvalidTtl({ ttlMillis }))
     },
     // In a session, it would wait behind commands with large replies, and the lease would be lost meanwhile.
     renew: withId((payload) => machine.LeaseKeepAlive(payload, { exactlyOnce: false })),
@@ -74,11 +78,11 @@ export const operations = (machine: KvMachine["Service"], { failFast = false } =
 export const hold = Effect.fnUntraced(function* (
   { grant, renew, revoke }: LeaseOperations,
   ttl: Duration.Input
-): Effect.fn.Return<Lease, KvError.KvError, Scope.Scope> {
+): Effect.fn.Return<Lease, KvError.KvError<KvError.WriteReason | KvError.TooManyLeases>, Scope.Scope> {
   const ttlMillis = millisOf(ttl)
   const clock = yield* Clock.Clock
   const nowMillis = () => Monotonic.millisOf(clock)
-  const lost = Deferred.makeUnsafe<never, KvError.KvError>()
+  const lost = Deferred.makeUnsafe<never, KvError.KvError<KvError.LeaseLost>>()
   let reliedUntilMillis = 0
   let problem = "no renewal was confirmed in time"
 
@@ -87,7 +91,8 @@ export const hold = Effect.fnUntraced(function* (
     return grant(ttl)
   }).pipe(
     // A lease whose grant was not confirmed ends by itself.
-    Effect.retry({ while: ({ reason }) => reason._tag === "OutcomeUnknown", times: 2 })
+    Effect.retry({ while: ({ reason }) => reason._tag === "OutcomeUnknown", times: 2 }),
+    Errors.ruleOut("LeaseExists")
   )
   const id = yield* Effect.acquireRelease(Effect.interruptible(granted), (id) =>
     revoke(id).pipe(

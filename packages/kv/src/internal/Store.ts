@@ -48,20 +48,20 @@ export interface Store {
   readonly get: (
     key: string,
     options?: { readonly consistency?: Consistency }
-  ) => Effect.Effect<Option.Option<Entry>, KvError.KvError>
+  ) => Effect.Effect<Option.Option<Entry>, KvError.KvError<KvError.ReadReason>>
 
   /** Writes a value and returns its revision. Fails with `ConditionFailed` if the condition does not hold. */
   readonly put: (
     key: string,
     value: Uint8Array,
     options?: PutOptions
-  ) => Effect.Effect<Revision, KvError.KvError>
+  ) => Effect.Effect<Revision, KvError.KvError<KvError.PutReason>>
 
   /** Removes a key. Returns whether it existed. */
   readonly delete: (
     key: string,
     options?: { readonly ifMatch?: Revision }
-  ) => Effect.Effect<boolean, KvError.KvError>
+  ) => Effect.Effect<boolean, KvError.KvError<KvError.WriteReason | KvError.ConditionFailed>>
 
   /**
    * Reads the keys of a range in order, at most 10,000 entries and 4 MiB. The rest is in `next`: read it in the same way, or use `entries` for
@@ -74,13 +74,27 @@ export interface Store {
       /** Reads an older state. Fails with `Compacted` if it is not in the history, and with `FutureRevision` if it is not reached. */
       readonly revision?: number
     }
-  ) => Effect.Effect<Txn.RangeResult, KvError.KvError>
+  ) => Effect.Effect<
+    Txn.RangeResult,
+    KvError.KvError<
+      | KvError.ReadReason
+      | KvError.Compacted
+      | KvError.FutureRevision
+      | KvError.RangeTooLarge
+      | KvError.ResultTooLarge
+    >
+  >
 
   /**
    * Removes all keys of a range, and returns their number. Up to some thousand keys are removed at once, and more in several steps, between
    * which others see a part of them.
    */
-  readonly deleteAll: (range: KeyRange.KeyRange) => Effect.Effect<number, KvError.KvError>
+  readonly deleteAll: (
+    range: KeyRange.KeyRange
+  ) => Effect.Effect<
+    number,
+    KvError.KvError<KvError.ReadReason | KvError.WriteReason | KvError.RangeTooLarge>
+  >
 
   /**
    * Applies operations together, depending on comparisons: see the module `Txn`. `revision` is that of the state afterwards, and of all its
@@ -92,20 +106,25 @@ export interface Store {
   >(
     txn: Txn.Txn<Then, Else>,
     options?: { readonly consistency?: Consistency }
-  ) => Effect.Effect<Txn.TxnResult<Then, Else> & { readonly revision: number }, KvError.KvError>
+  ) => Effect.Effect<
+    Txn.TxnResult<Then, Else> & { readonly revision: number },
+    KvError.KvError<KvError.TxnReason>
+  >
 
   /**
    * From now on, reads at an older revision fail with `Compacted` on all nodes, and so do watches that begin with the changes of an older one,
    * as in etcd. The store never needs it: its history is bounded. Fails with `Compacted` at or below the last such revision, and with
    * `FutureRevision` above the current one.
    */
-  readonly compact: (revision: number) => Effect.Effect<void, KvError.KvError>
+  readonly compact: (
+    revision: number
+  ) => Effect.Effect<void, KvError.KvError<KvError.WriteReason | KvError.Compacted | KvError.FutureRevision>>
 
   /** Writes a value if the current one has the `expected` revision, or does not exist if that is `null`. */
   readonly compareAndSet: (
     key: string,
     options: { readonly expected: Revision | null; readonly value: Uint8Array }
-  ) => Effect.Effect<CompareAndSetResult, KvError.KvError>
+  ) => Effect.Effect<CompareAndSetResult, KvError.KvError<KvError.WriteReason>>
 
   /**
    * The changes of a range, in order: all of a revision at once, each once, and none is left out. They begin after the revision `after`, by
@@ -113,13 +132,16 @@ export interface Store {
    * restart.
    *
    * A remote client continues at another node when its node stops. Fails with `Compacted` if the node does not have all changes after
-   * that revision; `follow` continues in that case. Fails with `FutureRevision` if the cluster has not reached it, and with `Unavailable` when
+   * that revision; `follow` continues in that case. Fails with `FutureRevision` if the cluster has not reached it, and with `NoLeader` or `Unreachable` when
    * there is no leader for some seconds.
    */
   readonly watch: (
     range: KeyRange.KeyRange,
     options?: WatchOptions & { readonly after?: number }
-  ) => Stream.Stream<Changes, KvError.KvError>
+  ) => Stream.Stream<
+    Changes,
+    KvError.KvError<KvError.ReadReason | KvError.Compacted | KvError.FutureRevision>
+  >
 
   /**
    * All entries of a range, and then its changes; see `watch`. If changes are missing in the history, all entries follow again, as another
@@ -128,20 +150,24 @@ export interface Store {
   readonly follow: (
     range: KeyRange.KeyRange,
     options?: WatchOptions
-  ) => Stream.Stream<Reset | Changes, KvError.KvError>
+  ) => Stream.Stream<Reset | Changes, KvError.KvError<KvError.ReadReason>>
 
   /**
    * All entries of a range at one revision, in the order of their keys, however many they are. Fails with `Compacted` if the node is lost and
    * no other one has the rest of them in its history, or if you read slowly while much is written.
    * Values share buffers of 64 kilobytes, so copy them if you keep only a few for a long time.
    */
-  readonly entries: (range: KeyRange.KeyRange) => Stream.Stream<Entry, KvError.KvError>
+  readonly entries: (
+    range: KeyRange.KeyRange
+  ) => Stream.Stream<Entry, KvError.KvError<KvError.ReadReason | KvError.Compacted>>
 
   /**
    * Requests a lease, renews it in the background, and revokes it when the Scope closes. Keys that are put with `lease.id` are deleted when the
    * lease ends: then, or after this time if the process has crashed or cannot reach the store. From a second to 285 years.
    */
-  readonly lease: (ttl: Duration.Input) => Effect.Effect<Lease.Lease, KvError.KvError, Scope.Scope>
+  readonly lease: (
+    ttl: Duration.Input
+  ) => Effect.Effect<Lease.Lease, KvError.KvError<KvError.WriteReason | KvError.TooManyLeases>, Scope.Scope>
 
   /** For leases that another process renews, or that are renewed by hand. */
   readonly leases: Lease.LeaseOperations

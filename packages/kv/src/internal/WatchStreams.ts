@@ -22,7 +22,7 @@ export const watch = (
   machine: Machine,
   range: KeyRange.KeyRange,
   { after, previous = false, progress = false }: WatchOptions & { readonly after?: number } = {}
-): Stream.Stream<Changes, KvError.KvError> =>
+): Stream.Stream<Changes, KvError.KvError<KvError.ReadReason | KvError.Compacted | KvError.FutureRevision>> =>
   beginning(range, after === undefined ? revisionOf(machine) : checked(machine, after), (first) => {
     let last = first
     return items(
@@ -41,7 +41,7 @@ export const follow = (
   machine: Machine,
   range: KeyRange.KeyRange,
   { previous = false, progress = false }: WatchOptions = {}
-): Stream.Stream<Reset | Changes, KvError.KvError> =>
+): Stream.Stream<Reset | Changes, KvError.KvError<KvError.ReadReason>> =>
   beginning(range, revisionOf(machine), (first) => {
     let last = first
     let hasEntries = false
@@ -55,7 +55,8 @@ export const follow = (
         return { range: KeyRange.from(range), after: last, entries, previous }
       },
       (item) => {
-        if (item._tag === "Compacted") return compacted(item)
+        // For this request a node sends all entries again instead.
+        if (item._tag === "Compacted") return Effect.orDie(compacted(item))
         if (item._tag === "Changes") {
           last = item.revision
           return Effect.succeed(reported(item, progress))
@@ -73,7 +74,10 @@ export const follow = (
   })
 
 /** All entries of a range at one revision; see `Kv.entries`. */
-export const entries = (machine: Machine, range: KeyRange.KeyRange): Stream.Stream<Entry, KvError.KvError> =>
+export const entries = (
+  machine: Machine,
+  range: KeyRange.KeyRange
+): Stream.Stream<Entry, KvError.KvError<KvError.ReadReason | KvError.Compacted>> =>
   beginning(range, revisionOf(machine), (first) => {
     let left = KeyRange.from(range)
     let begun: number | undefined
@@ -101,7 +105,10 @@ export const entries = (machine: Machine, range: KeyRange.KeyRange): Stream.Stre
   })
 
 /** A watch after a revision that the cluster has not reached would silently miss all changes up to it. */
-const checked = (machine: Machine, after: number): Effect.Effect<number, KvError.KvError> => {
+const checked = (
+  machine: Machine,
+  after: number
+): Effect.Effect<number, KvError.KvError<KvError.ReadReason | KvError.FutureRevision>> => {
   if (!isStateRevision(after)) return Errors.invalidRevision(after)
   return Effect.flatMap(revisionOf(machine), (current) =>
     after <= current
@@ -110,23 +117,23 @@ const checked = (machine: Machine, after: number): Effect.Effect<number, KvError
   )
 }
 
-const beginning = <A>(
+const beginning = <A, R extends KvError.KvErrorReason, S extends KvError.KvErrorReason>(
   range: KeyRange.KeyRange,
-  revision: Effect.Effect<number, KvError.KvError>,
-  stream: (revision: number) => Stream.Stream<A, KvError.KvError>
-): Stream.Stream<A, KvError.KvError> => {
+  revision: Effect.Effect<number, KvError.KvError<R>>,
+  stream: (revision: number) => Stream.Stream<A, KvError.KvError<S>>
+): Stream.Stream<A, KvError.KvError<KvError.InvalidInput | R | S>> => {
   const detail = KeyRange.validate(range)
   return detail === undefined
     ? Stream.unwrap(Effect.map(revision, stream))
-    : Stream.fail(Errors.because(new KvError.KeyInvalid({ detail })))
+    : Stream.fail(Errors.invalidInput(new KvError.InvalidKey({ detail })))
 }
 
 /** Subscribes, and emits what `take` makes of each item. */
-const items = <A>(
+const items = <A, R extends KvError.Compacted = never>(
   machine: Machine,
   request: () => WatchCodec.WatchRequest,
-  take: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError>
-): Stream.Stream<A, KvError.KvError> => {
+  take: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError<R>>
+): Stream.Stream<A, KvError.KvError<KvError.ReadReason | R>> => {
   let decode = WatchCodec.decoder()
   const subscribe = () => {
     // The next node sends an incomplete revision again.
@@ -148,7 +155,7 @@ const nothing = Effect.succeed([])
 const reported = (changes: Changes, progress: boolean): ReadonlyArray<Changes> =>
   progress || changes.changes.length > 0 ? [changes] : []
 
-const compacted = (item: WatchCodec.Item): Effect.Effect<never, KvError.KvError> =>
+const compacted = (item: WatchCodec.Item): Effect.Effect<never, KvError.KvError<KvError.Compacted>> =>
   Effect.fail(
     Errors.because(new KvError.Compacted({ oldest: item._tag === "Compacted" ? item.oldest : item.revision }))
   )

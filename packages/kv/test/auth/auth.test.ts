@@ -1,4 +1,5 @@
 /** Users, roles and key ranges on a cluster in virtual time, with nodes that are behind. */
+import { specificOf } from "@effect-raft/core/RaftError"
 import * as Caller from "@effect-raft/core/Caller"
 import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
 import * as Envelope from "@effect-raft/core/internal/machines/model/Envelope"
@@ -31,7 +32,11 @@ const outcomeOf = <A, R>(call: Effect.Effect<A, KvError | AuthError, R>) =>
   Effect.match(call, {
     onSuccess: () => "ok",
     onFailure: ({ reason }) =>
-      typeof reason === "string" ? reason : reason._tag === "AccessDenied" ? reason.kind : reason._tag
+      typeof reason === "string"
+        ? reason
+        : reason._tag === "Denied" && reason.cause._tag === "AccessDenied"
+          ? reason.cause.kind
+          : specificOf(reason)._tag
   })
 
 /** Ann reads `r/`, writes `w/`, and does both in `rw/`. */

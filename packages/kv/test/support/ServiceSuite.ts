@@ -1,4 +1,5 @@
 /** What every layer of the service does, as tests that run against each. */
+import { specificOf } from "@effect-raft/core/RaftError"
 import { assert, describe } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -22,7 +23,7 @@ const pairs = (entries: ReadonlyArray<{ readonly key: string; readonly value: Ui
 /** The tag and the message of the error with which a call fails. */
 const failureOf = (call: Effect.Effect<unknown, KvError>) =>
   Effect.match(call, {
-    onFailure: ({ message, reason }) => [reason._tag, message] as const,
+    onFailure: ({ message, reason }) => [specificOf(reason)._tag, message] as const,
     onSuccess: () => ["None", "the call has succeeded"] as const
   })
 
@@ -379,26 +380,26 @@ const cases: ReadonlyArray<Case> = [
       Effect.gen(function* () {
         const put = Txn.put("a", bytes("1"))
         const refused: ReadonlyArray<readonly [string, Effect.Effect<unknown, KvError>]> = [
-          ["KeyInvalid", kv.get("")],
-          ["KeyInvalid", kv.put("\ud800", bytes("1"))],
-          ["RevisionInvalid", kv.put("a", bytes("1"), { ifMatch: 0 })],
-          ["LeaseIdInvalid", kv.put("a", bytes("1"), { lease: 2n ** 63n })],
-          ["RevisionInvalid", kv.delete("a", { ifMatch: 2 ** 53 })],
-          ["RevisionInvalid", kv.compareAndSet("a", { expected: 0, value: bytes("1") })],
-          ["KeyInvalid", kv.range({ prefix: "\ud800" })],
-          ["KeyInvalid", kv.txn({ then: [Txn.put("", bytes("1"))] })],
-          ["KeyInvalid", Stream.runDrain(kv.watch(""))],
-          ["KeyInvalid", Stream.runDrain(kv.follow({ prefix: "\ud800" }))],
-          ["KeyInvalid", Stream.runDrain(kv.entries({ from: "\ud800" }))],
+          ["InvalidKey", kv.get("")],
+          ["InvalidKey", kv.put("\ud800", bytes("1"))],
+          ["InvalidRevision", kv.put("a", bytes("1"), { ifMatch: 0 })],
+          ["InvalidLeaseId", kv.put("a", bytes("1"), { lease: 2n ** 63n })],
+          ["InvalidRevision", kv.delete("a", { ifMatch: 2 ** 53 })],
+          ["InvalidRevision", kv.compareAndSet("a", { expected: 0, value: bytes("1") })],
+          ["InvalidKey", kv.range({ prefix: "\ud800" })],
+          ["InvalidKey", kv.txn({ then: [Txn.put("", bytes("1"))] })],
+          ["InvalidKey", Stream.runDrain(kv.watch(""))],
+          ["InvalidKey", Stream.runDrain(kv.follow({ prefix: "\ud800" }))],
+          ["InvalidKey", Stream.runDrain(kv.entries({ from: "\ud800" }))],
           ["FutureRevision", kv.range({}, { revision: 999_999 })],
           ["FutureRevision", kv.compact(999_999)],
-          ["RevisionInvalid", kv.compact(-1)],
+          ["InvalidRevision", kv.compact(-1)],
           ["ValueTooLarge", kv.put("a", new Uint8Array(kv.maxValueBytes + 1))],
           ["DuplicateKey", kv.txn({ then: [put, put] })],
           ["TooManyOperations", kv.txn({ then: Array.from({ length: 129 }, (_, at) => Txn.get(`${at}`)) })],
           ["KeyNotFound", kv.txn({ then: [put, Txn.put("b", "keep")] })],
-          ["LeaseIdInvalid", kv.txn({ then: [put, Txn.put("b", bytes("1"), { lease: 0n })] })],
-          ["RevisionInvalid", kv.txn({ then: [Txn.txn({ if: [Txn.hasRevision("a", 1.5)] })] })],
+          ["InvalidLeaseId", kv.txn({ then: [put, Txn.put("b", bytes("1"), { lease: 0n })] })],
+          ["InvalidRevision", kv.txn({ then: [Txn.txn({ if: [Txn.hasRevision("a", 1.5)] })] })],
           ["LeaseNotFound", kv.txn({ then: [put, Txn.put("b", bytes("1"), { lease: 999_999n })] })]
         ]
         for (const [reason, call] of refused) assert.strictEqual((yield* failureOf(call))[0], reason)
@@ -411,7 +412,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.forEach(
         invalidNumbers,
         (limit) =>
-          assertRefused("LimitInvalid", `Invalid limit ${limit}: expected an integer of 0 or more`, [
+          assertRefused("InvalidLimit", `Invalid limit ${limit}: expected an integer of 0 or more`, [
             kv.range({}, { limit }),
             kv.txn({ then: [Txn.range({}, { limit })] }),
             kv.txn({ else: [Txn.txn({ then: [Txn.range({}, { limit })] })] })
@@ -425,7 +426,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.gen(function* () {
         const first = yield* kv.put("a", bytes("1"))
         for (const revision of invalidNumbers)
-          yield* assertRefused("RevisionInvalid", `Invalid revision ${revision}`, [
+          yield* assertRefused("InvalidRevision", `Invalid revision ${revision}`, [
             kv.range({}, { revision }),
             Stream.runHead(kv.watch({}, { after: revision }))
           ])
@@ -442,7 +443,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.forEach(
         [0n, 2n ** 63n, -(2n ** 63n) - 1n],
         (id) =>
-          assertRefused("LeaseIdInvalid", `Invalid lease id ${id}`, [
+          assertRefused("InvalidLeaseId", `Invalid lease id ${id}`, [
             leases.grant("1 minute", { id }),
             leases.renew(id),
             leases.revoke(id),
@@ -497,7 +498,7 @@ const cases: ReadonlyArray<Case> = [
           assert.deepStrictEqual(keysOf(yield* kv.range({}, options)), [...expected])
           assert.deepStrictEqual([keysOf(results[0]!), revision], [[...expected], b])
         }
-        assert.strictEqual((yield* failureOf(kv.range({}, { minRevision: NaN })))[0], "RevisionInvalid")
+        assert.strictEqual((yield* failureOf(kv.range({}, { minRevision: NaN })))[0], "InvalidRevision")
       })
   },
   {
@@ -506,7 +507,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.forEach(
         ["1e3 seconds", NaN] as const,
         (ttl) =>
-          assertRefused("LeaseInvalid", 'expected one such as "10 seconds"', [
+          assertRefused("InvalidTtl", 'expected one such as "10 seconds"', [
             kv.leases.grant(ttl),
             Effect.scoped(kv.lease(ttl))
           ]),
@@ -518,7 +519,7 @@ const cases: ReadonlyArray<Case> = [
     program: (kv) =>
       Effect.gen(function* () {
         for (const long of ["x".repeat(2_000_000), "ü".repeat(4097)])
-          yield* assertRefused("KeyInvalid", "at most 8192 are allowed", [
+          yield* assertRefused("InvalidKey", "at most 8192 are allowed", [
             kv.range({ prefix: long }),
             kv.deleteAll({ from: long }),
             Stream.runHead(kv.entries({ to: long })),

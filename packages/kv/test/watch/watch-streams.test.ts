@@ -229,12 +229,12 @@ it.effect("a native client of another cluster is refused for good", () =>
     const kv = yield* nodes.kvFor({ clusterId: "d".repeat(32) })
     const reasonOfGet = Effect.map(
       nodes.drive(Effect.flip(kv.get("a")), { within: "30 seconds" }),
-      ({ reason }) => reason._tag
+      ({ isRetryable, reason }) => [reason._tag, isRetryable]
     )
-    assert.strictEqual(yield* reasonOfGet, "Refused")
+    assert.deepStrictEqual(yield* reasonOfGet, ["Unreachable", false])
     // As after the recovery of one node.
     for (const nodeId of nodes.nodeIds.slice(1)) yield* nodes.kill(nodeId)
-    assert.strictEqual(yield* reasonOfGet, "Refused")
+    assert.deepStrictEqual(yield* reasonOfGet, ["Unreachable", false])
   })
 )
 
@@ -276,7 +276,7 @@ it.effect("a watch on a node without a leader fails, and can continue after its 
     yield* nodes.propose(put("a"))
     nodes.network.isolate(isolated)
     const { reason } = yield* nodes.drive(Fiber.join(reading))
-    assert.isTrue(reason._tag === "Unavailable" && reason.raft?._tag === "NoLeader")
+    assert.strictEqual(reason._tag, "NoLeader")
     const leader = yield* nodes.awaitLeader({ among: nodes.nodeIds.slice(1) })
     const reply = yield* nodes.propose(put("a"), leader)
     nodes.network.heal()
@@ -330,7 +330,7 @@ it.effect(
       )
       yield* nodes.until("all have begun", () => begun === maxForks)
       const { reason } = yield* nodes.drive(Effect.flip(Stream.runCount(all)))
-      assert.propertyVal(reason, "_tag", "Unavailable")
+      assert.propertyVal(reason, "_tag", "Overloaded")
       assert.match(reason.message, /\(64\) is reached; try again later$/)
       yield* Fiber.interrupt(listing[0]!)
       assert.strictEqual(yield* nodes.drive(Stream.runCount(all)), 10)

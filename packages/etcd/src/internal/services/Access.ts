@@ -76,7 +76,7 @@ export const make = (auth: Auth["Service"]): Access => {
           }),
         // As in etcd, each watch is canceled. Then the client gets a new token, and opens another stream.
         onFailure: (error) =>
-          error.reason._tag === "AccessDenied" ? Effect.succeed(() => ofKv(error)) : Effect.fail(ofKv(error))
+          error.reason._tag === "Denied" ? Effect.succeed(() => ofKv(error)) : Effect.fail(ofKv(error))
       })
   }
 }

@@ -81,7 +81,7 @@ export const make = (
     Authenticate: ({ name, password }, { address }) =>
       auth.authenticate(name, password, { address }).pipe(
         Effect.mapError((error) =>
-          error._tag === "KvError" && error.reason._tag === "AccessDenied" ? authFailed : statusOf(error)
+          error._tag === "KvError" && error.reason._tag === "Denied" ? authFailed : statusOf(error)
         ),
         Effect.zipWith(localHeader, (token, header) => ({ header, token }))
       ),

@@ -3,6 +3,7 @@ import { isServing, RaftNode } from "@effect-raft/core/RaftNode"
 import { type AnyRaftError, type AnyReason, specificOf } from "@effect-raft/core/RaftError"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
+import { passwordsBound } from "@effect-raft/kv/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -100,8 +101,8 @@ export const ofRaft = ({ isRetryable, message, outcome, reason }: AnyRaftError):
   return isRetryable ? ofUnavailable(reason, message) : EtcdError.own("FailedPrecondition", message)
 }
 
-const ofUnavailable = (reason: AnyReason | undefined, message: string): EtcdError.EtcdError => {
-  switch (reason && specificOf(reason)._tag) {
+const ofUnavailable = (reason: AnyReason | KvError["reason"], message: string): EtcdError.EtcdError => {
+  switch (specificOf(reason)._tag) {
     case "NoLeader":
       return EtcdError.noLeader
     case "NotLeader":
@@ -121,10 +122,15 @@ const denials = {
   PermissionDenied: EtcdError.permissionDenied
 }
 
-export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
+export const ofKv = (error: KvError): EtcdError.EtcdError => {
+  const { message } = error
+  const reason = specificOf(error.reason)
   switch (reason._tag) {
-    case "Unavailable":
-      return ofUnavailable(reason.raft, message)
+    case "Overloaded":
+      // With Unavailable, a client tries its login at another node.
+      return reason.bound === passwordsBound
+        ? EtcdError.own("Unavailable", message)
+        : EtcdError.tooManyRequests
     case "OutcomeUnknown":
       return EtcdError.timedOut
     case "Compacted":
@@ -142,18 +148,18 @@ export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
     case "QuotaExceeded":
       return EtcdError.noSpace
     case "LeaseNotFound":
-    case "LeaseIdInvalid":
+    case "InvalidLeaseId":
       return EtcdError.leaseNotFound
     case "LeaseExists":
       return EtcdError.leaseExists
-    case "LeaseInvalid":
+    case "InvalidTtl":
       return EtcdError.leaseTtlTooLarge
     case "AccessDenied":
       return denials[reason.kind]
     case "Forbidden":
       return EtcdError.permissionDenied
     // The store's messages for these two name its TypeScript API.
-    case "RevisionInvalid":
+    case "InvalidRevision":
       return EtcdError.own(
         "InvalidArgument",
         `invalid revision ${reason.revision}: expected a positive integer`
@@ -169,6 +175,8 @@ export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
     case "ResultTooLarge":
       return EtcdError.own("ResourceExhausted", message)
     default:
-      return EtcdError.own("InvalidArgument", message)
+      return error.isRetryable
+        ? ofUnavailable(error.reason, message)
+        : EtcdError.own("InvalidArgument", message)
   }
 }

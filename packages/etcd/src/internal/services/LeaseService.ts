@@ -1,4 +1,5 @@
 /** Leases, in whole seconds. */
+import { specificOf } from "@effect-raft/core/RaftError"
 import * as Key from "@effect-raft/kv/Key"
 import type { KvError } from "@effect-raft/kv/KvError"
 import * as Effect from "effect/Effect"
@@ -13,7 +14,7 @@ const maxRenewals = 128
 const orIfEnded = <A, B>(call: Effect.Effect<A, KvError>, answer: B): Effect.Effect<A | B, KvError> =>
   Effect.catchIf(
     call,
-    ({ reason }) => reason._tag === "LeaseNotFound" || reason._tag === "LeaseIdInvalid",
+    ({ reason }) => reason._tag === "LeaseNotFound" || specificOf(reason)._tag === "InvalidLeaseId",
     () => Effect.succeed(answer)
   )
 

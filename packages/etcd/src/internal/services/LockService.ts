@@ -28,7 +28,7 @@ const missingLeader = EtcdError.make("Unknown", '"leader" field must be provided
 const below = (name: string) => ({ prefix: `${name}/` })
 
 const isOverloaded = (error: KvError | EtcdError.EtcdError): boolean =>
-  error._tag === "KvError" && error.reason._tag === "Unavailable" && error.reason.raft?._tag === "Overloaded"
+  error._tag === "KvError" && error.reason._tag === "Overloaded"
 
 /** For the steps after the caller's key is written. A rush must neither cost the caller its place, nor leave its key behind. */
 const retryOverloaded = <A>(step: Effect.Effect<A, KvError | EtcdError.EtcdError>) =>
@@ -102,7 +102,7 @@ export const acquire = Effect.fnUntraced(function* (
       Effect.flatMap((turn) => (isFirst ? Effect.succeed(turn) : takeOver(kv, own))),
       retryOverloaded,
       // The key may remain, so the error must not say that the call had no effect.
-      Effect.catchReason("KvError", "Unavailable", () => Effect.fail(EtcdError.timedOut))
+      Effect.mapError((error) => (error._tag === "KvError" && error.isRetryable ? EtcdError.timedOut : error))
     )
     return { own, lease, revision }
   }).pipe(Effect.onError(() => leave))

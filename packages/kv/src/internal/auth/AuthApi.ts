@@ -1,8 +1,9 @@
 /** The interface of the service `Auth`. */
+import type { Denied } from "@effect-raft/core/RaftError"
 import type { Caller } from "@effect-raft/core/Caller"
 import type * as Effect from "effect/Effect"
 import type * as Redacted from "effect/Redacted"
-import type { KvError } from "../../KvError.ts"
+import type { KvError, ReadReason, WriteReason } from "../../KvError.ts"
 import type { Store } from "../Store.ts"
 import type { KvState } from "../machine/KvState.ts"
 import type { Bounds, KeyRange } from "../store/KeyRange.ts"
@@ -44,12 +45,16 @@ export interface Credentials {
   readonly address?: string | undefined
 }
 
-type Result<A = void> = Effect.Effect<A, AuthError | KvError>
+type Answer<A> = Effect.Effect<A, AuthError | KvError<ReadReason>>
+type Result = Effect.Effect<void, AuthError | KvError<ReadReason | WriteReason>>
 
 /** The operations on users and roles, and the checks of clients. */
 export interface AuthApi {
   /** `revision` is 1 in a new store, and one more after each change of users or roles. */
-  readonly status: Effect.Effect<{ readonly enabled: boolean; readonly revision: number }, KvError>
+  readonly status: Effect.Effect<
+    { readonly enabled: boolean; readonly revision: number },
+    KvError<ReadReason>
+  >
   /** Needs the user root with the role root. */
   readonly enable: Result
   /** Also ends all tokens. */
@@ -57,9 +62,9 @@ export interface AuthApi {
 
   /** A name has 1 to 255 bytes of UTF-8. All users, roles and permissions together can take 512 KiB. */
   readonly users: {
-    readonly list: Result<ReadonlyArray<string>>
+    readonly list: Effect.Effect<ReadonlyArray<string>, KvError<ReadReason>>
     /** A user may read itself. */
-    readonly get: (name: string) => Result<{ readonly roles: ReadonlyArray<string> }>
+    readonly get: (name: string) => Answer<{ readonly roles: ReadonlyArray<string> }>
     /** With `null` or an empty password, only a certificate with this common name identifies the user. */
     readonly add: (name: string, password: Password | null) => Result
     /** Ends the user's tokens, and the watches that were opened with the previous password. */
@@ -71,9 +76,9 @@ export interface AuthApi {
   }
 
   readonly roles: {
-    readonly list: Result<ReadonlyArray<string>>
+    readonly list: Effect.Effect<ReadonlyArray<string>, KvError<ReadReason>>
     /** A user may read its own roles. */
-    readonly get: (name: string) => Result<{ readonly permissions: ReadonlyArray<Permission> }>
+    readonly get: (name: string) => Answer<{ readonly permissions: ReadonlyArray<Permission> }>
     readonly add: (name: string) => Result
     /** Also revokes it from all users. */
     readonly delete: (name: string) => Result
@@ -88,18 +93,18 @@ export interface AuthApi {
     name: string,
     password: Password,
     options?: Pick<Credentials, "address">
-  ) => Result<string>
+  ) => Answer<string>
   /** Who a client is. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
-  readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError>
+  readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError<ReadReason>>
   /** The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect. */
   readonly kvFor: (caller: Caller) => Store
   /** Fails unless the caller may do everything. Linearizable. */
-  readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError>
+  readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError<ReadReason>>
   /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */
-  readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError>
+  readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError<ReadReason>>
   /**
    * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of `LocalWatch.open` becomes
    * ready when permissions change.
    */
-  readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError | undefined
+  readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError<Denied> | undefined
 }

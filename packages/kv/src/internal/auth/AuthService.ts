@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { AuthApi, Password } from "./AuthApi.ts"
 import { Kv } from "../../Kv.ts"
-import type { KvError } from "../../KvError.ts"
+import type { KvError, WriteReason } from "../../KvError.ts"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
 import * as Errors from "../Errors.ts"
 import * as KvService from "../KvService.ts"
@@ -44,14 +44,14 @@ export const make = Effect.fnUntraced(function* () {
   }
 
   /** A refusal is confirmed, because this node may be behind. */
-  const require = (checkAccess: (state: KvState) => AccessDenied | undefined): Effect.Effect<void, KvError> =>
+  const require = (checkAccess: (state: KvState) => AccessDenied | undefined) =>
     node.read(checkAccess, stale).pipe(
       Effect.flatMap((denial) => (denial === undefined ? Effect.undefined : node.read(checkAccess))),
       Effect.mapError(Errors.ofRead),
-      Effect.flatMap((denial) => (denial === undefined ? Effect.void : Errors.fail(denial)))
+      Effect.flatMap((denial) => (denial === undefined ? Effect.void : Effect.fail(Errors.denied(denial))))
     )
 
-  const change = (asked: Change): Effect.Effect<void, AuthError | KvError> => {
+  const change = (asked: Change): Effect.Effect<void, AuthError | KvError<WriteReason>> => {
     const names = ["user" in asked && asked.user, "role" in asked && asked.role]
     const invalid = names.find((name) => name !== false && !isName(name))
     if (typeof invalid === "string") {
@@ -91,7 +91,7 @@ export const make = Effect.fnUntraced(function* () {
     requireUser: (caller) => require((state) => Rules.anyUser(state, {}, caller)),
     checkRead: (state, caller, range) => {
       const denial = Rules.readRange(state, { range }, caller)
-      return denial && Errors.because(denial)
+      return denial && Errors.denied(denial)
     },
     status: ask(machine.AuthStatus()),
     enable: Effect.suspend(() => change({ _tag: "Enable", secret: Secrets.newSecret() })),

@@ -9,7 +9,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import type { AuthApi, Credentials } from "./AuthApi.ts"
-import type { KvError } from "../../KvError.ts"
+import type { KvError, ReadReason } from "../../KvError.ts"
 import * as Errors from "../Errors.ts"
 import type { KvState } from "../machine/KvState.ts"
 import { AuthError } from "./AuthError.ts"
@@ -18,7 +18,7 @@ import * as CallerId from "./CallerId.ts"
 import { invalidCredentials } from "./Rules.ts"
 import type * as SecretsModule from "./Secrets.ts"
 
-type Check = (auth: AuthState) => Effect.Effect<User | undefined, KvError>
+type Check = (auth: AuthState) => Effect.Effect<User | undefined, KvError<ReadReason>>
 
 /** Longer than etcd's five minutes, because only the node at which a token is used extends it. */
 const tokenTtlMillis = 3_600_000
@@ -85,7 +85,7 @@ export const make = (
       : Effect.orElseSucceed(read("linearizable"), () => local)
     if (!latest.isEnabled) return undefined
     const user = latest === local ? undefined : yield* check(latest)
-    return user ?? (yield* Errors.fail(invalidCredentials(refusal)))
+    return user ?? (yield* Errors.denied(invalidCredentials(refusal)))
   })
 
   const identify = ({
@@ -94,7 +94,7 @@ export const make = (
     role,
     token,
     user
-  }: Credentials): Effect.Effect<Caller, KvError> => {
+  }: Credentials): Effect.Effect<Caller, KvError<ReadReason>> => {
     const owner: Caller = { kind: "client", id: certificateName ?? null, role }
     // Behind a proxy with the certificate of a node, a user must not become a node.
     const ownRole = role === "node" ? "operator" : role
@@ -115,7 +115,7 @@ export const make = (
     if (secret === null)
       return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
     const user = yield* byPassword(name, password, options?.address)(auth)
-    if (user === undefined) return yield* Errors.fail(invalidCredentials(wrongPassword))
+    if (user === undefined) return yield* Errors.denied(invalidCredentials(wrongPassword))
     return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
   })
 

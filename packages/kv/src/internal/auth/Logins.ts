@@ -22,7 +22,7 @@ export const accept = Effect.fnUntraced(function* ({ identify }: Pick<AuthApi, "
   raft.authenticateWith(({ address, authorization, owner }) =>
     identify({ ...parseAuthorization(authorization), address, role: owner.role }).pipe(
       Effect.map((caller) => (caller.id === null ? owner : caller)),
-      Effect.catchReason("KvError", "AccessDenied", () =>
+      Effect.catchReason("KvError", "Denied", () =>
         Effect.succeed<Caller>({ kind: "client", id: CallerId.rejected, role: owner.role })
       )
     )

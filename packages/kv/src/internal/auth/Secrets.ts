@@ -1,7 +1,8 @@
 /** Password hashes and tokens. It needs Node, so it is loaded on demand. */
+import { Overloaded } from "@effect-raft/core/RaftError"
 import * as Crypto from "node:crypto"
 import * as Effect from "effect/Effect"
-import * as KvError from "../../KvError.ts"
+import type * as KvError from "../../KvError.ts"
 import * as Errors from "../Errors.ts"
 import { hashBytes, saltBytes, secretBytes, type User } from "./AuthState.ts"
 import * as FairQueue from "./FairQueue.ts"
@@ -15,14 +16,14 @@ const maxWaiting = 1024
 /** One at a time in the process: scrypt runs in Node's four threads for files, which fsync needs too. */
 const enqueue = FairQueue.make(
   maxWaiting,
-  Errors.fail(new KvError.Unavailable({ detail: `${maxWaiting} passwords are waiting to be checked` }))
+  Errors.fail(new Overloaded({ bound: Errors.passwordsBound, limit: maxWaiting }))
 )
 
 const derive = (
   password: string,
   salt: Uint8Array,
   source: FairQueue.Source
-): Effect.Effect<Uint8Array, KvError.KvError> =>
+): Effect.Effect<Uint8Array, KvError.KvError<Overloaded>> =>
   enqueue(
     source,
     // The thread continues in any case.
@@ -38,7 +39,7 @@ const derive = (
 /** Only root sets passwords, and it does not wait behind logins. */
 const management: FairQueue.Source = ["management", ""]
 
-export const hash = (password: string): Effect.Effect<Uint8Array, KvError.KvError> =>
+export const hash = (password: string): Effect.Effect<Uint8Array, KvError.KvError<Overloaded>> =>
   Effect.suspend(() => {
     const salt = Crypto.randomBytes(saltBytes)
     return Effect.map(derive(password, salt, management), (key) => Uint8Array.of(...salt, ...key))
@@ -49,7 +50,7 @@ export const verify = (
   password: string,
   stored: Uint8Array | null,
   source: FairQueue.Source
-): Effect.Effect<boolean, KvError.KvError> =>
+): Effect.Effect<boolean, KvError.KvError<Overloaded>> =>
   Effect.map(
     derive(password, stored?.subarray(0, saltBytes) ?? new Uint8Array(saltBytes), source),
     (key) => stored !== null && Crypto.timingSafeEqual(key, stored.subarray(saltBytes))

@@ -60,7 +60,7 @@ export const read = <A>(
     Effect.matchEffect(
       node.read((state) => {
         const denial = checkAccess(state, caller)
-        return denial === undefined ? Effect.succeed(f(state)) : Errors.fail(denial)
+        return denial === undefined ? Effect.succeed(f(state)) : Effect.fail(Errors.denied(denial))
       }, options),
       { onSuccess: (result) => result, onFailure: (error) => Effect.fail(Errors.ofRead(error)) }
     )

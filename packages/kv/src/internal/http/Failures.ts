@@ -20,6 +20,14 @@ export const valueTooLarge = (sizeBytes: number, limitBytes: number): typeof Api
   limitBytes
 })
 
+/** The body of a 503 for an answer that does not fit into memory. */
+export const noMemory = (message: string): typeof ApiError.Unavailable.Type => ({
+  error: "Unavailable",
+  message,
+  outcome: "none",
+  reason: "Overloaded"
+})
+
 /** The body of a 403. */
 const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbidden.Type => ({
   error: "Forbidden",
@@ -31,16 +39,21 @@ const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbid
 
 /** The response to a request that could not be checked, or that its caller may not make. */
 export const ofAccess = (error: KvError.KvError): Denial | typeof ApiError.Unavailable.Type =>
-  error.reason._tag === "AccessDenied" ? toDenial(error.reason) : unavailable(error)
+  error.reason._tag === "Denied" && error.reason.cause._tag === "AccessDenied"
+    ? toDenial(error.reason.cause)
+    : unavailable(error)
 
 /** The response to a failed read. `keyIn` is the part of the request that has the key. */
 export const ofRead = (
   error: KvError.KvError,
   keyIn: "path" | "query" = "path"
-): typeof ApiError.BadRequest.Type | ReturnType<typeof ofAccess> =>
-  error.reason._tag === "KeyInvalid" || error.reason._tag === "Refused"
-    ? badRequest(error.reason._tag === "KeyInvalid" ? keyIn : "query", error.reason.detail)
-    : ofAccess(error)
+): typeof ApiError.BadRequest.Type | ReturnType<typeof ofAccess> => {
+  const reason = specificOf(error.reason)
+  if (reason._tag === "InvalidKey") return badRequest(keyIn, reason.detail)
+  return error.isRetryable || error.reason._tag === "Denied"
+    ? ofAccess(error)
+    : badRequest("query", error.message)
+}
 
 /** The response to a failed read of a range. */
 export const ofRange = (
@@ -55,21 +68,16 @@ export const ofRange = (
 
 /** The response to a failed write. */
 export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
-  const { reason } = error
+  const reason = specificOf(error.reason)
   switch (reason._tag) {
-    case "KeyInvalid":
+    case "InvalidKey":
       return badRequest("path", reason.detail)
-    case "RevisionInvalid":
+    case "InvalidRevision":
       return badRequest("headers", error.message)
     case "ConditionFailed":
       return { error: "ConditionFailed", message: error.message, revision: reason.revision }
     case "ValueTooLarge":
       return valueTooLarge(reason.bytes, reason.maxBytes)
-    case "LimitInvalid":
-    case "LeaseInvalid":
-    case "LeaseIdInvalid":
-    case "LeaseExists":
-      return badRequest("body", error.message)
     case "LeaseNotFound":
     case "LeaseLost":
       return { error: "LeaseNotFound", message: error.message, lease: reason.lease }
@@ -82,19 +90,10 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
       return { error: reason._tag, message: error.message }
     case "KeyNotFound":
       return { error: "NotFound", message: error.message, key: reason.key }
-    case "Refused":
-    case "FutureRevision":
-    case "DuplicateKey":
-    case "SchemaMismatch":
-      return badRequest("body", error.message)
     case "AccessDenied":
       return toDenial(reason)
     case "Forbidden":
       return forbidden(reason)
-    case "Compacted":
-    case "LockBusy":
-    case "Unavailable":
-      return unavailable(error)
     case "OutcomeUnknown":
       return {
         error: "OutcomeUnknown",
@@ -103,15 +102,15 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
         ...(reason.index === undefined ? {} : { index: reason.index }),
         ...(reason.term === undefined ? {} : { term: reason.term })
       }
+    default:
+      return error.isRetryable ? unavailable(error) : badRequest("body", error.message)
   }
 }
 
 /** The body of a 503. */
-export const unavailable = ({ message, reason }: KvError.KvError): typeof ApiError.Unavailable.Type => ({
+const unavailable = ({ message, reason }: KvError.KvError): typeof ApiError.Unavailable.Type => ({
   error: "Unavailable",
-  // Without the prefix "Unavailable", which the client adds again.
-  message: reason._tag === "Unavailable" ? reason.detail : message,
+  message,
   outcome: "none",
-  reason:
-    reason._tag === "Unavailable" && reason.raft !== undefined ? specificOf(reason.raft)._tag : reason._tag
+  reason: specificOf(reason)._tag
 })

@@ -33,7 +33,6 @@ export const layer = HttpApiBuilder.group(
       .handle("get", ({ headers, params, query }) =>
         Effect.flatMap(keyOf(params, query), (key) =>
           Values.get(node, key, query).pipe(
-            Effect.mapError(Failures.ofRead),
             Effect.flatMap(
               Option.match({
                 onNone: () => Effect.fail(noValue(key)),

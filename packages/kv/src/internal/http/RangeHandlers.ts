@@ -3,7 +3,6 @@ import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Kv } from "../../Kv.ts"
-import * as KvError from "../../KvError.ts"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
 import * as LocalWatch from "../watch/LocalWatch.ts"
 import type { Change } from "../Changes.ts"
@@ -94,13 +93,7 @@ const reserve = (entries: ReadonlyArray<Entry>) => {
 }
 
 const noMemory = Effect.fail(
-  Failures.unavailable(
-    Errors.because(
-      new KvError.Unavailable({
-        detail: "this node has no memory for the answer now; retry, or use a lower limit"
-      })
-    )
-  )
+  Failures.noMemory("this node has no memory for the answer now; retry, or use a lower limit")
 )
 
 const maxChanges = 8

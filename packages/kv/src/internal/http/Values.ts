@@ -1,16 +1,14 @@
 /** Reads a value for a request to this node, with a bound on the memory of all copies. */
-import type { Caller } from "@effect-raft/core/Caller"
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as KvError from "../../KvError.ts"
 import type { KvMachine, KvState } from "../../KvMachine.ts"
-import * as Errors from "../Errors.ts"
 import * as Rules from "../auth/Rules.ts"
 import type { Entry } from "../store/Entry.ts"
 import * as KvKey from "../store/KvKey.ts"
 import * as Authentication from "./Authentication.ts"
+import * as Failures from "./Failures.ts"
 
 type Node = (typeof KvMachine.Node)["Service"]
 
@@ -21,30 +19,37 @@ export const get = (
   node: Node,
   key: string,
   options: { readonly consistency?: Consistency }
-): Effect.Effect<Option.Option<Entry>, KvError.KvError> => {
+): Effect.Effect<Option.Option<Entry>, ReturnType<typeof Failures.ofRead>> => {
   const detail = KvKey.validate(key)
-  if (detail !== undefined) return Errors.fail(new KvError.KeyInvalid({ detail }))
+  if (detail !== undefined) return Effect.fail(Failures.badRequest("path", detail))
   const small = (state: KvState) => {
     const stored = state.get(key)
     if (stored === undefined) return Option.none()
     return stored.value.byteLength > largeValueBytes ? stored.value.byteLength : copyOf(stored)
   }
-  return Effect.flatMap(Authentication.read(node, mayRead(key), small, options), (found) =>
+  return Effect.flatMap(read(node, key, small, options), (found) =>
     typeof found === "number" ? getLarge(node, key, found) : Effect.succeed(found)
   )
 }
 
-const mayRead = (key: string) => (state: KvState, caller: Caller) => Rules.readKey(state, { key }, caller)
+const read = <A>(
+  node: Node,
+  key: string,
+  f: (state: KvState) => A,
+  options: { readonly consistency?: Consistency }
+) =>
+  Effect.mapError(
+    Authentication.read(node, (state, caller) => Rules.readKey(state, { key }, caller), f, options),
+    Failures.ofRead
+  )
 
 /** Copies a value of about this size from the current state, which is at least as recent as that of the read before. */
 const getLarge = Effect.fnUntraced(function* (node: Node, key: string, bytes: number) {
   const reserve = yield* NodeHttp.ReserveBytes
   if (!(yield* reserve(bytes)))
-    return yield* Errors.fail(
-      new KvError.Unavailable({ detail: "this node has no memory for the value now" })
-    )
+    return yield* Effect.fail(Failures.noMemory("this node has no memory for the value now"))
   const copy = (state: KvState) => Option.flatMap(Option.fromUndefinedOr(state.get(key)), copyOf)
-  return yield* Authentication.read(node, mayRead(key), copy, { consistency: "stale" })
+  return yield* read(node, key, copy, { consistency: "stale" })
 })
 
 const copyOf = (entry: Entry): Option.Option<Entry> =>

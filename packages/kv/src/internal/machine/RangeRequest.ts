@@ -40,24 +40,24 @@ export type RangeRequest = typeof RangeRequest.Type
 
 /** Why a request is refused before it is sent. */
 export type Problem =
-  | { readonly _tag: "KeyInvalid"; readonly message: string }
-  | { readonly _tag: "RevisionInvalid"; readonly revision: number; readonly message: string }
-  | { readonly _tag: "LimitInvalid"; readonly limit: number; readonly message: string }
+  | { readonly _tag: "InvalidKey"; readonly message: string }
+  | { readonly _tag: "InvalidRevision"; readonly revision: number; readonly message: string }
+  | { readonly _tag: "InvalidLimit"; readonly limit: number; readonly message: string }
 
 export const keyProblem = (message: string | undefined): Problem | undefined =>
-  message === undefined ? undefined : { _tag: "KeyInvalid", message }
+  message === undefined ? undefined : { _tag: "InvalidKey", message }
 
 /** Filters and comparisons accept any integer, as in etcd. */
 export const integerProblem = (revision: number): Problem | undefined =>
   Number.isInteger(revision)
     ? undefined
-    : { _tag: "RevisionInvalid", revision, message: `invalid revision ${revision}` }
+    : { _tag: "InvalidRevision", revision, message: `invalid revision ${revision}` }
 
 export const validate = (request: RangeRequest): Problem | undefined => {
   const { limit = 0, range } = request
   let problem = keyProblem(KeyRange.validateBounds(range))
   if (!(Number.isSafeInteger(limit) && limit >= 0))
-    problem ??= { _tag: "LimitInvalid", limit, message: `invalid limit ${limit}` }
+    problem ??= { _tag: "InvalidLimit", limit, message: `invalid limit ${limit}` }
   for (const name of filterNames) problem ??= integerProblem(request[name] ?? 0)
   return problem
 }

@@ -137,7 +137,7 @@ export type TxnDone = typeof TxnDone.Type
 /** Why a transaction is refused before it is proposed. */
 export type TxnProblem =
   | Problem
-  | { readonly _tag: "LeaseIdInvalid"; readonly id: bigint; readonly message: string }
+  | { readonly _tag: "InvalidLeaseId"; readonly id: bigint; readonly message: string }
   | { readonly _tag: "TooManyOperations"; readonly message: string }
   | { readonly _tag: "DuplicateKey"; readonly key: string; readonly message: string }
 
@@ -183,7 +183,7 @@ const operationProblem = (operation: Exclude<Operation, TxnOperation>): TxnProbl
 }
 
 const invalidLease = (id: bigint): TxnProblem => ({
-  _tag: "LeaseIdInvalid",
+  _tag: "InvalidLeaseId",
   id,
   message: `invalid lease id ${id}`
 })
