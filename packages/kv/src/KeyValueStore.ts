@@ -1,13 +1,18 @@
 /** Effect's `KeyValueStore` on top of `Kv`, for libraries that store their data there. */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as UndefinedOr from "effect/UndefinedOr"
 import * as Base64 from "effect/encoding/Base64"
 import * as KeyValueStore from "effect/persistence/KeyValueStore"
 import { Kv } from "./Kv.ts"
 import type { KvError } from "./KvError.ts"
+
+const schema = Schema.Struct({ prefix: Schema.String })
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
@@ -22,10 +27,10 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
  */
 export const layer = (options: {
   readonly prefix: string
-}): Layer.Layer<KeyValueStore.KeyValueStore, never, Kv> =>
+}): Layer.Layer<KeyValueStore.KeyValueStore, InvalidOptions, Kv> =>
   Layer.effect(
     KeyValueStore.KeyValueStore,
-    Kv.useSync((kv) => make(kv, options.prefix))
+    Effect.zipWith(Kv, OptionSchema.decode(schema, options), (kv, { prefix }) => make(kv, prefix))
   )
 
 const make = (kv: Kv["Service"], prefix: string): KeyValueStore.KeyValueStore => {

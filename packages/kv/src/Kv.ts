@@ -7,7 +7,7 @@
  */
 import * as Leadership from "@effect-raft/core/Leadership"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { toBytes } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import type * as ByteSize from "effect/ByteSize"
@@ -15,6 +15,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import type * as KvError from "./KvError.ts"
 import { KvMachine } from "./KvMachine.ts"
 import * as KvService from "./internal/KvService.ts"
@@ -66,6 +67,11 @@ export interface Options {
   readonly quotaBytes?: ByteSize.Input | undefined
 }
 
+const schema = OptionSchema.struct<Options>()({
+  maxValueBytes: Schema.optional(OptionSchema.Bytes),
+  quotaBytes: Schema.optional(OptionSchema.bytes(maxQuotaBytes))
+})
+
 /**
  * A linearizable key-value store.
  *
@@ -101,8 +107,7 @@ export class Kv extends Context.Service<Kv, Store>()("effect-raft/kv/Kv") {
     Layer.effect(
       Kv,
       Effect.gen(function* () {
-        const maxValueBytes = yield* toBytes("maxValueBytes", options.maxValueBytes, undefined)
-        const quotaBytes = yield* toBytes("quotaBytes", options.quotaBytes, undefined, maxQuotaBytes)
+        const { maxValueBytes, quotaBytes } = yield* OptionSchema.decode(schema, options)
         if (quotaBytes !== undefined) yield* enforceQuota(quotaBytes)
         return yield* make(maxValueBytes)
       })

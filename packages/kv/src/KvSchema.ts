@@ -12,6 +12,7 @@
  *
  * @since 0.1.0
  */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -112,7 +113,7 @@ export const make = <Key, Value, EncodedValue>(options: {
   readonly key: Schema.ConstraintCodec<Key, string>
   readonly value: Schema.ConstraintCodec<Value, EncodedValue>
 }): KvSchema<Key, Value> => {
-  const { prefix } = options
+  const { prefix } = OptionSchema.decodeOrThrow(optionsSchema, options)
   const json = Schema.fromJsonString(Schema.toCodecJson(options.value))
   const toText = Schema.encodeEffect(options.key)
   const fromText = Schema.decodeEffect(options.key)
@@ -173,6 +174,9 @@ export const make = <Key, Value, EncodedValue>(options: {
     follow: Stream.unwrap(Kv.useSync((kv) => Stream.mapEffect(kv.follow({ prefix }), followedOf)))
   }
 }
+
+const AnySchema = OptionSchema.opaque("a Schema", Schema.isSchema)
+const optionsSchema = Schema.Struct({ prefix: Schema.String, key: AnySchema, value: AnySchema })
 
 const decoder = new TextDecoder()
 const encoder = new TextEncoder()

@@ -18,11 +18,13 @@
  *
  * @since 0.1.0
  */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Deferred from "effect/Deferred"
-import * as Duration from "effect/Duration"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { Kv } from "./Kv.ts"
@@ -30,6 +32,8 @@ import * as KvError from "./KvError.ts"
 import * as Lease from "./Lease.ts"
 import type { Revision } from "./internal/store/Entry.ts"
 import * as KeyRange from "./internal/store/KeyRange.ts"
+import { maxTtlMillis, minTtlMillis } from "./internal/store/Leases.ts"
+import * as Arguments from "./internal/Arguments.ts"
 import * as Errors from "./internal/Errors.ts"
 import { type Held, heldBy, keyOf, queueOf } from "./internal/LockQueue.ts"
 
@@ -52,6 +56,19 @@ export interface Options {
   readonly onWait?: (holder: string) => Effect.Effect<void>
 }
 
+const Ttl = OptionSchema.millis(
+  'a duration from a second to 285 years, such as "10 seconds"',
+  (millis) => millis >= minTtlMillis && millis <= maxTtlMillis
+)
+const Wait = OptionSchema.millis('a duration such as "10 seconds", or 0', (millis) => millis >= 0)
+
+const schema = OptionSchema.struct<Options>()({
+  ttlMillis: OptionSchema.withDefault(Ttl, "10 seconds"),
+  value: OptionSchema.withDefault(Schema.String, ""),
+  waitMillis: OptionSchema.withDefault(Wait, Infinity),
+  onWait: Schema.optional(OptionSchema.Callback)
+})
+
 /**
  * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, also because another process has deleted or written its key,
  * `use` is interrupted, and the call fails with `LeaseLost`. Waits as long as others hold the lock, or for `wait`, and fails with `LeaseLost` too when the store cannot be reached
@@ -61,21 +78,23 @@ export interface Options {
  * @since 0.1.0
  */
 export const withLock =
-  (name: string, { ttl = "10 seconds", value = "", ...waiting }: Options = {}) =>
+  (name: string, options: Options = {}) =>
   <A, E, R>(
     use: (held: Held) => Effect.Effect<A, E, R>
   ): Effect.Effect<A, E | KvError.KvError<KvError.LockReason>, Exclude<R, Scope.Scope> | Kv> =>
     Effect.scoped(
       Effect.gen(function* () {
+        const { ttlMillis, value, waitMillis } = yield* Arguments.decode("withLock", schema, options)
+        const { onWait } = options
         const kv = yield* Kv
-        const lease = yield* kv.lease(ttl)
+        const lease = yield* kv.lease(ttlMillis)
         const holderKey = Deferred.makeUnsafe<string>()
-        const acquired = acquire(kv, name, lease.id, ttl, value, holderKey)
+        const acquired = acquire(kv, name, lease.id, ttlMillis, value, holderKey)
         const held = yield* Lease.whileHeld(
           lease,
-          waiting.wait === undefined && waiting.onWait === undefined
+          waitMillis === Infinity && onWait === undefined
             ? acquired
-            : Effect.raceFirst(acquired, giveUp(kv, name, holderKey, waiting))
+            : Effect.raceFirst(acquired, giveUp(kv, name, holderKey, waitMillis, onWait))
         )
         // Without its key, the next process gets the lock, although the lease continues.
         const lost = Effect.raceFirst(lease.lost, changeOf(kv, held, lease.id))
@@ -91,12 +110,12 @@ const giveUp = Effect.fnUntraced(function* (
   kv: Kv["Service"],
   lock: string,
   holderKey: Deferred.Deferred<string>,
-  { onWait, wait = Infinity }: Options
+  waitedMillis: number,
+  onWait: Options["onWait"]
 ) {
   // The value is only for messages, so neither a failed read nor a holder that has just left ends the wait.
   const found = yield* Effect.orElseSucceed(kv.get(yield* Deferred.await(holderKey)), Option.none)
   const holder = Option.match(found, { onNone: () => "", onSome: ({ value }) => decoder.decode(value) })
-  const waitedMillis = Duration.toMillis(wait)
   if (waitedMillis > 0) yield* Effect.andThen(onWait?.(holder) ?? Effect.void, Effect.sleep(waitedMillis))
   return yield* Errors.because(new KvError.LockBusy({ lock, holder, waitedMillis }))
 })

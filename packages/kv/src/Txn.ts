@@ -7,6 +7,8 @@
  * As in etcd, a transaction has at most 128 comparisons and 128 operations in each branch, and a nested one what the longest of these three lists
  * leaves. All together are at most 1,024, nested 8 deep.
  *
+ * These functions do not return Effects, so they throw `InvalidOptions` if an option or a range has an unknown name or the wrong type.
+ *
  * @example
  * ```ts
  * import { Txn } from "@effect-raft/kv"
@@ -24,7 +26,9 @@
  *
  * @since 0.1.0
  */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as Lease from "./Lease.ts"
+import * as Arguments from "./internal/Arguments.ts"
 import { toRequest, toTxnResult } from "./internal/TxnResults.ts"
 import type {
   Comparison,
@@ -56,6 +60,11 @@ export type {
   TxnResult
 } from "./internal/TxnTypes.ts"
 
+const toBounds = (range: KeyRange.KeyRange): KeyRange.Bounds => {
+  OptionSchema.decodeOrThrow(Arguments.keyRange, range ?? null, "range")
+  return KeyRange.from(range)
+}
+
 /**
  * Compares a number of each key in a range with any integer. The comparison holds if it does for every key. A missing key has 0 in all
  * numbers.
@@ -68,7 +77,7 @@ export const compare = (
   field: "revision" | "createRevision" | "version",
   relation: Comparison["relation"],
   to: number
-): Comparison => ({ range: KeyRange.from(range), field, relation, to })
+): Comparison => ({ range: toBounds(range), field, relation, to })
 
 /**
  * Compares the value of each key in a range, byte by byte. Does not hold if there is no key.
@@ -80,7 +89,7 @@ export const compareValue = (
   range: KeyRange.KeyRange,
   relation: Comparison["relation"],
   to: Uint8Array
-): Comparison => ({ range: KeyRange.from(range), field: "value", relation, to })
+): Comparison => ({ range: toBounds(range), field: "value", relation, to })
 
 /**
  * Compares the lease of each key in a range. A key without a lease and a missing key have `0n`.
@@ -92,7 +101,7 @@ export const compareLease = (
   range: KeyRange.KeyRange,
   relation: Comparison["relation"],
   to: Lease.Id
-): Comparison => ({ range: KeyRange.from(range), field: "lease", relation, to })
+): Comparison => ({ range: toBounds(range), field: "lease", relation, to })
 
 /**
  * The key has this revision, so it was not written since.
@@ -130,19 +139,16 @@ export const put = (
   key: string,
   value: Uint8Array | "keep",
   options: { readonly lease?: Lease.Id | "keep"; readonly previous?: boolean } = {}
-): PutOperation => ({
-  _tag: "Put",
-  key,
-  value: value === "keep" ? null : value,
-  lease: options.lease ?? null,
-  previous: options.previous ?? false
-})
+): PutOperation => {
+  const { lease = null, previous = false } = OptionSchema.decodeOrThrow(Arguments.txnPut, options)
+  return { _tag: "Put", key, value: value === "keep" ? null : value, lease, previous }
+}
 
 /** Removes the keys of a range. With `previous`, the result has the previous entries. */
 const del = (range: KeyRange.KeyRange, options: { readonly previous?: boolean } = {}): DeleteOperation => ({
   _tag: "Delete",
-  range: KeyRange.from(range),
-  previous: options.previous ?? false
+  range: toBounds(range),
+  previous: OptionSchema.decodeOrThrow(Arguments.txnDelete, options).previous ?? false
 })
 export { del as delete }
 
@@ -154,7 +160,7 @@ export { del as delete }
  */
 export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOperation => ({
   _tag: "Range",
-  ...toRequest(range, options)
+  ...toRequest(toBounds(range), OptionSchema.decodeOrThrow(Arguments.txnRange, options))
 })
 
 /**
@@ -177,12 +183,15 @@ export const txn = <
   const Else extends ReadonlyArray<Operation> = readonly []
 >(
   txn: Txn<Then, Else>
-): NestedTxn<Then, Else> => ({
-  _tag: "Txn",
-  if: txn.if ?? [],
-  then: txn.then ?? ([] as ReadonlyArray<Operation> as Then),
-  else: txn.else ?? ([] as ReadonlyArray<Operation> as Else)
-})
+): NestedTxn<Then, Else> => {
+  OptionSchema.decodeOrThrow(Arguments.txnParts, txn)
+  return {
+    _tag: "Txn",
+    if: txn.if ?? [],
+    then: txn.then ?? ([] as ReadonlyArray<Operation> as Then),
+    else: txn.else ?? ([] as ReadonlyArray<Operation> as Else)
+  }
+}
 
 /**
  * Decodes the reply of the command `KvMachine.Txn`, as `Kv.txn` does.

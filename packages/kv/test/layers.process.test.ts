@@ -107,6 +107,6 @@ it.effect("invalid options are refused with their name", () =>
       )
     assert.match(yield* refusal({ quotaBytes: "3 GiB" }), /^quotaBytes: .* at most 2147483648 bytes/)
     assert.match(yield* refusal({ quotaBytes: "1 GiB" }), /^quotaBytes: only a node can set the quota/)
-    assert.match(yield* refusal({ maxValueBytes: -1 }), /^maxValueBytes: invalid value "-1"/)
+    assert.match(yield* refusal({ maxValueBytes: -1 }), /^maxValueBytes: invalid value -1/)
   })
 )

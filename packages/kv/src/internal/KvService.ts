@@ -5,18 +5,18 @@ import * as Option from "effect/Option"
 import * as KvError from "../KvError.ts"
 import type { KvMachine } from "../KvMachine.ts"
 import * as Txn from "../Txn.ts"
+import * as Arguments from "./Arguments.ts"
 import * as Errors from "./Errors.ts"
 import * as LeaseHolder from "./LeaseHolder.ts"
-import type { CompareAndSetResult, PutOptions, Store } from "./Store.ts"
+import type { CompareAndSetResult, Store } from "./Store.ts"
 import * as TxnResults from "./TxnResults.ts"
 import * as WatchStreams from "./WatchStreams.ts"
 import type { Condition } from "./machine/KeyCommand.ts"
 import { validate as validateRange, type RangeAnswer } from "./machine/RangeRequest.ts"
 import * as TxnCommand from "./machine/TxnCommand.ts"
-import { isRevision, isStateRevision } from "./store/Entry.ts"
+import { isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 import * as KvKey from "./store/KvKey.ts"
-import * as LeaseId from "./store/LeaseId.ts"
 
 export const make = (machine: KvMachine["Service"], maxValueBytes: number): Store => {
   const leases = LeaseHolder.operations(machine)
@@ -27,27 +27,27 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
     const bytes = value.byteLength
     if (bytes > maxValueBytes)
       return Errors.refuse(new KvError.ValueTooLarge({ bytes, maxBytes: maxValueBytes }))
-    const condition = conditionOf(options)
-    const lease = options?.lease
-    if (isInvalidRevision(options?.ifMatch)) return Errors.invalidRevision(options.ifMatch)
-    if (lease !== undefined && !LeaseId.isValid(lease)) return Errors.invalidLease(lease)
-    const payload = condition === undefined ? { key, value } : { key, value, condition }
-    return Errors.write(machine.Put(lease === undefined ? payload : { ...payload, lease }), bytes)
+    if (options === undefined) return Errors.write(machine.Put({ key, value }), bytes)
+    return Effect.flatMapEager(Arguments.decode("put", Arguments.put, options), (valid) => {
+      const { lease } = valid
+      const condition = conditionOf(valid)
+      const payload = condition === undefined ? { key, value } : { key, value, condition }
+      return Errors.write(machine.Put(lease === undefined ? payload : { ...payload, lease }), bytes)
+    })
   }
 
-  const range: Store["range"] = (range, options = {}) => {
-    const problem = KeyRange.validate(range)
-    if (problem !== undefined) return Errors.invalidKey(problem)
-    const { revision } = options
-    if (revision !== undefined && !isStateRevision(revision)) return Errors.invalidRevision(revision)
+  const range: Store["range"] = Effect.fnUntraced(function* (range, given) {
+    yield* Arguments.checkRange("range", range)
+    const { consistency, revision, ...options } = yield* Arguments.decode("range", Arguments.range, given)
     const request = TxnResults.toRequest(range, options)
     const invalid = validateRange(request)
-    if (invalid !== undefined) return Errors.invalidRequest(invalid)
-    return machine.Range(revision === undefined ? request : { ...request, revision }, options).pipe(
-      Errors.read,
-      Effect.flatMap((answer) => entriesOrFailure(answer, revision))
+    if (invalid !== undefined) return yield* Errors.invalidRequest(invalid)
+    const query = revision === undefined ? request : { ...request, revision }
+    return yield* entriesOrFailure(
+      yield* Errors.read(machine.Range(query, consistency && { consistency })),
+      revision
     )
-  }
+  })
 
   const txn: Store["txn"] = <
     const Then extends ReadonlyArray<Txn.Operation>,
@@ -56,8 +56,8 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
     parts: Txn.Txn<Then, Else>,
     options?: Parameters<Store["txn"]>[1]
   ) =>
-    Effect.suspend(() => {
-      const { _tag, ...payload }: TxnCommand.TxnOperation = Txn.txn(parts)
+    Effect.flatMap(checkTxn(parts, options), () => {
+      const payload = { if: parts.if ?? [], then: parts.then ?? [], else: parts.else ?? [] }
       const problem = TxnCommand.validate(payload)
       if (problem !== undefined) return Errors.invalidRequest(problem)
       const call: Effect.Effect<
@@ -85,16 +85,22 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
         onFailure: Errors.ofRead
       })
     },
-    delete: (key, { ifMatch: revision } = {}) => {
+    delete: (key, options) => {
       const problem = KvKey.validate(key)
       if (problem !== undefined) return Errors.invalidKey(problem)
-      if (isInvalidRevision(revision)) return Errors.invalidRevision(revision)
-      return Errors.write(
-        machine.Delete(revision === undefined ? { key } : { key, condition: { _tag: "IfMatch", revision } })
+      return Effect.flatMapEager(
+        Arguments.decode("delete", Arguments.remove, options),
+        ({ ifMatch: revision }) =>
+          Errors.write(
+            machine.Delete(
+              revision === undefined ? { key } : { key, condition: { _tag: "IfMatch", revision } }
+            )
+          )
       )
     },
     deleteAll: Effect.fnUntraced(
       function* (keys) {
+        yield* Arguments.checkRange("deleteAll", keys)
         let rest = KeyRange.from(keys)
         let removed = 0
         while (true) {
@@ -120,8 +126,11 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
       isStateRevision(revision)
         ? Errors.write(machine.Compact({ revision }))
         : Errors.invalidRevision(revision),
-    compareAndSet: (key, { expected, value }) =>
-      put(key, value, expected === null ? { ifAbsent: true } : { ifMatch: expected }).pipe(
+    compareAndSet: (key, options) =>
+      Arguments.decode("compareAndSet", Arguments.compareAndSet, options).pipe(
+        Effect.flatMap(({ expected, value }) =>
+          put(key, value, expected === null ? { ifAbsent: true } : { ifMatch: expected })
+        ),
         Effect.map((revision): CompareAndSetResult => ({ swapped: true, revision })),
         Effect.catchReason("KvError", "ConditionFailed", ({ revision }) =>
           Effect.succeed<CompareAndSetResult>({ swapped: false, revision })
@@ -135,6 +144,12 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
     leases
   }
 }
+
+const checkTxn = (parts: unknown, options: unknown) =>
+  Effect.andThen(
+    Arguments.decode("txn", Arguments.txnParts, parts, "txn"),
+    Arguments.decode("txn", Arguments.txn, options)
+  )
 
 /** The most keys that a step of `deleteAll` removes, if no others are created meanwhile. Few, because a step delays other commands. */
 const keysOfStep = 2048
@@ -163,10 +178,7 @@ const entriesOrFailure = (
   )
 }
 
-const conditionOf = (options: PutOptions | undefined): Condition | undefined => {
-  if (options?.ifAbsent === true) return { _tag: "IfAbsent" }
-  return options?.ifMatch === undefined ? undefined : { _tag: "IfMatch", revision: options.ifMatch }
+const conditionOf = (options: typeof Arguments.put.Type): Condition | undefined => {
+  if (options.ifAbsent === true) return { _tag: "IfAbsent" }
+  return options.ifMatch === undefined ? undefined : { _tag: "IfMatch", revision: options.ifMatch }
 }
-
-const isInvalidRevision = (revision: number | undefined): revision is number =>
-  revision !== undefined && !isRevision(revision)

@@ -12,6 +12,7 @@ import type * as Scope from "effect/Scope"
 import * as KvError from "../KvError.ts"
 import type { KvMachine } from "../KvMachine.ts"
 import type { Lease, LeaseOperations } from "../Lease.ts"
+import * as Arguments from "./Arguments.ts"
 import * as Errors from "./Errors.ts"
 import * as LeaseId from "./store/LeaseId.ts"
 import { maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
@@ -59,13 +60,13 @@ export const operations = (machine: KvMachine["Service"], { failFast = false } =
     (lease: bigint) =>
       LeaseId.isValid(lease) ? Errors.write(command({ lease })) : Errors.invalidLease(lease)
   return {
-    grant: (ttl, { id } = {}) => {
-      if (id !== undefined && !LeaseId.isValid(id)) return Errors.invalidLease(id)
-      const ttlMillis = Math.ceil(millisOf(ttl))
-      return ttlMillis >= minTtlMillis && ttlMillis <= maxTtlMillis
-        ? Errors.write(machine.LeaseGrant(id === undefined ? { ttlMillis } : { ttlMillis, id }))
-        : Errors.refuse(new KvError.InvalidTtl({ ttlMillis }))
-    },
+    grant: (ttl, options) =>
+      Effect.flatMap(Arguments.decode("leases.grant", Arguments.grant, options), ({ id }) => {
+        const ttlMillis = Math.ceil(millisOf(ttl))
+        return ttlMillis >= minTtlMillis && ttlMillis <= maxTtlMillis
+          ? Errors.write(machine.LeaseGrant(id === undefined ? { ttlMillis } : { ttlMillis, id }))
+          : Errors.refuse(new KvError.InvalidTtl({ ttlMillis }))
+      }),
     // In a session, it would wait behind commands with large replies, and the lease would be lost meanwhile.
     renew: withId((payload) => machine.LeaseKeepAlive(payload, { exactlyOnce: false })),
     revoke: withId((payload) => machine.LeaseRevoke(payload, { failFast })),

@@ -1,5 +1,6 @@
 /** Converts between what callers of `Kv` pass and receive, and the payloads and replies of the state machine. */
-import type { Operation, RangeOptions, RangeResult, TxnResult } from "./TxnTypes.ts"
+import type * as Arguments from "./Arguments.ts"
+import type { Operation, RangeResult, TxnResult } from "./TxnTypes.ts"
 import * as RangeRequest from "./machine/RangeRequest.ts"
 import type * as TxnCommand from "./machine/TxnCommand.ts"
 import * as KeyRange from "./store/KeyRange.ts"
@@ -7,15 +8,12 @@ import * as KeyRange from "./store/KeyRange.ts"
 /** The request for a range. */
 export const toRequest = (
   range: KeyRange.KeyRange,
-  options: RangeOptions = {}
-): RangeRequest.RangeRequest => {
-  const request: Record<string, unknown> = { range: KeyRange.from(range) }
-  for (const name of optionNames) if (options[name] !== undefined) request[name] = options[name]
-  if (options.reverse !== undefined) request["isReversed"] = options.reverse
-  return request as RangeRequest.RangeRequest
-}
-
-const optionNames = ["limit", "sortBy", "keysOnly", "complete", ...RangeRequest.filterNames] as const
+  { reverse, ...options }: typeof Arguments.txnRange.Type
+): RangeRequest.RangeRequest => ({
+  range: KeyRange.from(range),
+  ...options,
+  ...(reverse !== undefined && { isReversed: reverse })
+})
 
 /** The result of a range. */
 export const toRangeResult = ({

@@ -6,9 +6,10 @@
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { KvMachine } from "../KvMachine.ts"
+import * as Arguments from "./Arguments.ts"
 import * as Errors from "./Errors.ts"
 import * as KvError from "../KvError.ts"
-import { type Entry, isStateRevision } from "./store/Entry.ts"
+import type { Entry } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 import type { Changes, Reset, WatchOptions } from "./Changes.ts"
 import * as WatchCodec from "./watch/WatchCodec.ts"
@@ -21,10 +22,16 @@ const revisionOf = (machine: Machine) => Effect.mapError(machine.Revision(), Err
 export const watch = (
   machine: Machine,
   range: KeyRange.KeyRange,
-  { after, previous = false, progress = false }: WatchOptions & { readonly after?: number } = {}
+  options?: WatchOptions & { readonly after?: number }
 ): Stream.Stream<Changes, KvError.KvError<KvError.ReadReason | KvError.Compacted | KvError.FutureRevision>> =>
-  beginning(range, after === undefined ? revisionOf(machine) : checked(machine, after), (first) => {
-    let last = first
+  Effect.gen(function* () {
+    yield* Arguments.checkRange("watch", range)
+    const {
+      after,
+      previous = false,
+      progress = false
+    } = yield* Arguments.decode("watch", Arguments.watch, options)
+    let last = yield* after === undefined ? revisionOf(machine) : checked(machine, after)
     return items(
       machine,
       () => ({ range: KeyRange.from(range), after: last, entries: "None", previous }),
@@ -34,16 +41,22 @@ export const watch = (
         return Effect.succeed(reported(item, progress))
       }
     )
-  })
+  }).pipe(Stream.unwrap)
 
 /** All entries of a range, and then its changes; see `Kv.follow`. */
 export const follow = (
   machine: Machine,
   range: KeyRange.KeyRange,
-  { previous = false, progress = false }: WatchOptions = {}
+  options?: WatchOptions
 ): Stream.Stream<Reset | Changes, KvError.KvError<KvError.ReadReason>> =>
-  beginning(range, revisionOf(machine), (first) => {
-    let last = first
+  Effect.gen(function* () {
+    yield* Arguments.checkRange("follow", range)
+    const { previous = false, progress = false } = yield* Arguments.decode(
+      "follow",
+      Arguments.follow,
+      options
+    )
+    let last = yield* revisionOf(machine)
     let hasEntries = false
     /** The entries so far, until all have arrived. */
     let partial = { revision: -1, entries: [] as Array<Entry> }
@@ -71,14 +84,16 @@ export const follow = (
         return Effect.succeed([{ _tag: "Reset", ...partial }])
       }
     )
-  })
+  }).pipe(Stream.unwrap)
 
 /** All entries of a range at one revision; see `Kv.entries`. */
 export const entries = (
   machine: Machine,
   range: KeyRange.KeyRange
 ): Stream.Stream<Entry, KvError.KvError<KvError.ReadReason | KvError.Compacted>> =>
-  beginning(range, revisionOf(machine), (first) => {
+  Effect.gen(function* () {
+    yield* Arguments.checkRange("entries", range)
+    const first = yield* revisionOf(machine)
     let left = KeyRange.from(range)
     let begun: number | undefined
     return items(
@@ -102,31 +117,18 @@ export const entries = (
       Stream.map(({ entries }) => entries),
       Stream.flattenIterable
     )
-  })
+  }).pipe(Stream.unwrap)
 
 /** A watch after a revision that the cluster has not reached would silently miss all changes up to it. */
 const checked = (
   machine: Machine,
   after: number
-): Effect.Effect<number, KvError.KvError<KvError.ReadReason | KvError.FutureRevision>> => {
-  if (!isStateRevision(after)) return Errors.invalidRevision(after)
-  return Effect.flatMap(revisionOf(machine), (current) =>
+): Effect.Effect<number, KvError.KvError<KvError.ReadReason | KvError.FutureRevision>> =>
+  Effect.flatMap(revisionOf(machine), (current) =>
     after <= current
       ? Effect.succeed(after)
       : Effect.fail(Errors.because(new KvError.FutureRevision({ revision: after, current })))
   )
-}
-
-const beginning = <A, R extends KvError.KvErrorReason, S extends KvError.KvErrorReason>(
-  range: KeyRange.KeyRange,
-  revision: Effect.Effect<number, KvError.KvError<R>>,
-  stream: (revision: number) => Stream.Stream<A, KvError.KvError<S>>
-): Stream.Stream<A, KvError.KvError<KvError.InvalidInput | R | S>> => {
-  const detail = KeyRange.validate(range)
-  return detail === undefined
-    ? Stream.unwrap(Effect.map(revision, stream))
-    : Stream.fail(Errors.invalidInput(new KvError.InvalidKey({ detail })))
-}
 
 /** Subscribes, and emits what `take` makes of each item. */
 const items = <A, R extends KvError.Compacted = never>(

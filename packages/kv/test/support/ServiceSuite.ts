@@ -382,10 +382,10 @@ const cases: ReadonlyArray<Case> = [
         const refused: ReadonlyArray<readonly [string, Effect.Effect<unknown, KvError>]> = [
           ["InvalidKey", kv.get("")],
           ["InvalidKey", kv.put("\ud800", bytes("1"))],
-          ["InvalidRevision", kv.put("a", bytes("1"), { ifMatch: 0 })],
-          ["InvalidLeaseId", kv.put("a", bytes("1"), { lease: 2n ** 63n })],
-          ["InvalidRevision", kv.delete("a", { ifMatch: 2 ** 53 })],
-          ["InvalidRevision", kv.compareAndSet("a", { expected: 0, value: bytes("1") })],
+          ["InvalidArgument", kv.put("a", bytes("1"), { ifMatch: 0 })],
+          ["InvalidArgument", kv.put("a", bytes("1"), { lease: 2n ** 63n })],
+          ["InvalidArgument", kv.delete("a", { ifMatch: 2 ** 53 })],
+          ["InvalidArgument", kv.compareAndSet("a", { expected: 0, value: bytes("1") })],
           ["InvalidKey", kv.range({ prefix: "\ud800" })],
           ["InvalidKey", kv.txn({ then: [Txn.put("", bytes("1"))] })],
           ["InvalidKey", Stream.runDrain(kv.watch(""))],
@@ -393,6 +393,7 @@ const cases: ReadonlyArray<Case> = [
           ["InvalidKey", Stream.runDrain(kv.entries({ from: "\ud800" }))],
           ["FutureRevision", kv.range({}, { revision: 999_999 })],
           ["FutureRevision", kv.compact(999_999)],
+          ["InvalidArgument", kv.leases.grant("1 minute", { id: 0n })],
           ["InvalidRevision", kv.compact(-1)],
           ["ValueTooLarge", kv.put("a", new Uint8Array(kv.maxValueBytes + 1))],
           ["DuplicateKey", kv.txn({ then: [put, put] })],
@@ -426,10 +427,11 @@ const cases: ReadonlyArray<Case> = [
       Effect.gen(function* () {
         const first = yield* kv.put("a", bytes("1"))
         for (const revision of invalidNumbers)
-          yield* assertRefused("InvalidRevision", `Invalid revision ${revision}`, [
-            kv.range({}, { revision }),
-            Stream.runHead(kv.watch({}, { after: revision }))
-          ])
+          yield* assertRefused(
+            "InvalidArgument",
+            `invalid value ${revision}: expected a positive integer, or 0`,
+            [kv.range({}, { revision }), Stream.runHead(kv.watch({}, { after: revision }))]
+          )
         assert.strictEqual((yield* kv.range({}, { revision: 0 })).count, 0)
         assert.strictEqual(
           Option.getOrThrow(yield* Stream.runHead(kv.watch({}, { after: 0 }))).revision,
@@ -444,7 +446,6 @@ const cases: ReadonlyArray<Case> = [
         [0n, 2n ** 63n, -(2n ** 63n) - 1n],
         (id) =>
           assertRefused("InvalidLeaseId", `Invalid lease id ${id}`, [
-            leases.grant("1 minute", { id }),
             leases.renew(id),
             leases.revoke(id),
             leases.get(id)

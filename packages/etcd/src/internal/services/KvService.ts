@@ -154,7 +154,7 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
           .put(
             Key.fromBytes(request.key),
             request.value,
-            request.lease === 0n ? {} : { lease: request.lease }
+            request.lease === 0n ? undefined : { lease: request.lease }
           )
           .pipe(
             Effect.flatMap(headerAfter),

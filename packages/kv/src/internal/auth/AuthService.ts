@@ -8,6 +8,7 @@ import type { AuthApi, Password } from "./AuthApi.ts"
 import { Kv } from "../../Kv.ts"
 import type { KvError, WriteReason } from "../../KvError.ts"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
+import * as Arguments from "../Arguments.ts"
 import * as Errors from "../Errors.ts"
 import * as KvService from "../KvService.ts"
 import * as KeyRange from "../store/KeyRange.ts"
@@ -63,12 +64,11 @@ export const make = Effect.fnUntraced(function* () {
     )
   }
 
-  const withRange = (range: KeyRange.KeyRange, toChange: (range: KeyRange.Bounds) => Change) => {
-    const message = KeyRange.validate(range)
-    return message === undefined
-      ? change(toChange(KeyRange.from(range)))
-      : Effect.fail(new AuthError({ reason: "RangeInvalid", message }))
-  }
+  const withRange = (range: KeyRange.KeyRange, toChange: (range: KeyRange.Bounds) => Change) =>
+    Effect.matchEffect(Arguments.checkRange("a permission", range), {
+      onSuccess: () => change(toChange(KeyRange.from(range))),
+      onFailure: ({ message }) => Effect.fail(new AuthError({ reason: "RangeInvalid", message }))
+    })
 
   const withPassword = Effect.fnUntraced(function* (
     _tag: "AddUser" | "ChangePassword",

@@ -10,6 +10,7 @@ import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import type { AuthApi, Credentials } from "./AuthApi.ts"
 import type { KvError, ReadReason } from "../../KvError.ts"
+import * as Arguments from "../Arguments.ts"
 import * as Errors from "../Errors.ts"
 import type { KvState } from "../machine/KvState.ts"
 import { AuthError } from "./AuthError.ts"
@@ -110,11 +111,12 @@ export const make = (
   }
 
   const authenticate: AuthApi["authenticate"] = Effect.fnUntraced(function* (name, password, options) {
+    const { address } = yield* Arguments.decode("authenticate", Arguments.authenticate, options)
     const auth = yield* read("linearizable")
     const { secret } = auth.data
     if (secret === null)
       return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
-    const user = yield* byPassword(name, password, options?.address)(auth)
+    const user = yield* byPassword(name, password, address)(auth)
     if (user === undefined) return yield* Errors.denied(invalidCredentials(wrongPassword))
     return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
   })

@@ -32,7 +32,7 @@ export const layer = HttpApiBuilder.group(
     return handlers
       .handle("get", ({ headers, params, query }) =>
         Effect.flatMap(keyOf(params, query), (key) =>
-          Values.get(node, key, query).pipe(
+          Values.get(node, key, { consistency: query.consistency ?? "linearizable" }).pipe(
             Effect.flatMap(
               Option.match({
                 onNone: () => Effect.fail(noValue(key)),

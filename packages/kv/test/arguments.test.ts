@@ -1,0 +1,43 @@
+import { assert, it } from "@effect/vitest"
+import { Effect } from "effect"
+import { Kv } from "../src/Kv.ts"
+import type { KvError } from "../src/KvError.ts"
+import * as Lock from "../src/Lock.ts"
+import * as Txn from "../src/Txn.ts"
+
+const value = Uint8Array.of(1)
+
+const mistakes: Record<string, (kv: Kv["Service"]) => Effect.Effect<unknown, KvError, Kv>> = {
+  "options.ifabsent: unknown option; did you mean ifAbsent?": (kv) =>
+    kv.put("a", value, { ifabsent: true } as never),
+  'options.ifAbsent: invalid value "true": expected boolean': (kv) =>
+    kv.put("a", value, { ifAbsent: "true" } as never),
+  "give either ifAbsent or ifMatch": (kv) => kv.put("b", value, { ifAbsent: true, ifMatch: 2 } as never),
+  "For a key that does not exist, use ifAbsent": (kv) => kv.put("a", value, { ifMatch: 0 }),
+  "options.lease: invalid value 5: expected a signed bigint": (kv) =>
+    kv.put("a", value, { lease: 5 } as never),
+  "options.expected: missing": (kv) => kv.compareAndSet("a", { value } as never),
+  "range.prefx: unknown option; did you mean prefix?": (kv) => kv.deleteAll({ prefx: "b" } as never),
+  "range.prefix: invalid value undefined": (kv) => kv.deleteAll({ prefix: undefined } as never),
+  "range: invalid value": (kv) => kv.deleteAll([] as never),
+  "give either prefix, or from and to": (kv) => kv.deleteAll({ prefix: "a", from: "ab" }),
+  "txn.iff: unknown option; did you mean if?": (kv) =>
+    kv.txn({ iff: [Txn.isMissing("a")], then: [Txn.delete("a")] } as {}),
+  "options.ttl: invalid value 10: expected a duration from a second": () =>
+    Lock.withLock("l", { ttl: 10 })(() => Effect.void)
+}
+
+it.effect.each(Object.keys(mistakes))("a mistake changes nothing, and the error says: %s", (message) =>
+  Effect.gen(function* () {
+    const kv = yield* Kv
+    const revision = yield* kv.put("a", value)
+    const error = yield* Effect.flip(mistakes[message]!(kv))
+    assert.strictEqual(error.reason._tag, "InvalidInput")
+    assert.include(error.message, message)
+    assert.strictEqual((yield* kv.range({})).revision, revision)
+  }).pipe(Effect.provide(Kv.layerMemory))
+)
+
+it("an operation with a misspelled range cannot be built", () => {
+  assert.throws(() => Txn.delete({ prefx: "b" } as never), /did you mean prefix/)
+})
