@@ -17,6 +17,7 @@ const schema = `
   CREATE INDEX by_day ON t (date(v));
   WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300) INSERT INTO t SELECT i, i, 'a' || i FROM n;
   CREATE TABLE "the pairs" (a, b INT, c, PRIMARY KEY (a, b)) WITHOUT ROWID; INSERT INTO "the pairs" SELECT 1, id, v FROM t;
+  CREATE VIEW unindexed AS SELECT id FROM t NOT INDEXED WHERE w > '';
   CREATE VIEW inner_view (x) AS SELECT v FROM t; CREATE VIEW outer_view AS SELECT * FROM inner_view -- all of it
   ;`
 
@@ -26,6 +27,7 @@ describe("with a budget of 100 rows", () => {
 
   it.each([
     "SELECT * FROM t WHERE v < 0",
+    "SELECT * FROM t WHERE v = 'not indexed'",
     "; /* first */ SELECT count(*) FROM T",
     "SELECT count(*) FROM t a, t b WHERE a.id < 20 AND b.id < 20 AND a.v + b.v < 0",
     "SELECT 1 FROM (SELECT 1 AS id) LEFT JOIN t ON v < 0",
@@ -44,6 +46,9 @@ describe("with a budget of 100 rows", () => {
     "SELECT * FROM t WHERE w = 'A7'",
     "SELECT ID, t.V, id + 1 FROM t ORDER BY id DESC LIMIT 3",
     "SELECT max(id) FROM t",
+    "SELECT id FROM t NOT INDEXED WHERE w > '' LIMIT 3",
+    "SELECT id FROM t AS a not /* at all */ indexed WHERE w > '' LIMIT 3",
+    "SELECT id FROM unindexed LIMIT 3",
     "SELECT t.rowid FROM t WHERE id = 7",
     "SELECT (SELECT v FROM t WHERE rowid = 7) FROM json_each('[1]')",
     "SELECT 7 IN (SELECT id FROM t)",
