@@ -71,7 +71,7 @@ export type Errors<Out, E> = {
  * Once a cluster has data, only append to `migrations`. Earlier releases keep running on the new schema, so add first, and
  * remove a release later.
  *
- * `layer` fails with `InvalidOptions` if the version of Node is unsuitable, or a migration fails on an empty database.
+ * `layer` fails with `InvalidOptions` on Bun, Deno or an unsuitable Node, or if a migration fails on an empty database.
  *
  * @example
  * ```ts

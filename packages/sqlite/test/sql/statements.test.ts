@@ -323,6 +323,13 @@ describe("errors", () => {
 
 describe("an unsuitable runtime is refused", () => {
   const sqlite = Sqlite.load()
+  it.each(["Bun", "Deno"])("%s, although it has a recent node:sqlite", (name) => {
+    const versions = { ...process.versions, [name.toLowerCase()]: "9.0.0" }
+    expect(() => Sqlite.suitable({ versions, getBuiltinModule: () => sqlite })).toThrow(
+      `needs Node, but this is ${name} 9.0.0`
+    )
+  })
+
   it.each([
     [undefined, "a runtime without node:sqlite"],
     [

@@ -26,6 +26,15 @@ interface Runtime {
 }
 
 export const suitable = (runtime: Runtime | undefined): typeof NodeSqlite => {
+  // Both have a `node:sqlite`. But Deno's ignores an error during `iterate`, and neither can start the child for slow SQL.
+  for (const name of ["Bun", "Deno"]) {
+    const version = runtime?.versions?.[name.toLowerCase()]
+    if (version !== undefined)
+      throw new Error(
+        `@effect-raft/sqlite needs Node, but this is ${name} ${version}. Run this process with Node 26.1 or later; ` +
+          `only a remote client of a SQL machine runs on ${name}`
+      )
+  }
   const sqlite = runtime?.getBuiltinModule?.("node:sqlite")
   const version = runtime?.versions?.["sqlite"] ?? "0"
   if (
