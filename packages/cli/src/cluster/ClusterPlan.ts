@@ -213,10 +213,11 @@ export const requireFreePorts = Effect.fnUntraced(function* (
 ) {
   const uses = [
     ...(plan.dashboard === undefined ? [] : [["dashboard", plan.dashboard] as const]),
-    ...plan.nodes.flatMap(({ clients, http, id, peer }) => [
+    ...plan.nodes.flatMap(({ clients, etcd, http, id, peer }) => [
       [`peers, node ${id}`, peer] as const,
       [`HTTP, node ${id}`, http] as const,
-      [`clients, node ${id}`, clients] as const
+      [`clients, node ${id}`, clients] as const,
+      [`etcd API or web server, node ${id}`, etcd] as const
     ])
   ]
   for (const [use, { port }] of uses) {

@@ -85,16 +85,21 @@ layer(NodeServices.layer, { excludeTestServices: true })("the plan of a director
     })
   )
 
-  it.effect("is refused and not stored if a port is in use; the error names the port and the node", () =>
+  it.effect("is refused and not stored if any port is in use; the error names the port and the node", () =>
     Effect.gen(function* () {
       const fs = yield* FileSystem.FileSystem
       const directory = yield* temporaryDirectory
       const base = yield* Ports.reserve((from) => ClusterPlan.portsFrom(from, 3))
       const plan = yield* ClusterPlan.resolve({ directory, basePort: base }, from20000)
       yield* ClusterPlan.requireFreePorts(plan)
-      yield* listenOn(base + 102)
-      const error = yield* Effect.flip(ClusterPlan.claim({ directory, basePort: base }, from20000))
-      expect(error.message).toContain(`Port ${base + 102} (HTTP, node n2) is in use`)
+      const claimWhileBusy = (port: number) =>
+        listenOn(port).pipe(
+          Effect.andThen(Effect.flip(ClusterPlan.claim({ directory, basePort: base }, from20000))),
+          Effect.scoped
+        )
+      for (const port of ClusterPlan.portsFrom(base, 3))
+        expect((yield* claimWhileBusy(port)).message).toContain(`Port ${port} (`)
+      expect((yield* claimWhileBusy(base + 102)).message).toContain("(HTTP, node n2) is in use")
       expect(yield* fs.readDirectory(directory)).toEqual([])
     })
   )
