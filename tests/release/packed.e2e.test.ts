@@ -426,3 +426,21 @@ scenario(
     }),
   600_000
 )
+
+scenario("the packed packages: esbuild bundles them without the SDK for S3, given the guide's banner", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const libraries = ["archive", "node", "sqlite", "web"].map((name) => `@effect-raft/${name}`)
+    const program = libraries.map((name, at) => `export * as m${at} from "${name}"\n`).join("")
+    NodeFs.writeFileSync(NodePath.join(directory, "all.mjs"), `${program}console.log("loaded")`)
+    NodeFs.writeFileSync(NodePath.join(directory, "package.json"), "{}")
+    yield* shell(directory, `npm install ${listReadmePackages()} esbuild@0.28.2`)
+    expect(NodeFs.existsSync(NodePath.join(directory, "node_modules/@aws-sdk/client-s3"))).toBe(false)
+    const banner = /--banner:js='.*'/.exec(read(root, "docs/guides/operate/deploy.md"))![0]
+    yield* shell(
+      directory,
+      `npx esbuild all.mjs --bundle --platform=node --format=esm --outfile=out.mjs ${banner}`
+    )
+    expect(yield* shell(directory, "node out.mjs")).toBe("loaded\n")
+  })
+)

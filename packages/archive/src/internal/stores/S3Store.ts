@@ -67,7 +67,8 @@ const toError = (url: string, key: string, cause: unknown): ObjectStoreError => 
 
 const makeClient = Effect.fnUntraced(function* (url: string, { endpoint, region }: Location) {
   const { S3 } = yield* Effect.tryPromise({
-    try: () => import("@aws-sdk/client-s3"),
+    // The `catch` tells esbuild that the package may be missing.
+    try: () => import("@aws-sdk/client-s3").catch((cause: unknown) => Promise.reject(cause)),
     catch: (cause) =>
       misconfigured(
         `The archive ${url} needs a library: run \`npm install @aws-sdk/client-s3\` (${messageOf(cause)}).`
