@@ -28,7 +28,7 @@ const gate = [
     exclude: [
       ...configDefaults.exclude,
       "packages/cli/bundle/**",
-      "**/*.{process,smoke,faults,e2e,browser,clients,containers,kubernetes}.test.ts",
+      "**/*.{process,smoke,faults,e2e,browser,clients,containers,kubernetes,runtimes}.test.ts",
       ...(isShort ? ["**/*.slow.test.ts"] : []),
       ...longExamples
     ]
@@ -51,6 +51,7 @@ const longRun = [
   project("clients", ["**/*.clients.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
   // Skipped unless KUBE_CONTEXT names a cluster: tests/kubernetes/README.md.
   project("kubernetes", ["**/*.kubernetes.test.ts"]),
+  project("runtimes", ["**/*.runtimes.test.ts"]),
   // Tests on real files once more, on Linux.
   project(
     "simulated-windows",

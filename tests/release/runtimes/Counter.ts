@@ -1,0 +1,8 @@
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as Schema from "effect/Schema"
+
+export class Counter extends StateMachine.Service<Counter>()("test/Counter", {
+  state: Schema.Int,
+  initial: 0,
+  commands: { Add: { success: Schema.Int, apply: (total) => ({ state: total + 1, success: total + 1 }) } }
+}) {}
