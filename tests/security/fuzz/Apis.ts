@@ -63,7 +63,7 @@ export const send = (
 const toTxn = (operation: Operation): Txn.Operation => {
   switch (operation._tag) {
     case "Put":
-      return Txn.put(operation.key, new Uint8Array(operation.bytes), operation)
+      return Txn.put(operation.key, new Uint8Array(operation.bytes), { previous: operation.previous })
     case "Get":
       return Txn.range(operation.range)
     case "Delete":

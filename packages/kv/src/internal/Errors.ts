@@ -82,12 +82,15 @@ export const write = <A, R extends Reason = never>(
 ): Effect.Effect<A, KvError.KvError<KvError.WriteReason | R>> =>
   Effect.mapError(command, (error) => (isRaftError(error) ? ofWrite(error, valueBytes) : because(error)))
 
+type Without<R, Tag> =
+  Exclude<R, { readonly _tag: Tag }> extends infer Rest extends Reason ? KvError.KvError<Rest> : never
+
 /** Removes reasons from the type of a call that has handled them, or whose arguments rule them out. They become defects. */
 export const ruleOut =
   <Tag extends Reason["_tag"]>(...tags: ReadonlyArray<Tag>) =>
   <A, E extends KvError.KvError, R>(call: Effect.Effect<A, E, R>) => {
-    type Rest = KvError.KvError<Exclude<E["reason"], { readonly _tag: Tag }>>
-    const remains = (error: KvError.KvError): error is Rest => !tags.some((tag) => tag === error.reason._tag)
+    type Rest = Without<E["reason"], Tag>
+    const remains = (error: E): error is E & Rest => !tags.some((tag) => tag === error.reason._tag)
     return Effect.catch(call, (error): Effect.Effect<never, Rest> =>
       remains(error) ? Effect.fail(error) : Effect.die(error)
     )
