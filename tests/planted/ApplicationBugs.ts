@@ -74,7 +74,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 2,
     claim: exactlyOnce,
     file: "machines/schedule/Planner.ts",
-    find: "nowMillis + toDelayMillis(after)",
-    replace: "nowMillis + toDelayMillis(after) - 1"
+    find: "nowMillis + Math.max(0, afterMillis ?? 0)",
+    replace: "nowMillis + Math.max(0, afterMillis ?? 0) - 1"
   }
 ]

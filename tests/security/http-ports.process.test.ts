@@ -29,7 +29,7 @@ const startWeb = Effect.fnUntraced(function* () {
 })
 
 const startAdmin = Effect.fnUntraced(function* (tls?: Files) {
-  const { port, serve } = yield* Listener.make({ tls })
+  const { port, serve } = yield* Listener.make({ ...(tls && { tls }) })
   yield* serve(app)
   return port
 })

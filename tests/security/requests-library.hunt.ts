@@ -7,13 +7,11 @@ import { expect } from "@effect/vitest"
 import * as Backup from "@effect-raft/core/Backup"
 import * as Raft from "@effect-raft/core/Raft"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as RaftOptions from "@effect-raft/core/internal/service/layers/RaftOptions"
 import * as BackupFormat from "@effect-raft/core/internal/machines/backup/BackupFormat"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
 import * as ServiceOptions from "@effect-raft/core/internal/raft/layer/NodeOptions"
-import { MachineConfig } from "@effect-raft/core/internal/machines/model/MachineConfig"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeOptions from "@effect-raft/node/internal/Options"
@@ -26,7 +24,6 @@ import * as Predicate from "effect/Predicate"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Struct from "effect/Struct"
 import * as Digest from "effect/crypto/Digest"
 import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
@@ -153,7 +150,10 @@ Command.scenario(
 /** Options that differ from the default in one place. */
 const varyOptions = (values: Values, schemas: Readonly<Record<string, Schema.Top>>) =>
   Object.entries(schemas).flatMap(([name, schema]) =>
-    values.derive(schema).map((value) => ({ [name.replace(/Millis$/, "")]: value }))
+    // The decoded side has the ranges of numbers, and the encoded side the fields of objects.
+    [...values.derive(schema), ...values.derive(Schema.toEncoded(schema))].map((value) => ({
+      [name.replace(/Millis$/, "")]: value
+    }))
   )
 
 Command.scenario(
@@ -178,8 +178,8 @@ Command.scenario(
     const concurrently = { concurrency: 16, discard: true } as const
 
     const ofCore = [
-      ...varyOptions(values, RaftOptions.schemas),
-      ...varyOptions(values, Struct.pick(MachineConfig.fields, RaftOptions.configNames)).map((config) => ({
+      ...varyOptions(values, RaftOptions.schema.fields),
+      ...varyOptions(values, RaftOptions.config.fields).map((config) => ({
         config
       }))
     ]
@@ -195,8 +195,8 @@ Command.scenario(
     )
 
     const ofService = [
-      ...varyOptions(values, ServiceOptions.schemas),
-      ...varyOptions(values, Struct.pick(MachineConfig.fields, ServiceOptions.configNames)).map((config) => ({
+      ...varyOptions(values, ServiceOptions.schema.fields),
+      ...varyOptions(values, ServiceOptions.config.fields).map((config) => ({
         config
       }))
     ]
@@ -221,7 +221,7 @@ Command.scenario(
       typeof directory !== "string" &&
       typeof mapTransport !== "function" &&
       !/[:[]"(?!127\.0\.0\.1:0")/.test(Routes.toJson(others))
-    const ofNode = varyOptions(new Values(seed, ["127.0.0.1:0"]), NodeOptions.node).filter(isHarmless)
+    const ofNode = varyOptions(new Values(seed, ["127.0.0.1:0"]), NodeOptions.node.fields).filter(isHarmless)
     for (const given of values.sample(ofNode, 15 * rounds))
       yield* attempt(
         given,
@@ -229,12 +229,7 @@ Command.scenario(
       )
 
     yield* start(Counter as unknown as Machine, options)
-    const ofClient = varyOptions(values, {
-      ...Object.fromEntries(RemoteChannel.optionNames.map((name) => [name, Schema.Unknown])),
-      ...NodeOptions.client,
-      exactlyOnce: RaftOptions.schemas.exactlyOnce,
-      endpoints: Schema.Array(Schema.String)
-    })
+    const ofClient = varyOptions(values, NodeOptions.client.fields)
     yield* Effect.forEach(
       values.sample(ofClient, 20 * rounds),
       (given) =>

@@ -6,8 +6,12 @@
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeClusterSocket from "@effect/platform-node/NodeClusterSocket"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import type { MessageStorage } from "effect/cluster/MessageStorage"
 import * as RunnerAddress from "effect/cluster/RunnerAddress"
 import type { Sharding } from "effect/cluster/Sharding"
@@ -22,11 +26,11 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import type { ClusterMachine } from "./ClusterMachine.ts"
-import { toDuration } from "./internal/Options.ts"
 import * as DeadRunners from "./internal/runner/DeadRunners.ts"
 import * as MemoryRunners from "./internal/runner/MemoryRunners.ts"
 import * as RaftClusterStorage from "./RaftClusterStorage.ts"
 import * as RaftWorkflowsHttp from "./RaftWorkflowsHttp.ts"
+import * as RaftMessageStorage from "./internal/storage/RaftMessageStorage.ts"
 
 /**
  * What a process does in Effect's cluster.
@@ -52,6 +56,23 @@ export interface Options extends RaftClusterStorage.Options {
    */
   readonly fastFailover?: boolean | undefined
 }
+
+const shardingFields = Record.map(Struct.omit(ShardingConfig.defaults, ["runnerAddress"]), (byDefault) =>
+  Schema.optional(Duration.isDuration(byDefault) ? OptionSchema.AnyMillis : Schema.Unknown)
+)
+
+const schema = OptionSchema.struct<Options>()({
+  runner: Schema.Union([
+    OptionSchema.string(
+      'the address at which other runners reach this one, such as "10.0.0.1:7301"',
+      (text) => Option.isSome(parseRunner(text))
+    ),
+    Schema.Literal(false)
+  ]),
+  sharding: Schema.optional(Schema.Struct(shardingFields)),
+  fastFailover: OptionSchema.flag(false),
+  ...RaftMessageStorage.schema.fields
+})
 
 /**
  * What entities, singletons and workflows need.
@@ -88,16 +109,13 @@ export type Services = Sharding | WorkflowEngine | MessageStorage
  */
 export const layer = (
   options: Options
-): Layer.Layer<Services, InvalidOptions | ConfigError, ClusterMachine> => {
-  const unknown = Object.keys(options).find((name) => !optionNames.includes(name))
-  if (unknown !== undefined)
-    return refuse(unknown, `unknown option; expected one of: ${optionNames.join(", ")}`)
-  const { fastFailover = false, ...runner } = options
-  if (typeof fastFailover !== "boolean")
-    return refuse("fastFailover", `invalid value "${String(fastFailover)}": expected true or false`)
-  const deadRunners = fastFailover ? DeadRunners.layer(DeadRunners.holdConnection) : Layer.empty
-  return Layer.mergeAll(layerRunner(runner), deadRunners, layerHttp)
-}
+): Layer.Layer<Services, InvalidOptions | ConfigError, ClusterMachine> =>
+  Layer.unwrap(
+    Effect.map(OptionSchema.decode(schema, options), ({ fastFailover }) => {
+      const deadRunners = fastFailover ? DeadRunners.layer(DeadRunners.holdConnection) : Layer.empty
+      return Layer.mergeAll(layerRunner(options), deadRunners, layerHttp)
+    })
+  )
 
 /**
  * A runner for tests, which needs no port: as part of `app` in `RaftTest.make`, or on `StateMachine.layerMemory`. The runners of
@@ -129,8 +147,6 @@ export const layerMemory: Layer.Layer<Services, never, ClusterMachine | RaftNode
   })
 )
 
-const optionNames = ["runner", "sharding", "fastFailover", "keepFinished", "maxBytes"]
-
 /** The routes of workflows, if this process is a node with an HTTP server. */
 const layerHttp = Layer.unwrap(
   Effect.map(Effect.all([Effect.serviceOption(RaftNode), Effect.serviceOption(NodeHttp.Server)]), (found) =>
@@ -147,45 +163,26 @@ const shardingDefaults = {
   entityTerminationTimeout: "2 seconds"
 } as const
 
-const refuse = (option: string, detail: string) =>
-  Layer.effectContext<unknown, InvalidOptions, never>(Effect.fail(new InvalidOptions({ option, detail })))
-
-const layerRunner = ({ runner, sharding = {}, ...storage }: Omit<Options, "fastFailover">) =>
-  Layer.unwrap(
-    Effect.gen(function* () {
-      // Node runs TypeScript without checking its types, and a typo would silently leave the default.
-      const names = Object.keys(ShardingConfig.defaults).filter((name) => name !== "runnerAddress")
-      const unknown = Object.keys(sharding).find((name) => !names.includes(name))
-      if (unknown !== undefined) {
-        const detail = `unknown option; expected one of: ${names.join(", ")}`
-        return yield* new InvalidOptions({ option: `sharding.${unknown}`, detail })
-      }
-      for (const [name, value] of Object.entries(sharding))
-        if (Duration.isDuration(Reflect.get(ShardingConfig.defaults, name)))
-          yield* toDuration(`sharding.${name}`, value)
-      const runnerAddress = runner === false ? Option.none() : Option.some(yield* parseRunner(runner))
-      const shardingConfig = { ...shardingDefaults, ...sharding, runnerAddress }
-      return RaftClusterStorage.layer(
-        NodeClusterSocket.layer({ storage: "byo", clientOnly: runner === false, shardingConfig }),
-        storage
-      ).pipe(
-        Layer.catchTag("SocketServerError", ({ reason }) =>
-          refuse("runner", `cannot listen at ${runner}: ${String(reason.cause)}`)
-        )
+const layerRunner = ({ keepFinished, maxBytes, runner, sharding }: Options) => {
+  const runnerAddress = runner === false ? Option.none() : parseRunner(runner)
+  const shardingConfig = { ...shardingDefaults, ...sharding, runnerAddress }
+  return RaftClusterStorage.layer(
+    NodeClusterSocket.layer({ storage: "byo", clientOnly: runner === false, shardingConfig }),
+    { keepFinished, maxBytes }
+  ).pipe(
+    Layer.catchTag("SocketServerError", ({ reason }) => {
+      const detail = `cannot listen at ${runner}: ${String(reason.cause)}`
+      return Layer.effectContext<unknown, InvalidOptions, never>(
+        Effect.fail(new InvalidOptions({ option: "runner", detail }))
       )
     })
   )
-
-const parseRunner = (runner: string): Effect.Effect<RunnerAddress.RunnerAddress, InvalidOptions> => {
-  const address =
-    typeof runner === "string" ? Result.getOrUndefined(Host.hostPortFromString(runner)) : undefined
-  const isReachable =
-    address !== undefined &&
-    address.port !== 0 &&
-    !(NetAddress.isIpAddress(address.host) && NetAddress.isUnspecified(address.host))
-  if (isReachable) return Effect.succeed(RunnerAddress.make(Host.formatHost(address.host), address.port))
-  const expected = 'the address at which other runners reach this one, such as "10.0.0.1:7301", or false'
-  return Effect.fail(
-    new InvalidOptions({ option: "runner", detail: `invalid value "${runner}": expected ${expected}` })
-  )
 }
+
+const parseRunner = (runner: string): Option.Option<RunnerAddress.RunnerAddress> =>
+  Result.getSuccess(Host.hostPortFromString(runner)).pipe(
+    Option.filter(
+      ({ host, port }) => port !== 0 && !(NetAddress.isIpAddress(host) && NetAddress.isUnspecified(host))
+    ),
+    Option.map(({ host, port }) => RunnerAddress.make(Host.formatHost(host), port))
+  )

@@ -4,15 +4,16 @@
  * It needs only the state machine, as a node or as a client: neither the definitions of the workflows nor `Sharding`.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { fromReason, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
+import { fromReason, InvalidArgument, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
-import type * as Duration from "effect/Duration"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { toDuration } from "./internal/Options.ts"
 import { toMillis } from "./internal/storage/Calls.ts"
 import {
   ActionRefused,
@@ -20,7 +21,7 @@ import {
   type Details,
   type Page,
   type Runner,
-  type State,
+  State,
   type Usage,
   WorkflowNotFound
 } from "./internal/workflows/Views.ts"
@@ -58,6 +59,21 @@ export interface ListOptions {
   /** `next` of the previous page. */
   readonly cursor?: number | undefined
 }
+
+const listSchema = OptionSchema.struct<ListOptions>()({
+  name: Schema.optional(Schema.String),
+  state: Schema.optional(State),
+  olderThanMillis: Schema.optional(OptionSchema.AnyMillis),
+  newerThanMillis: Schema.optional(OptionSchema.AnyMillis),
+  limit: OptionSchema.withDefault(
+    OptionSchema.number("a number", (limit) => !Number.isNaN(limit)),
+    50
+  ),
+  cursor: Schema.optional(Schema.Finite)
+})
+
+const retrySchema = Schema.Struct({ fromStart: OptionSchema.flag(false) })
+const deleteSchema = Schema.Struct({ force: OptionSchema.flag(false) })
 
 /**
  * Why `retry`, `interrupt` or `delete` has failed.
@@ -134,16 +150,12 @@ export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.ef
     const cluster = yield* ClusterMachine
 
     const list = Effect.fnUntraced(function* (options: ListOptions = {}) {
-      const { cursor = null, limit = 50, name = null, newerThan, olderThan, state = null } = options
+      const decoded = yield* OptionSchema.decode(listSchema, options)
+      const { cursor = null, limit, name = null, state = null } = decoded
       const nowMillis = yield* Clock.currentTimeMillis
-      const ago = (option: string, age: Duration.Input | undefined) =>
-        age === undefined
-          ? Effect.succeed(null)
-          : Effect.map(toDuration(option, age), (duration) => nowMillis - toMillis(duration))
-      const times = {
-        fromMillis: yield* ago("newerThan", newerThan),
-        untilMillis: yield* ago("olderThan", olderThan)
-      }
+      const ago = (ageMillis: number | undefined) =>
+        ageMillis === undefined ? null : nowMillis - toMillis(Duration.millis(ageMillis))
+      const times = { fromMillis: ago(decoded.newerThanMillis), untilMillis: ago(decoded.olderThanMillis) }
       const size = limit >= 1 ? Math.floor(Math.min(limit, Number.MAX_SAFE_INTEGER)) : 1
       return yield* cluster.ListWorkflows({ name, state, ...times, cursor, limit: size })
     })
@@ -175,11 +187,26 @@ export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.ef
           Predicate.isNotNull,
           () => new WorkflowNotFound({ id })
         ),
-      retry: (id, options) => retry(id, options?.fromStart ?? false),
+      retry: (id, options) =>
+        Effect.flatMap(decodeArgument("retry", retrySchema, options), ({ fromStart }) =>
+          retry(id, fromStart)
+        ),
       interrupt: (id) => cluster.InterruptWorkflow({ id }),
-      delete: (id, options) => cluster.DeleteWorkflow({ id, force: options?.force ?? false }),
+      delete: (id, options) =>
+        Effect.flatMap(decodeArgument("delete", deleteSchema, options), ({ force }) =>
+          cluster.DeleteWorkflow({ id, force })
+        ),
       runners: cluster.RunnersWithShards(),
       usage: Effect.flatMap(Clock.currentTimeMillis, (nowMillis) => cluster.MessageUsage({ nowMillis }))
     })
   })
 )
+
+const decodeArgument = <A>(
+  method: string,
+  schema: Schema.Codec<A, unknown>,
+  options: unknown
+): Effect.Effect<A, RaftError> =>
+  Effect.mapError(OptionSchema.decode(schema, options), ({ message }) =>
+    fromReason(new InvalidArgument({ method, detail: message }))
+  )

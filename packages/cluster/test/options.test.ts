@@ -10,9 +10,9 @@ const failureOf = (options: RaftCluster.Options) =>
   Effect.flip(Layer.build(Layer.provide(RaftCluster.layer(options), ClusterMachine.layerMemory)))
 
 it.effect.each([
-  [{ fastFailOver: true }, "fastFailOver: unknown option; expected one of: runner, sharding, fastFailover"],
+  [{ fastFailOver: true }, "fastFailOver: unknown option; did you mean fastFailover?"],
   [{ fastFailover: "no" }, 'fastFailover: invalid value "no"'],
-  [{ runner: undefined }, 'runner: invalid value "undefined": expected the address'],
+  [{ runner: undefined }, "runner: invalid value undefined: expected the address"],
   [{ runner: "10.0.0.1" }, 'runner: invalid value "10.0.0.1"'],
   [{ runner: "0.0.0.0:7301" }, 'runner: invalid value "0.0.0.0:7301"'],
   [{ runner: "127.0.0.1:0" }, 'runner: invalid value "127.0.0.1:0"'],

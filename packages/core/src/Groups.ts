@@ -9,6 +9,7 @@
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Struct from "effect/Struct"
 import * as Crc32 from "effect/encoding/Crc32"
 import * as Layer from "effect/Layer"
 import * as GroupCountCheck from "./internal/service/client/GroupCountCheck.ts"
@@ -16,6 +17,8 @@ import { GroupId } from "./internal/raft/model/NodeId.ts"
 import { RaftClientTransport } from "./RaftClientTransport.ts"
 import type * as RaftConfig from "./RaftConfig.ts"
 import type * as StateMachine from "./StateMachine.ts"
+import * as RemoteChannel from "./internal/service/client/RemoteChannel.ts"
+import * as OptionSchema from "./internal/util/OptionSchema.ts"
 
 const utf8 = new TextEncoder()
 
@@ -104,6 +107,11 @@ export interface Class<Self, Name extends string, Methods> extends Context.Servi
   readonly layerMemory: Layer.Layer<Self>
 }
 
+const clientSchema = OptionSchema.struct<ClientOptions>()({
+  ...Struct.omit(RemoteChannel.schema.fields, ["groupId", "clusterId"]),
+  endpoints: OptionSchema.Callback
+})
+
 const maxCount = 1024
 
 /**
@@ -164,20 +172,20 @@ export const Service =
     }
 
     const statics: Pick<Class<Self, Name, Methods>, "layerClient" | "layerMemory"> = {
-      layerClient: ({ endpoints, ...options }) =>
-        build((index) =>
-          machine.layerClient({
-            ...options,
-            groupId: idOf(index, count),
-            endpoints: endpoints(index)
-          })
-        ).pipe(
-          Effect.updateService(RaftClientTransport, (transport) =>
-            GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), endpoints(0))
-          ),
-          Effect.map(groupsOf),
-          Layer.effect(Key)
-        ),
+      layerClient: (options) =>
+        Effect.flatMap(OptionSchema.decode(clientSchema, options), () =>
+          build((index) =>
+            machine.layerClient({
+              ...options,
+              groupId: idOf(index, count),
+              endpoints: options.endpoints(index)
+            })
+          ).pipe(
+            Effect.updateService(RaftClientTransport, (transport) =>
+              GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), options.endpoints(0))
+            )
+          )
+        ).pipe(Effect.map(groupsOf), Layer.effect(Key)),
       layerMemory: build(() => machine.layerMemory).pipe(Effect.map(groupsOf), Layer.effect(Key))
     }
     return Object.assign(Key, statics, { count })

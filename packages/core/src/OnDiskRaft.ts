@@ -13,30 +13,17 @@ import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { StartError } from "./Raft.ts"
-import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
+import type { InvalidOptions } from "./RaftConfig.ts"
 import type { RaftError } from "./internal/raft/errors/RaftError.ts"
 import type { Administration } from "./internal/raft/layer/Administration.ts"
-import * as NodeOptions from "./internal/raft/layer/NodeOptions.ts"
 import * as OnDiskService from "./internal/raft/layer/OnDiskService.ts"
 import type { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
 import type { RaftStorage, StorageError } from "./internal/raft/ports/RaftStorage.ts"
 import type { RaftTransport } from "./internal/raft/ports/RaftTransport.ts"
+import * as OptionSchema from "./internal/util/OptionSchema.ts"
 
-export type { ProposeReason, ReadReason } from "./internal/raft/layer/OnDiskService.ts"
+export type { Options, ProposeReason, ReadReason } from "./internal/raft/layer/OnDiskService.ts"
 export { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
-
-/**
- * The place of a node in its cluster, as for `Raft.layer`.
- *
- * @category options
- * @since 0.1.0
- */
-export interface Options extends Omit<NodeOptions.Options, "config"> {
-  /** Timeouts and limits. A snapshot of this node is only a `flush`, after which the log is compacted. */
-  readonly config?:
-    | (NodeOptions.Config & Pick<RaftConfig, "snapshotEveryBytes" | "snapshotEveryEntries">)
-    | undefined
-}
 
 /**
  * One Raft node, whose state is in an {@link OnDiskStateMachine}. All methods work on any node.
@@ -101,12 +88,6 @@ export class OnDiskRaft extends Context.Service<
   }
 >()("@effect-raft/core/OnDiskRaft") {}
 
-const toNumeric = (options: Options) =>
-  Effect.map(NodeOptions.toConfig(options.config, OnDiskService.configNames), (config) => ({
-    ...options,
-    config
-  }))
-
 /**
  * Runs a node until the layer is released. Provide the layer of your state machine to it, so that the engine is closed after the node.
  *
@@ -129,9 +110,12 @@ const toNumeric = (options: Options) =>
  * @since 0.1.0
  */
 export const layer = (
-  options: Options
+  options: OnDiskService.Options
 ): Layer.Layer<OnDiskRaft, StartError, OnDiskStateMachine | RaftStorage | RaftTransport> =>
-  Layer.effect(OnDiskRaft, Effect.flatMap(toNumeric(options), OnDiskService.make))
+  Layer.effect(
+    OnDiskRaft,
+    Effect.flatMap(OptionSchema.decode(OnDiskService.schema, options), OnDiskService.make)
+  )
 
 /**
  * Prepares the empty store of one node, so that it begins a new cluster with the data of a copy. `bytes` is an `OnDiskRaft.export`, or
@@ -148,7 +132,9 @@ export const layer = (
  * @since 0.1.0
  */
 export const seed = <E, R>(
-  options: Options,
+  options: OnDiskService.Options,
   bytes: Stream.Stream<Uint8Array, E, R>
 ): Effect.Effect<void, E | InvalidOptions | StorageError, Exclude<R, Scope.Scope> | RaftStorage> =>
-  Effect.flatMap(toNumeric(options), (numeric) => OnDiskService.seed(numeric, bytes))
+  Effect.flatMap(OptionSchema.decode(OnDiskService.schema, options), (numeric) =>
+    OnDiskService.seed(numeric, bytes)
+  )

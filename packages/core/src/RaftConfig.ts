@@ -145,10 +145,6 @@ export interface ClientOptions {
   readonly connectTimeout?: Duration.Input | undefined
   /** After this time without a reply from the leader, the client asks another node who leads. Default: 50 ms. */
   readonly stallTimeout?: Duration.Input | undefined
-  /** The delay before the first retry. It doubles with each further one. Default: 4 ms. */
-  readonly initialBackoff?: Duration.Input | undefined
-  /** The longest delay before a retry. Default: 250 ms. */
-  readonly maxBackoff?: Duration.Input | undefined
   /** The largest number of pending calls. Further ones fail with `Overloaded`. Default: 16,384. */
   readonly maxCalls?: number | undefined
   /**

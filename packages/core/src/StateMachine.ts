@@ -489,7 +489,7 @@ export const implement = <
     >
   >,
   options: Feature.Options<C, Others> & { readonly state: S }
-): Feature.Feature<C, D.StateOf<S>> => Feature.make(contract, handlers, options.crons) as never
+): Feature.Feature<C, D.StateOf<S>> => Feature.make(contract, handlers, options) as never
 
 type ApplyResults<State, All> = {
   readonly [K in keyof All]: D.ApplyResult<State, Contract.Success<All[K]>, Contract.Failure<All[K]>>

@@ -8,6 +8,7 @@
  *
  * @since 0.1.0
  */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import type * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
@@ -95,7 +96,7 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
  * @category layers
  * @since 0.1.0
  */
-export const layerGateway = (options: GatewayOptions): Layer.Layer<never, never, NodeHttp.Server> =>
+export const layerGateway = (options: GatewayOptions): Layer.Layer<never, InvalidOptions, NodeHttp.Server> =>
   Layer.effectDiscard(
     Effect.flatMap(
       Effect.promise(() => import("./internal/Gateway.ts")),

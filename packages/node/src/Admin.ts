@@ -6,6 +6,7 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { MembershipChange } from "@effect-raft/core/Membership"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type {
   MachineStatus,
   ScheduledItem,
@@ -13,16 +14,17 @@ import type {
   ScheduleQuery,
   ScheduleSelector
 } from "@effect-raft/core/RaftNode"
-import { temporaryRejections } from "@effect-raft/core/unstable"
+import { OptionSchema, parameters, temporaryRejections } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { HttpClient } from "effect/http/HttpClient"
 import * as Endpoint from "./internal/admin/Endpoint.ts"
-import { type Answer, api, type Call, type Member, type Status } from "./internal/admin/Api.ts"
+import { type Answer, api, Call, type Member, type Status } from "./internal/admin/Api.ts"
 import type { StopVerdict } from "./internal/autopilot/Service.ts"
 
 export { Answer, api, Call, Member, Status } from "./internal/admin/Api.ts"
@@ -65,6 +67,12 @@ export interface Options {
    */
   readonly timeout?: Duration.Input | undefined
 }
+
+const schema = OptionSchema.struct<Options>()({
+  endpoints: Schema.Array(Schema.String),
+  clusterId: Schema.optional(Schema.String),
+  timeoutMillis: OptionSchema.duration("10 seconds")
+})
 
 /**
  * The operations on a cluster. Each finds the leader through the endpoints, and is retried only if it has not taken effect.
@@ -191,8 +199,11 @@ export const checkSameCluster = (
  * @category constructors
  * @since 0.1.0
  */
-export const make: (options: Options) => Effect.Effect<Admin, Endpoint.EndpointsInvalid, HttpClient> =
-  Effect.fnUntraced(function* ({ clusterId: expected, endpoints, timeout = "10 seconds" }) {
+export const make: (
+  options: Options
+) => Effect.Effect<Admin, InvalidOptions | Endpoint.EndpointsInvalid, HttpClient> = Effect.fnUntraced(
+  function* (options) {
+    const { clusterId: expected, endpoints, timeoutMillis } = yield* OptionSchema.decode(schema, options)
     if (endpoints.length === 0) return yield* new Endpoint.EndpointsInvalid({ detail: "there is none" })
     const context = yield* Effect.context<HttpClient>()
     const given = yield* Effect.forEach(endpoints, (text) =>
@@ -248,7 +259,7 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
       attempt: (deadlineMillis: number) => Effect.Effect<A, AdminError>,
       retryOn: ReadonlyArray<string> = []
     ) {
-      const deadlineMillis = (yield* Monotonic.currentMillis) + Duration.toMillis(timeout)
+      const deadlineMillis = (yield* Monotonic.currentMillis) + timeoutMillis
       while (true) {
         const startedMillis = yield* Monotonic.currentMillis
         const result = yield* Effect.result(attempt(deadlineMillis))
@@ -330,11 +341,14 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
             Effect.map(operator.changeMembership({ payload }), ({ members }) => members)
           ),
           options?.retryOn
+        ).pipe(
+          checking(changeOptions, options),
+          checking(parameters.changeMembership.fields.change, payload)
         ),
       transferLeadership: (payload = {}) =>
         retry(
           atLeader((operator) => Effect.map(operator.transferLeadership({ payload }), ({ leader }) => leader))
-        ),
+        ).pipe(checking(parameters.transferLeadership.fields.options, payload)),
       okToStop: (nodeId) => retry((deadlineMillis) => okToStop(nodeId, deadlineMillis)),
       machines: readAtLeader((operator) => Effect.map(operator.machines({}), ({ machines }) => machines)),
       retryMigration: (name) =>
@@ -346,7 +360,9 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
       removeMachine: (name) =>
         retry(atLeader((operator) => Effect.asVoid(operator.removeMachine({ payload: { name } })))),
       scheduled: (query = {}) =>
-        readAtLeader((operator) => Effect.map(operator.scheduled({ query }), ({ items }) => items)),
+        readAtLeader((operator) => Effect.map(operator.scheduled({ query }), ({ items }) => items)).pipe(
+          checking(parameters.scheduled.fields.options, query)
+        ),
       scheduledItem: (id) =>
         readAtLeader((operator) => Effect.map(operator.scheduledItem({ query: { id } }), ({ item }) => item)),
       retryScheduled: (id) =>
@@ -356,9 +372,13 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
           )
         ),
       pauseSchedule: (payload = {}) =>
-        retry(atLeader((operator) => Effect.asVoid(operator.pauseSchedule({ payload })))),
+        retry(atLeader((operator) => Effect.asVoid(operator.pauseSchedule({ payload })))).pipe(
+          checking(parameters.pauseSchedule.fields.options, payload)
+        ),
       resumeSchedule: (payload = {}) =>
-        retry(atLeader((operator) => Effect.asVoid(operator.resumeSchedule({ payload })))),
+        retry(atLeader((operator) => Effect.asVoid(operator.resumeSchedule({ payload })))).pipe(
+          checking(parameters.resumeSchedule.fields.options, payload)
+        ),
       cancelScheduled: (id) =>
         retry(
           atLeader((operator) =>
@@ -371,7 +391,7 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         Effect.andThen(
           checkEncodable(payload),
           retry((deadlineMillis) => query(payload, options?.url, deadlineMillis))
-        ),
+        ).pipe(checking(queryOptions, options)),
       follow: (payload) =>
         readAtLeader((operator, node) =>
           // However a connection ends, the next request finds out why, or continues.
@@ -387,11 +407,24 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         ),
       backup: Stream.unwrap(retry(backup))
     }
-  })
+  }
+)
 
 /** A read without an answer has changed nothing, so it is repeated. */
 const asRead = (error: AdminError): AdminError =>
   error.kind === "OutcomeUnknown" ? new AdminError({ kind: "Unavailable", message: error.message }) : error
+
+const changeOptions = Schema.Struct({ retryOn: Schema.optional(Schema.Array(Schema.String)) })
+const queryOptions = Schema.Struct({ url: Schema.optional(Schema.String) })
+
+/** The HTTP client would drop a misspelled option, and `pauseSchedule({ nmae })` would pause everything. */
+const checking =
+  (options: Schema.Codec<unknown>, given: unknown) =>
+  <A>(operation: Effect.Effect<A, AdminError>) =>
+    OptionSchema.decode(options, given).pipe(
+      Effect.mapError(({ message }) => new AdminError({ kind: "Invalid", message })),
+      Effect.andThen(operation)
+    )
 
 type Operator = Endpoint.Client<typeof api>["operator"]
 type OperatorFailure = Effect.Error<ReturnType<Operator["changeMembership"]>>
@@ -412,15 +445,15 @@ const ask = ({ request }: Node, timeout: Duration.Input) =>
   request<Status, never>(({ node }) => node.status({}), timeout, { preflight: false })
 
 /** The HTTP client has one error for a request that it cannot encode and an answer that it cannot decode. */
-const checkEncodable = ({ name, payload }: Call) =>
+const checkEncodable = (call: Call) =>
   Effect.try({
-    try: () => JSON.stringify(payload),
+    try: () => JSON.stringify(call.payload),
     catch: () =>
       new AdminError({
         kind: "Invalid",
-        message: `The payload of ${name} is nested too deeply, or is not JSON`
+        message: `The payload of ${call.name} is nested too deeply, or is not JSON`
       })
-  })
+  }).pipe(checking(Call, { ...call, payload: undefined }))
 
 const livenessTimeout = "5 seconds"
 

@@ -12,7 +12,7 @@ import type { ClientOptions as MachineClientOptions, InvalidOptions } from "@eff
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { MemoryTransport } from "@effect-raft/core/unstable"
+import { MemoryTransport, OptionSchema } from "@effect-raft/core/unstable"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import type * as Config from "effect/Config"
@@ -25,10 +25,10 @@ import * as Assembly from "./internal/Assembly.ts"
 import * as Dev from "./internal/Dev.ts"
 import * as Launch from "./internal/Launch.ts"
 import * as OptionTypes from "./internal/Options.ts"
-import type { Options, ServiceOptions } from "./internal/Options.ts"
+import type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
 import * as V8Heap from "./internal/V8Heap.ts"
 
-export type { Options, ServiceOptions } from "./internal/Options.ts"
+export type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
 
 /**
  * Runs a node of the cluster, with one state machine or a list of them (see `StateMachine.layer`). With `http`, it also provides the server to layers that add routes, such as
@@ -64,7 +64,7 @@ export const layer = <const M extends StateMachine.Machines, Http extends string
 > =>
   // Without `http`, the type `Http` is `never`.
   Layer.unwrap(
-    Effect.map(OptionTypes.validate(OptionTypes.node, all), () => Assembly.withMachines(machines, all))
+    Effect.map(OptionSchema.decode(OptionTypes.node, all), () => Assembly.withMachines(machines, all))
   ) as never
 
 /**
@@ -94,7 +94,7 @@ export const layerService = <Http extends string | NodeHttp.Options = never>(
   options: ServiceOptions<Http>
 ): Layer.Layer<Raft.Raft | ([Http] extends [never] ? never : NodeHttp.NodeHttp), Raft.StartError> =>
   Layer.unwrap(
-    Effect.map(OptionTypes.validate(OptionTypes.service, options), () => Assembly.forService(options))
+    Effect.map(OptionSchema.decode(OptionTypes.service, options), () => Assembly.forService(options))
   ) as never
 
 /**
@@ -127,7 +127,7 @@ export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
 > =>
   Layer.unwrap(
     Effect.andThen(
-      OptionTypes.validate(OptionTypes.service, options),
+      OptionSchema.decode(OptionTypes.onDisk, options),
       OnDiskRaft.OnDiskStateMachine.useSync((machine) => Assembly.forEngine(options, machine))
     )
   ) as never
@@ -173,17 +173,6 @@ export const layerConfig: {
   Layer.unwrap(Effect.map(OptionTypes.readConfig(options), (all) => layer(machines, all as Options)))
 
 /**
- * The options of {@link layerDev}. `directory` is ".effect-raft-dev" by default, and `http` is "127.0.0.1:7101", where the
- * `effect-raft` command looks for a node. Addresses must be on loopback.
- *
- * @category options
- * @since 0.1.0
- */
-export interface DevOptions extends Partial<Pick<Options, (typeof devOptionNames)[number]>> {}
-
-const devOptionNames = ["directory", "http", "clients", "config"] as const
-
-/**
  * Runs a single node for development, with HTTP, under `node --watch`. **It discards data, so never use it in production.**
  *
  * After an edit that {@link layer} would refuse, such as a changed Schema or handler, or a machine or version that is gone,
@@ -222,8 +211,7 @@ export const layerDev = <const M extends StateMachine.Machines>(
   const layerIn = (store: string) =>
     Assembly.withMachines(machines, { ...all, directory: store }, MemoryTransport.layer)
   return Layer.effectContext(
-    OptionTypes.rejectUnknown(devOptionNames, options).pipe(
-      Effect.andThen(OptionTypes.validate(OptionTypes.node, all)),
+    OptionSchema.decode(OptionTypes.dev, options).pipe(
       Effect.andThen(Dev.start(directory, layerIn)),
       Effect.tapError(Launch.dropStackOfMistake)
     )
@@ -256,17 +244,6 @@ export const clearDev: (directory?: string) => Effect.Effect<
  * @since 0.1.0
  */
 export const layerHeap: Layer.Layer<RaftNode.Heap> = V8Heap.layer
-
-/**
- * The nodes that a client uses, and how it connects to them.
- *
- * @category options
- * @since 0.1.0
- */
-export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {
-  /** The user to log in as, for a store with authentication. Without `tls`, the password is sent in plain text. */
-  readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted } | undefined
-}
 
 type Security = Pick<ClientOptions, "insecure" | "tls" | "user">
 
@@ -315,23 +292,21 @@ export const layerClient: {
   ): Layer.Layer<Self, InvalidOptions | CredentialsInvalid>
 } = (
   target: ReadonlyArray<StateMachine.Any> | Connectable<unknown, MachineClientOptions>,
-  { insecure = false, tls, user, ...options }: ClientOptions
+  given: ClientOptions
 ) =>
-  Layer.provide(
-    Predicate.hasProperty(target, "layerClient")
-      ? target.layerClient(options)
-      : StateMachine.layerClient(target, options),
-    Layer.unwrap(
-      Effect.map(
-        OptionTypes.validateClient({ insecure, tls, user }),
-        (): Layer.Layer<RaftClientTransport, InvalidOptions | CredentialsInvalid> => {
-          const authorization = user && toAuthorization(user)
-          return tls === undefined
-            ? TcpClientTransport.layer({ insecure, authorization })
-            : TcpClientTransport.layerTls({ tls, authorization })
-        }
+  Layer.unwrap(
+    Effect.map(OptionSchema.decode(OptionTypes.client, given), () => {
+      const { insecure, tls, user, ...options } = given
+      const authorization = user && toAuthorization(user)
+      return Layer.provide(
+        Predicate.hasProperty(target, "layerClient")
+          ? target.layerClient(options)
+          : StateMachine.layerClient(target, options),
+        tls === undefined
+          ? TcpClientTransport.layer({ insecure, authorization })
+          : TcpClientTransport.layerTls({ tls, authorization })
       )
-    )
+    })
   )
 
 const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>): Redacted.Redacted => {

@@ -11,11 +11,14 @@ import { Total } from "./support/Total.ts"
 const place = { nodeId: "n1", members: { n1: "127.0.0.1:7001" } }
 
 it.effect.each([
-  [{ directory: "data", htpp: "127.0.0.1:7101" }, /^htpp: unknown option; expected one of: .*http/],
+  [
+    { directory: "data", htpp: "127.0.0.1:7101" },
+    /^htpp: unknown option; did you mean http\? Expected one of: .*http/
+  ],
   [{ dir: "data" }, /^dir: unknown option/],
-  [{}, /^directory: invalid value undefined: expected the path/],
-  [{ directory: "data", http: 7101 }, /^http: invalid value 7101: Expected string/],
-  [{ directory: "data", clients: {} }, /^clients: .*Missing key at \["listen"\]/],
+  [{}, /^directory: missing; expected the path/],
+  [{ directory: "data", http: 7101 }, /^http: invalid value 7101: expected string or an object/],
+  [{ directory: "data", clients: {} }, /^clients.listen: missing; expected an address/],
   [{ directory: "data", tls: null }, /^tls: invalid value null/]
 ] as const)("a node refuses the options %j", ([options, message]) =>
   Effect.gen(function* () {
@@ -33,13 +36,13 @@ it.effect.each([
   Effect.gen(function* () {
     const layer = NodeRaft.layerClient(Total, { endpoints: ["127.0.0.1:7201"], user: user as never })
     const { message } = yield* Effect.flip(Layer.build(layer))
-    assert.match(message, /^user: .*expected \{ name, password \}/)
+    assert.match(message, /^user\b.*expected .*name/)
     assert.notInclude(message, "classified")
   })
 )
 
 it.each([
-  [{ paylod: {} }, /"Add" has an unknown field "paylod"; expected one of: payload/],
+  [{ paylod: {} }, /"Add" has an unknown field "paylod"; did you mean payload/],
   [{ error: [Schema.String] }, /"Add": error must be one Schema/]
 ])("a command with %j is refused", (fields: object, message) => {
   const commands = { Add: { ...fields, apply: (state: number) => ({ state }) } }

@@ -10,14 +10,13 @@ const listen = "127.0.0.1:0"
 
 const cases: ReadonlyArray<readonly [RegExp, Layer.Layer<never, { readonly message: string }>]> = [
   [
-    /^keepAliveInterval: invalid value "0": expected a pos/,
+    /^keepAliveInterval: invalid value 0: expected a pos/,
     TcpTransport.layer({ listen, keepAliveInterval: 0 })
   ],
-  [/^idleTimeout: invalid value "NaN"/, TcpTransport.layer({ listen, idleTimeout: NaN })],
-  [/^maxUnsentBytes: invalid value "-1"/, TcpTransport.layer({ listen, maxUnsentBytes: -1 })],
+  [/^idleTimeout: invalid value NaN/, TcpTransport.layer({ listen, idleTimeout: NaN })],
+  [/^maxUnsentBytes: invalid value -1/, TcpTransport.layer({ listen, maxUnsentBytes: -1 })],
   [/^idleTimeout: invalid value "-1 seconds"/, TcpClientServer.layer({ listen, idleTimeout: "-1 seconds" })],
-  [/^maxAnswerBytes: invalid value "1.5"/, TcpClientServer.layer({ listen, maxAnswerBytes: 1.5 })],
-  [/^snapshotChunkBytes: invalid value "0"/, FileStorage.layer({ directory: "none", snapshotChunkBytes: 0 })],
+  [/^maxAnswerBytes: invalid value 1.5/, TcpClientServer.layer({ listen, maxAnswerBytes: 1.5 })],
   [
     /^segmentBytes: .* at most 1073741824 bytes/,
     FileStorage.layer({ directory: "none", segmentBytes: "8 GiB" })

@@ -10,6 +10,7 @@
 import { type Backup, type BackupError, BackupHeader, encode, stateBytes } from "@effect-raft/core/Backup"
 import { ofVoters } from "@effect-raft/core/Membership"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -130,8 +131,10 @@ export const fromFile = Effect.fnUntraced(function* (
   ImportRejected | StorageError,
   Scope.Scope
 > {
-  if (!Number.isInteger(options.migrations) || options.migrations < 1)
-    return yield* new ImportRejected({ path, detail: "migrations must be an integer of at least 1" })
+  yield* Effect.mapError(
+    OptionSchema.decode(importSchema, options),
+    ({ message }) => new ImportRejected({ path, detail: message })
+  )
   const header = yield* Effect.mapError(
     makeHeader(options.machine, options.migrations, yield* Clock.currentTimeMillis),
     ({ message }) => new ImportRejected({ path, detail: message })
@@ -153,6 +156,12 @@ export const fromFile = Effect.fnUntraced(function* (
       : Effect.map(read(offset, 2 ** 20), (chunk) => [chunk, offset + chunk.byteLength] as const)
   )
   return encode(header, contents)
+})
+
+const importSchema = Schema.Struct({
+  machine: Schema.String,
+  migrations: OptionSchema.Count,
+  directory: Schema.String
 })
 
 /** As if a cluster of one had applied a single entry. A restore replaces the members and the index. */

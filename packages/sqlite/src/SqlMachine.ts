@@ -225,7 +225,7 @@ export const implement = <
     >
   >,
   options?: Feature.Options<C, Others>
-): StateMachine.Feature<C, Sql, ReadSql> => Feature.make(contract, handlers, options?.crons) as never
+): StateMachine.Feature<C, Sql, ReadSql> => Feature.make(contract, handlers, options) as never
 
 type ApplyResults<All> = {
   readonly [K in keyof All]: ApplyResult<Contract.Success<All[K]>, Contract.Failure<All[K]>>

@@ -5,8 +5,11 @@
  * @since 0.1.0
  */
 import type { LogIndex } from "@effect-raft/core/LogEntry"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import * as Inspect from "./internal/admin/Inspect.ts"
 import * as Install from "./internal/admin/Install.ts"
 import * as MoveAside from "./internal/admin/MoveAside.ts"
@@ -20,6 +23,26 @@ export { InspectionReport } from "./internal/admin/Inspect.ts"
 export { type RecoverOptions, RecoverRefused, type Recovery } from "./internal/admin/Recover.ts"
 export { ContinueAfterInvalid, DirectoryNotEmpty, type RestoreOptions } from "./internal/admin/Restore.ts"
 export { errnoMessage } from "./internal/fs/FileErrors.ts"
+
+const inspectSchema = Schema.Struct({
+  verifyState: Schema.optional(OptionSchema.opaque("an Effect", Effect.isEffect))
+})
+
+const recoverSchema = OptionSchema.struct<Recover.RecoverOptions>()({
+  directory: Schema.String,
+  address: Schema.optional(Schema.String),
+  dryRun: Schema.optional(Schema.Boolean)
+})
+
+const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknown>>()({
+  directory: Schema.String,
+  owner: Schema.ObjectKeyword,
+  meta: Schema.ObjectKeyword,
+  contents: Schema.ObjectKeyword,
+  // `ContinueAfterInvalid` gives its range, which depends on the backup.
+  continueAfter: Schema.optional(Schema.Unknown),
+  isImport: Schema.optional(Schema.Boolean)
+})
 
 /**
  * Reports the contents of a node's store, and whether a node can start on it. It changes nothing, and also works on a
@@ -43,8 +66,9 @@ export const inspect = (
     /** Checks the files of a state on disk, such as `SqlAdmin.verify(directory)`. Damage becomes the verdict. Default: no check. */
     readonly verifyState?: Effect.Effect<void, StorageError> | undefined
   }
-): Effect.Effect<Inspect.InspectionReport, StorageError> =>
-  Inspect.inspect(directory).pipe(
+): Effect.Effect<Inspect.InspectionReport, InvalidOptions | StorageError> =>
+  OptionSchema.decode(inspectSchema, options).pipe(
+    Effect.andThen(Inspect.inspect(directory)),
     Effect.flatMap((report) => Inspect.addStateVerdict(report, options?.verifyState ?? Effect.void)),
     Effect.provide(NodeLogFileSystem.layer)
   )
@@ -58,8 +82,10 @@ export const inspect = (
  */
 export const recover = (
   options: Recover.RecoverOptions
-): Effect.Effect<Recover.Recovery, StorageError | Recover.RecoverRefused> =>
-  Effect.provide(Recover.recover(options), NodeLogFileSystem.layer)
+): Effect.Effect<Recover.Recovery, InvalidOptions | StorageError | Recover.RecoverRefused> =>
+  Effect.flatMap(OptionSchema.decode(recoverSchema, options), () =>
+    Effect.provide(Recover.recover(options), NodeLogFileSystem.layer)
+  )
 
 /**
  * Creates the store of a node of a new cluster from a snapshot, such as the contents of `Backup.open`. Returns the index
@@ -70,8 +96,14 @@ export const recover = (
  */
 export const restore = <E, R>(
   options: Restore.RestoreOptions<E, R>
-): Effect.Effect<LogIndex, StorageError | Restore.DirectoryNotEmpty | Restore.ContinueAfterInvalid | E, R> =>
-  Effect.provide(Restore.restore(options), NodeLogFileSystem.layer)
+): Effect.Effect<
+  LogIndex,
+  InvalidOptions | StorageError | Restore.DirectoryNotEmpty | Restore.ContinueAfterInvalid | E,
+  R
+> =>
+  Effect.flatMap(OptionSchema.decode(restoreSchema, options), () =>
+    Effect.provide(Restore.restore(options), NodeLogFileSystem.layer)
+  )
 
 /**
  * Replaces the store of a stopped node that has no cluster by the one that {@link restore} has created in `from`, on the same file

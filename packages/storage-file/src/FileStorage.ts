@@ -6,11 +6,12 @@
  * @since 0.1.0
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { toBytes } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type { RaftStorage, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
 import * as FileStore from "./internal/FileStore.ts"
 import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
 
@@ -25,9 +26,12 @@ export interface Options {
   readonly directory: string | ((owner: StoreOwner) => string)
   /** Size of a segment of the log. Default: 16 MiB, at most 1 GiB. A larger batch gets a larger segment. */
   readonly segmentBytes?: ByteSize.Input | undefined
-  /** Bytes of a snapshot with one checksum, which are in memory while it is written or read. Default: 64 KiB, at most 1 GiB. */
-  readonly snapshotChunkBytes?: ByteSize.Input | undefined
 }
+
+const schema = OptionSchema.struct<Options>()({
+  directory: Schema.Union([OptionSchema.string("a path"), OptionSchema.Callback]),
+  segmentBytes: Schema.optional(OptionSchema.bytes(1024 ** 3))
+})
 
 /**
  * The store of a node in `directory`. Opening it may fail with any reason of `StorageError`.
@@ -43,13 +47,10 @@ export interface Options {
  * @since 0.1.0
  */
 export const layer = (options: Options): Layer.Layer<RaftStorage, InvalidOptions> =>
-  Effect.all({
-    segmentBytes: toBytes("segmentBytes", options.segmentBytes, undefined, gibibyte),
-    snapshotChunkBytes: toBytes("snapshotChunkBytes", options.snapshotChunkBytes, undefined, gibibyte)
-  }).pipe(
-    Effect.map((sizes) => FileStore.layer({ directory: options.directory, hasRealFiles: true, ...sizes })),
+  OptionSchema.decode(schema, options).pipe(
+    Effect.map((decoded) =>
+      FileStore.layer({ ...decoded, directory: options.directory, hasRealFiles: true })
+    ),
     Layer.unwrap,
     Layer.provide(NodeLogFileSystem.layer)
   )
-
-const gibibyte = 1024 ** 3

@@ -18,10 +18,12 @@
  */
 import type { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { type Case, ContractViolation } from "./Contract.ts"
@@ -60,6 +62,12 @@ export interface ContractOptions<A = never, R = never> {
   readonly observe?: Effect.Effect<unknown, unknown, NoInfer<A> | OnDiskStateMachine | Disk> | undefined
 }
 
+const schema = OptionSchema.struct<ContractOptions>()({
+  open: OptionSchema.Callback,
+  commands: Schema.Array(Schema.Uint8Array),
+  observe: Schema.optional(OptionSchema.opaque("an Effect", Effect.isEffect))
+})
+
 /**
  * All cases. An error of the engine fails a case with `ContractViolation` too.
  *
@@ -72,8 +80,9 @@ export const cases = <A = never, R = never>(
   Object.entries(requirements).map(([name, check], at) => ({
     name,
     run: Effect.suspend(() => {
+      const { commands } = OptionSchema.decodeOrThrow(schema, options)
       const session = makeSessions(options, `case${at + 1}`)
-      return Effect.flatMap(makeSample(session, options.commands), (sample) => check(session, sample))
+      return Effect.flatMap(makeSample(session, commands), (sample) => check(session, sample))
     }).pipe(
       Effect.mapError((error) =>
         error instanceof ContractViolation

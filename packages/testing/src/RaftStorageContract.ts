@@ -14,7 +14,8 @@
 import * as Effect from "effect/Effect"
 import type { StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { GroupId } from "@effect-raft/core/Identity"
-import { defaultGroup } from "@effect-raft/core/unstable"
+import { defaultGroup, OptionSchema } from "@effect-raft/core/unstable"
+import * as Schema from "effect/Schema"
 import * as LogBaseScripts from "./internal/contracts/LogBaseScripts.ts"
 import * as SnapshotContract from "./internal/contracts/SnapshotContract.ts"
 import * as SnapshotWriterContract from "./internal/contracts/SnapshotWriterContract.ts"
@@ -58,6 +59,11 @@ export interface ContractOptions<R = never> {
   readonly losePower?: (owner: StoreOwner) => Effect.Effect<void, never, R>
 }
 
+const schema = OptionSchema.struct<ContractOptions>()({
+  homes: Schema.Literals(["Many", "One"]),
+  losePower: Schema.optional(OptionSchema.Callback)
+})
+
 /**
  * All cases that apply to the store.
  *
@@ -76,7 +82,9 @@ export const cases = <R = never>(options: ContractOptions<R>): ReadonlyArray<Con
   ...sessionCases,
   ...SnapshotContract.cases,
   ...SnapshotWriterContract.cases,
-  ...(options.homes === "Many" ? [...manyHomesCases, ...SnapshotContract.manyHomesCases] : oneHomeCases),
+  ...(OptionSchema.decodeOrThrow(schema, options).homes === "Many"
+    ? [...manyHomesCases, ...SnapshotContract.manyHomesCases]
+    : oneHomeCases),
   ...(options.losePower === undefined
     ? []
     : [...powerCases(options.losePower), ...SnapshotWriterContract.powerCases(options.losePower)])

@@ -14,12 +14,14 @@ import type * as Raft from "@effect-raft/core/Raft"
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import type { MachineNode, RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
-import { NodeOptions, OnDiskService, RaftOptions } from "@effect-raft/core/unstable"
+import { NodeOptions, OnDiskService, OptionSchema, RaftOptions } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import * as Struct from "effect/Struct"
 import * as TestClock from "effect/testing/TestClock"
 import * as Control from "./internal/cluster/ClusterControl.ts"
 import * as Deploy from "./internal/cluster/Deploy.ts"
@@ -111,6 +113,14 @@ export interface Options<M extends Machines, A = never, E = never, R = never> ex
    */
   readonly app?: Layer.Layer<A, E, R> | undefined
 }
+
+const schema = OptionSchema.struct<Options<Machines>>()({
+  ...Control.schema.fields,
+  config: Schema.optional(RaftOptions.config),
+  invariants: Schema.optional(Schema.Array(Schema.ObjectKeyword)),
+  startWith: Schema.optional(Schema.ObjectKeyword),
+  app: Schema.optional(OptionSchema.opaque("a Layer", Layer.isLayer))
+})
 
 /**
  * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, while a node starts, stops or builds its `app`, and in
@@ -226,7 +236,7 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
     const { invariants, startWith = machines } = options
     const deployed = new Map<string, Machines>()
     const settings = {
-      ...(yield* Control.toSettings(options, yield* RaftOptions.toConfig(options.config))),
+      ...(yield* Control.toSettings(schema, options)),
       app: options.app as TestCluster.Options["app"],
       checks: { invariants, mustNotThrow: false }
     }
@@ -267,6 +277,12 @@ export interface ServiceOptions<A = never> extends Control.ClusterOptions, Servi
   /** The `config` of every node. */
   readonly config?: Raft.Config | undefined
 }
+
+const serviceSchema = OptionSchema.struct<ServiceOptions>()({
+  ...Control.schema.fields,
+  ...ServiceNodes.checksSchema.fields,
+  config: Schema.optional(NodeOptions.config)
+})
 
 /**
  * A running cluster of a service on `Raft`. Virtual time passes only while a node starts, stops or builds its service, and in
@@ -324,10 +340,9 @@ export const makeService = <A, E, R>(
   Scope.Scope | Exclude<R, Raft.Raft | Network | Disk>
 > =>
   Effect.gen(function* () {
-    const config = yield* NodeOptions.toConfig(options.config, NodeOptions.configNames)
     const { compareSnapshots, describeCommand, failure } = options as ServiceNodes.ServiceChecks
     const cluster = yield* ServiceNodes.make({
-      ...(yield* Control.toSettings(options, config)),
+      ...(yield* Control.toSettings(serviceSchema, options)),
       app: service,
       compareSnapshots,
       describeCommand,
@@ -346,6 +361,11 @@ export interface OnDiskOptions<A = never> extends Omit<ServiceOptions<A>, "compa
   /** The `config` of every node. Set `snapshotEveryEntries` and `snapshotTrailingEntries` low, so that a follower that was down needs a copy of the state. */
   readonly config?: OnDiskRaft.Options["config"]
 }
+
+const onDiskSchema = OptionSchema.struct<OnDiskOptions>()({
+  ...Struct.omit(serviceSchema.fields, ["compareSnapshots"]),
+  config: Schema.optional(OnDiskService.config)
+})
 
 /**
  * A running cluster of a service on `OnDiskRaft`. `A` is what both layers provide, and `E` are their errors.
@@ -403,9 +423,8 @@ export const makeOnDisk = <Engine, E1, R1, A, E2, R2>(
   | Exclude<R2, Engine | OnDiskRaft.OnDiskStateMachine | OnDiskRaft.OnDiskRaft | Network | Disk>
 > =>
   Effect.gen(function* () {
-    const config = yield* NodeOptions.toConfig(options.config, OnDiskService.configNames)
     const { describeCommand, failure } = options as ServiceNodes.ServiceChecks
-    const settings = yield* Control.toSettings(options, config)
+    const settings = yield* Control.toSettings(onDiskSchema, options)
     const cluster = yield* OnDiskNodes.make({
       ...settings,
       stateMachine,

@@ -13,11 +13,14 @@ import {
   type ConnectOptions,
   RaftClientTransport
 } from "@effect-raft/core/RaftClientTransport"
-import * as Duration from "effect/Duration"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { OptionSchema } from "@effect-raft/core/unstable"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as ClientFrame from "./internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "./internal/clients/ClientHandshake.ts"
@@ -50,19 +53,19 @@ export interface Options {
   readonly authorization?: Redacted.Redacted | undefined
 }
 
-interface Settings {
-  readonly keepAliveMillis: number
-  readonly silenceMillis: number
-  readonly security: Credentials.Security
-  readonly authorization: Redacted.Redacted | undefined
+const fields = {
+  keepAliveIntervalMillis: OptionSchema.duration("500 millis"),
+  idleTimeoutMillis: OptionSchema.duration("2 seconds"),
+  authorization: Schema.optional(Schema.Redacted(Schema.String))
 }
 
-const settingsOf = (options: Options, security: Credentials.Security): Settings => ({
-  keepAliveMillis: Duration.toMillis(options.keepAliveInterval ?? "500 millis"),
-  silenceMillis: Duration.toMillis(options.idleTimeout ?? "2 seconds"),
-  security,
-  authorization: options.authorization
+const plainSchema = OptionSchema.struct<Options>()({ ...fields, insecure: OptionSchema.flag(false) })
+const tlsSchema = OptionSchema.struct<Parameters<typeof layerTls>[0]>()({
+  ...fields,
+  tls: Credentials.tlsSchema
 })
+
+type Settings = Schema.Struct.Type<typeof fields> & { readonly security: Credentials.Security }
 
 /**
  * The transport without encryption. Each connection belongs to the scope in which it was opened.
@@ -77,8 +80,8 @@ const settingsOf = (options: Options, security: Credentials.Security): Settings 
  * @category layers
  * @since 0.1.0
  */
-export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport> =>
-  Layer.succeed(RaftClientTransport, make(options))
+export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport, InvalidOptions> =>
+  Layer.effect(RaftClientTransport, make(options))
 
 /**
  * The transport with certificates on both ends, as between nodes (docs/guides/operate/tls.md).
@@ -97,10 +100,12 @@ export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport> =
  */
 export const layerTls = (
   options: Omit<Options, "insecure"> & { readonly tls: TlsFiles }
-): Layer.Layer<RaftClientTransport, CredentialsInvalid> =>
+): Layer.Layer<RaftClientTransport, InvalidOptions | CredentialsInvalid> =>
   Layer.effect(
     RaftClientTransport,
-    Effect.map(Credentials.makeSecurity(options), (security) => makeWith(options, security))
+    Effect.flatMap(OptionSchema.decode(tlsSchema, options), (decoded) =>
+      Effect.map(Credentials.makeSecurity(decoded), (security) => makeWith({ ...decoded, security }))
+    )
   )
 
 /**
@@ -109,21 +114,21 @@ export const layerTls = (
  * @category constructors
  * @since 0.1.0
  */
-export const make = (options: Options = {}): RaftClientTransport["Service"] =>
-  makeWith(options, { _tag: "Plain", anywhere: options.insecure === true })
+export const make = (options: Options = {}): Effect.Effect<RaftClientTransport["Service"], InvalidOptions> =>
+  Effect.map(OptionSchema.decode(plainSchema, options), (decoded) =>
+    makeWith({ ...decoded, security: { _tag: "Plain", anywhere: decoded.insecure } })
+  )
 
-const makeWith = (options: Options, security: Credentials.Security): RaftClientTransport["Service"] => {
-  const settings = settingsOf(options, security)
-  return RaftClientTransport.of({
+const makeWith = (settings: Settings) =>
+  RaftClientTransport.of({
     validateAddress: (endpoint) => {
       const target = Address.parse(endpoint)
       return Result.isFailure(target)
         ? target.failure
-        : Credentials.checkPlainText(security, target.success.host)
+        : Credentials.checkPlainText(settings.security, target.success.host)
     },
     connect: (options) => connect(options, settings)
   })
-}
 
 /** The caller limits its time. */
 const connect: (
@@ -186,13 +191,13 @@ const answersIn = (reader: FrameReader): Array<ClientAnswer> => {
 const watchdog = Effect.fnUntraced(function* (
   { activity }: Connection.Connection,
   outbox: Outbox.Outbox<ClientFrame.Outgoing>,
-  { keepAliveMillis, silenceMillis }: Settings
+  { keepAliveIntervalMillis, idleTimeoutMillis }: Settings
 ) {
   let silentMillis = 0
   while (true) {
-    yield* Effect.sleep(keepAliveMillis)
-    silentMillis = activity.hasReceived ? 0 : silentMillis + keepAliveMillis
-    if (silentMillis >= silenceMillis)
+    yield* Effect.sleep(keepAliveIntervalMillis)
+    silentMillis = activity.hasReceived ? 0 : silentMillis + keepAliveIntervalMillis
+    if (silentMillis >= idleTimeoutMillis)
       return yield* new ConnectionLost({ detail: `nothing was received for ${silentMillis} ms` })
     // Also without silence: a node closes the connection of a client that only receives items.
     if (silentMillis > 0 || !activity.hasWritten) outbox.offer(ClientFrame.ping)

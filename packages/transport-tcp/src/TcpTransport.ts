@@ -16,12 +16,13 @@ import {
 } from "@effect-raft/core/RaftTransport"
 import type { PeerAddress } from "@effect-raft/core/Membership"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { toBytes, toMillis } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
@@ -31,6 +32,8 @@ import * as HandshakeFrames from "./internal/peers/HandshakeFrames.ts"
 import * as PeerListener from "./internal/peers/PeerListener.ts"
 import * as TcpEndpoint from "./internal/peers/TcpEndpoint.ts"
 import type { TlsFiles } from "./Tls.ts"
+import { ReconnectDelays } from "./internal/peers/TcpSettings.ts"
+import { securityFields } from "./internal/tls/Credentials.ts"
 
 export { lookupForSocket as lookup } from "./internal/net/Address.ts"
 
@@ -50,8 +53,6 @@ export interface Options {
   readonly tls?: TlsFiles | undefined
   /** Whether connections without `tls` may leave this machine. Default: false. */
   readonly insecure?: boolean | undefined
-  /** How many messages may wait for one peer. Default: 4,096. */
-  readonly maxUnsentMessages?: number | undefined
   /** How many bytes may wait for one peer. Default: 64 MiB. */
   readonly maxUnsentBytes?: ByteSize.Input | undefined
   /** Time limit for connecting, and again for the handshake including TLS. Default: 5 seconds. */
@@ -60,10 +61,6 @@ export interface Options {
   readonly keepAliveInterval?: Duration.Input | undefined
   /** A connection is closed when nothing has arrived for this long. Default: 5 seconds. */
   readonly idleTimeout?: Duration.Input | undefined
-  /** Delay before the second attempt to connect; it doubles up to `maxReconnectDelay`. Default: 20 ms. */
-  readonly minReconnectDelay?: Duration.Input | undefined
-  /** The longest delay between two attempts to connect. Default: 1 second. */
-  readonly maxReconnectDelay?: Duration.Input | undefined
   /**
    * A further connection evicts the oldest one that is still in its handshake, or is closed. Each peer has one for each group. Default: 1024, or an eighth of
    * the files that the process may open.
@@ -71,20 +68,14 @@ export interface Options {
   readonly maxConnections?: number | undefined
 }
 
-const mebibyte = 1024 * 1024
-
-const settingsOf = Effect.fnUntraced(function* (options: Options) {
-  return {
-    ...options,
-    maxConnections: options.maxConnections ?? ConnectionLimit.maxConnections("peers"),
-    maxUnsentMessages: options.maxUnsentMessages ?? 4096,
-    maxUnsentBytes: yield* toBytes("maxUnsentBytes", options.maxUnsentBytes, 64 * mebibyte),
-    handshakeTimeoutMillis: yield* toMillis("handshakeTimeout", options.handshakeTimeout ?? "5 seconds"),
-    keepAliveMillis: yield* toMillis("keepAliveInterval", options.keepAliveInterval ?? "1 second"),
-    silenceMillis: yield* toMillis("idleTimeout", options.idleTimeout ?? "5 seconds"),
-    redialMinMillis: yield* toMillis("minReconnectDelay", options.minReconnectDelay ?? "20 millis"),
-    redialMaxMillis: yield* toMillis("maxReconnectDelay", options.maxReconnectDelay ?? "1 second")
-  }
+const schema = OptionSchema.struct<Options>()({
+  listen: OptionSchema.string('an address such as "127.0.0.1:7001"'),
+  ...securityFields,
+  maxUnsentBytes: OptionSchema.size("64 MiB"),
+  handshakeTimeoutMillis: OptionSchema.duration("5 seconds"),
+  keepAliveIntervalMillis: OptionSchema.duration("1 second"),
+  idleTimeoutMillis: OptionSchema.duration("5 seconds"),
+  maxConnections: Schema.optional(OptionSchema.Count)
 })
 
 /**
@@ -118,8 +109,13 @@ export const make: (
   options: Options
 ) => Effect.Effect<TcpTransport, InvalidOptions | TransportError, Scope.Scope> = Effect.fnUntraced(
   function* (options) {
-    const tcp = yield* settingsOf(options)
-    const groups = PeerListener.makeGroups(tcp.silenceMillis)
+    const tcp = {
+      maxConnections: ConnectionLimit.maxConnections("peers"),
+      maxUnsentMessages: 4096,
+      ...(yield* ReconnectDelays),
+      ...(yield* OptionSchema.decode(schema, options))
+    }
+    const groups = PeerListener.makeGroups(tcp.idleTimeoutMillis)
     const { address, security, serve, warn } = yield* Listener.make({
       ...tcp,
       connectionsFrom: "peers",

@@ -6,11 +6,17 @@
  *
  * @since 0.1.0
  */
+export * as ClientServerOptions from "./internal/clients/ClientServerOptions.ts"
 export { makeSlots, maxConnections as defaultMaxConnections } from "./internal/net/ConnectionLimit.ts"
 export { type Accepted, type Listener, make as makeListener } from "./internal/net/Listener.ts"
-export { MemoryBudget, type Share } from "./internal/net/MemoryBudget.ts"
+export { MemoryBudget, fitToMemory, type Share } from "./internal/net/MemoryBudget.ts"
 export { makeHttpServer } from "./internal/requests/HttpRequests.ts"
 export { make as makePortQueues, type PortQueues } from "./internal/requests/PortQueues.ts"
 export type { EndRequest, RequestQueue, WaitingRequest } from "./internal/requests/RequestQueue.ts"
-export { checkServer, make as makeCredentials } from "./internal/tls/Credentials.ts"
+export {
+  checkServer,
+  make as makeCredentials,
+  securityFields,
+  tlsSchema
+} from "./internal/tls/Credentials.ts"
 export { toCaller } from "./internal/tls/CertificateCaller.ts"

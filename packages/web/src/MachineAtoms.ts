@@ -212,10 +212,10 @@ export interface Options {
  */
 export const make = <C extends Contract>(
   contract: C,
-  { token, urls }: Options
+  options: Options
 ): MachineAtoms<Methods<C, "commands">, Methods<C, "queries">> =>
   // The atoms work with Schemas and do not know their types.
-  Atoms.make(contract, { token, urls }) as never
+  Atoms.make(contract, options) as never
 
 /**
  * Lets a component keep its previous answer while a different payload loads, instead of flashing a spinner. Each component needs

@@ -10,11 +10,18 @@ import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
-import { type AnyClass, startTimeSlices, subscriberSliceMillis } from "@effect-raft/core/unstable"
+import {
+  type AnyClass,
+  OptionSchema,
+  startTimeSlices,
+  subscriberSliceMillis
+} from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as HttpBody from "effect/http/HttpBody"
 import * as HttpEffect from "effect/http/HttpEffect"
@@ -34,7 +41,6 @@ import * as Endpoints from "./internal/Endpoints.ts"
 import * as Failures from "./internal/Failures.ts"
 import * as HttpHandlers from "./internal/HttpHandlers.ts"
 import * as Refusals from "./internal/Refusals.ts"
-import * as Settings from "./internal/Settings.ts"
 import * as SocketHandler from "./internal/SocketHandler.ts"
 import * as SocketQueries from "./internal/SocketQueries.ts"
 
@@ -95,6 +101,31 @@ export interface Options<R = never> {
   readonly limits?: Limits | undefined
 }
 
+const Origin = OptionSchema.string(
+  'an origin without a path or wildcard, such as "https://example.com"',
+  (text) => /^[a-z][a-z0-9+.-]*:\/\/[^/*\s]+$/.test(text)
+)
+
+const callerSchema = OptionSchema.struct<Pick<Options, "caller" | "origins">>()({
+  caller: OptionSchema.Callback,
+  origins: Schema.optional(Schema.Array(Origin))
+})
+
+const schema = OptionSchema.struct<Options>()({
+  ...callerSchema.fields,
+  maxConnectionAgeMillis: OptionSchema.withDefault(
+    OptionSchema.millis(
+      "a duration from 100 milliseconds to 5 minutes",
+      (millis) => millis >= 100 && millis <= 300_000
+    ),
+    "5 minutes"
+  ),
+  limits: OptionSchema.withDefault(
+    OptionSchema.struct<Limits>()(Record.map(Admission.defaultLimits, OptionSchema.count)),
+    {}
+  )
+})
+
 type Served<All> = {
   readonly [N in keyof All]: (
     payload: Contract.Input<All[N]>
@@ -148,19 +179,15 @@ export const layerGroup = <
   const build = Effect.fnUntraced(function* (group: HttpApiBuilder.Handlers.FromGroup<HttpApiGroup.Top>) {
     const mistake = Calls.findMistake(machine.internals.machine, contract)
     if (mistake !== undefined) return yield* new InvalidOptions({ option: "contract", detail: mistake })
+    const { limits, maxConnectionAgeMillis, origins } = yield* OptionSchema.decode(schema, options)
     const admission = Admission.make({
       caller: (options as Options).caller,
       scope: yield* Effect.scope,
       awaitTurn: (yield* startTimeSlices(subscriberSliceMillis)).awaitTurn,
       awaitBodyTurn: (yield* startTimeSlices(subscriberSliceMillis)).awaitTurn,
-      origins: yield* Settings.validateOrigins(options.origins),
-      limits: yield* Settings.validateLimits(Admission.defaultLimits, options.limits),
-      maxAgeMillis: yield* Settings.validateMillis(
-        "maxConnectionAge",
-        options.maxConnectionAge ?? 300_000,
-        100,
-        300_000
-      )
+      origins,
+      limits,
+      maxAgeMillis: maxConnectionAgeMillis
     })
     const service = yield* machine as unknown as AnyClass
     const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
@@ -249,7 +276,7 @@ export const layerCaller = <R = never>(
   options: Pick<Options<R>, "caller" | "origins">
 ): Layer.Layer<never, InvalidOptions, HttpRouter.Request.From<"Requires", Exclude<R, HttpServerRequest>>> =>
   HttpRouter.middleware(
-    Effect.map(Settings.validateOrigins(options.origins), (origins) => {
+    Effect.map(OptionSchema.decode(callerSchema, options), ({ origins }) => {
       const report = Refusals.make()
       const { caller: findCaller } = options as Options
       const authenticate = Authentication.make({ caller: findCaller, origins }, report, Failures.make(report))

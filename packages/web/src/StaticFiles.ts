@@ -4,11 +4,14 @@
  *
  * @since 0.1.0
  */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type { PlatformError } from "effect/PlatformError"
+import * as Schema from "effect/Schema"
 import * as HttpRouter from "effect/http/HttpRouter"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
@@ -34,6 +37,11 @@ export interface Options {
 }
 
 /** During a deploy, another server may have the file, so no cache must remember this answer. */
+const schema = OptionSchema.struct<Options>()({
+  root: OptionSchema.string("the path of a directory"),
+  immutable: Schema.optional(Schema.String)
+})
+
 const notFound = HttpServerResponse.empty({ status: 404, headers: { "cache-control": "no-store" } })
 
 const acceptsGzip = (header = "") =>
@@ -98,12 +106,12 @@ const prepareFile = Effect.fnUntraced(function* (
  * @category layers
  * @since 0.1.0
  */
-export const layer = ({
-  immutable,
-  root
-}: Options): Layer.Layer<never, PlatformError, HttpRouter.HttpRouter | FileSystem.FileSystem> =>
+export const layer = (
+  options: Options
+): Layer.Layer<never, InvalidOptions | PlatformError, HttpRouter.HttpRouter | FileSystem.FileSystem> =>
   HttpRouter.use(
     Effect.fnUntraced(function* (router) {
+      const { immutable, root } = yield* OptionSchema.decode(schema, options)
       const fs = yield* FileSystem.FileSystem
       const files = new Map<string, Respond>()
       const names = (yield* fs.exists(root)) ? yield* fs.readDirectory(root, { recursive: true }) : []

@@ -7,7 +7,7 @@
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { type AnyRaftError, RaftError } from "@effect-raft/core/RaftError"
-import { Drains } from "@effect-raft/core/unstable"
+import { Drains, OptionSchema } from "@effect-raft/core/unstable"
 import { defaultMaxConnections, makePortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as ByteSize from "effect/ByteSize"
@@ -19,6 +19,7 @@ import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Runtime from "effect/Runtime"
+import * as Schema from "effect/Schema"
 import * as HttpEffect from "effect/http/HttpEffect"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import * as HttpServer from "effect/http/HttpServer"
@@ -31,7 +32,6 @@ import * as Connections from "./internal/Connections.ts"
 import * as Errors from "./internal/Errors.ts"
 import * as Failures from "./internal/Failures.ts"
 import * as Refusals from "./internal/Refusals.ts"
-import { validateLimits, validateMillis } from "./internal/Settings.ts"
 import * as SlicedEvents from "./internal/SlicedEvents.ts"
 
 /**
@@ -76,7 +76,26 @@ export interface Options<R = never> {
   readonly ready?: Effect.Effect<unknown, unknown, R> | undefined
 }
 
-const dayMillis = 86_400_000
+const upToADay = (minMillis: number) =>
+  OptionSchema.millis(
+    `a duration from ${minMillis} milliseconds to 1 day`,
+    (millis) => millis >= minMillis && millis <= 86_400_000
+  )
+
+const limitsSchema = OptionSchema.struct<NonNullable<Options["limits"]>>()({
+  bufferedBytes: OptionSchema.size("256 MiB"),
+  connections: Schema.optional(OptionSchema.Count)
+})
+
+const schema = OptionSchema.struct<Options>()({
+  host: OptionSchema.withDefault(Schema.String, "127.0.0.1"),
+  port: OptionSchema.integer(0, 65_535),
+  drainDelayMillis: OptionSchema.withDefault(upToADay(0), "5 seconds"),
+  drainTimeoutMillis: OptionSchema.withDefault(upToADay(0), "10 seconds"),
+  idleTimeoutMillis: OptionSchema.withDefault(upToADay(1000), "620 seconds"),
+  limits: OptionSchema.withDefault(limitsSchema, {}),
+  ready: Schema.optional(OptionSchema.opaque("an Effect", Effect.isEffect))
+})
 
 const closeAfterResponse = HttpEffect.appendPreResponseHandler((_, response) =>
   Effect.succeed(HttpServerResponse.setHeader(response, "connection", "close"))
@@ -104,23 +123,9 @@ const classify = (request: IncomingMessage) => {
 }
 
 const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
-  const delayMillis = yield* validateMillis("drainDelay", options.drainDelay ?? "5 seconds", 0, dayMillis)
-  const timeoutMillis = yield* validateMillis(
-    "drainTimeout",
-    options.drainTimeout ?? "10 seconds",
-    0,
-    dayMillis
-  )
-  const idleMillis = yield* validateMillis(
-    "idleTimeout",
-    options.idleTimeout ?? "620 seconds",
-    1000,
-    dayMillis
-  )
-  const limits = yield* validateLimits(
-    { bufferedBytes: 256 * 1024 * 1024, connections: defaultMaxConnections("web") },
-    options.limits
-  )
+  const settings = yield* OptionSchema.decode(schema, options)
+  const { drainDelayMillis, drainTimeoutMillis, host, idleTimeoutMillis, port } = settings
+  const limits = { connections: defaultMaxConnections("web"), ...settings.limits }
   const node = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))
   const probes = new Set<Effect.Effect<unknown, unknown>>([
     Effect.provideContext(options.ready ?? node?.ready ?? Effect.void, yield* Effect.context<R>())
@@ -131,13 +136,13 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   const queues = yield* makePortQueues("web")
   const refusal = { status: Errors.overloaded.status, json: Errors.overloaded }
   const { onProgress, onUpgrade, server, setBusy } = yield* Connections.make(
-    { keepAliveMillis: idleMillis, queues, classify, refusal, report },
+    { keepAliveMillis: idleTimeoutMillis, queues, classify, refusal, report },
     limits
   )
-  server.setTimeout(idleMillis)
+  server.setTimeout(idleTimeoutMillis)
   const listening = yield* NodeHttpServer.make(() => server, {
-    host: options.host ?? "127.0.0.1",
-    port: options.port,
+    host,
+    port,
     // With Node's 511, most of the pages that return together would wait for TCP's retransmissions, up to a minute.
     backlog: defaultLimits.sockets,
     // A larger frame closes its socket. Below that, an oversized command fails alone.
@@ -172,7 +177,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   const close = Effect.gen(function* () {
     server.close()
     yield* closing.open
-    if (Option.isNone(yield* Effect.timeoutOption(idle.await, timeoutMillis)))
+    if (Option.isNone(yield* Effect.timeoutOption(idle.await, drainTimeoutMillis)))
       yield* Effect.logWarning(`${requests} requests have not finished within drainTimeout, and are cut off`)
     server.closeAllConnections()
   })
@@ -180,7 +185,7 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   const drain = yield* Effect.cached(
     Effect.suspend(() => {
       isDraining = true
-      return Effect.delay(close, delayMillis)
+      return Effect.delay(close, drainDelayMillis)
     })
   )
 

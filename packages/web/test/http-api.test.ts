@@ -300,8 +300,8 @@ it.effect.each([
   [{ commands: { All: {} } }, {}, "expected one of: Add, Keep, Touch, Clear"],
   [{ queries: { state: {} } }, {}, "expected one of: All, At, Echo"],
   [{}, { origins: ["https://example.com/"] }, "without a path"],
-  [{}, { limits: { calls: NaN } }, "limits.calls: expected a positive integer"],
-  [{}, { maxConnectionAge: "1 hour" }, "maxConnectionAge: expected"]
+  [{}, { limits: { calls: NaN } }, "limits.calls: invalid value NaN: expected an integer of at least 1"],
+  [{}, { maxConnectionAge: "1 hour" }, 'maxConnectionAge: invalid value "1 hour": expected']
 ] as const)("a mistake in the contract or the options fails at startup: %j", ([wrong, options, message]) =>
   Effect.gen(function* () {
     const routes = MachineWeb.layer("names", wrong, Names, {

@@ -34,7 +34,7 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Node with a storage engine of your own",
     "`OnDiskRaft.layer` and `NodeRaft.layerOnDisk` take the options of a node without state machines, and in `config` also `snapshotEveryEntries` and `snapshotEveryBytes`",
-    ["core/src/OnDiskRaft.ts", "Options"]
+    ["core/src/internal/raft/layer/OnDiskService.ts", "Options"]
   ],
   [
     "Timeouts, backpressure and snapshots",
@@ -55,7 +55,7 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Server for native clients",
     "A node's option `clients`, and the options of `TcpClientServer.layer`. On a node, `tls` and `insecure` are the node's own",
-    ["transport-tcp/src/TcpClientServer.ts", "Options"]
+    ["transport-tcp/src/internal/clients/ClientServerOptions.ts", "Options"]
   ],
   [
     "TLS files",
@@ -66,7 +66,7 @@ const nodes: ReadonlyArray<Group> = [
     "Client",
     "The options of `NodeRaft.layerClient`",
     ["core/src/RaftConfig.ts", "ClientOptions"],
-    ["node/src/NodeRaft.ts", "ClientOptions"],
+    ["node/src/internal/Options.ts", "ClientOptions"],
     [http, "Security"]
   ],
   [

@@ -17,10 +17,9 @@ it("the reference has a table for each interface of options in a public module",
       ([, name]) => `${path.replaceAll("\\", "/")} ${name}`
     )
   )
-  // The table of a node names the options of `layerDev`, and that of `makeService` those of `makeOnDisk`. The contract suites
+  // The table of `makeService` names the options of `makeOnDisk`. The contract suites
   // are for authors of a storage or an engine.
   expect(declared.filter((name) => !listed.has(name)).toSorted()).toEqual([
-    "node/src/NodeRaft.ts DevOptions",
     "testing/src/OnDiskStateMachineContract.ts ContractOptions",
     "testing/src/RaftStorageContract.ts ContractOptions",
     "testing/src/RaftTest.ts OnDiskOptions"

@@ -122,7 +122,7 @@ describe("the archiver", () => {
     () =>
       Effect.gen(function* () {
         const { cluster, ends, faults, leader, status, write } = yield* start(
-          { bufferSize: 2000 },
+          { bufferBytes: 2000 },
           compacting
         )
         const before = yield* write()

@@ -130,7 +130,7 @@ const runSeed = (seed: number) => {
       retention: rng.oneOf([1_000, 4_000]),
       interval: rng.oneOf([200, 750]),
       backupAfterSegments: rng.oneOf([2, 5, 100]),
-      bufferSize: rng.oneOf([3_000, 1_000_000])
+      bufferBytes: rng.oneOf([3_000, 1_000_000])
     }
   )
   const check = Effect.fnUntraced(

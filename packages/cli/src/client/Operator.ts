@@ -1,6 +1,7 @@
 /**
  * The admin API for the commands. Errors carry their exit code.
  */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -42,11 +43,11 @@ export const use = <A, R>(
 const exitCodes = { Invalid: ExitCode.usage, Refused: ExitCode.failed, Unavailable: ExitCode.unavailable }
 
 export const failureOf = (
-  error: Admin.AdminError | Admin.EndpointsInvalid,
+  error: Admin.AdminError | Admin.EndpointsInvalid | InvalidOptions,
   lookAt = "effect-raft status"
 ): ExitCode.CommandFailed => {
   const { message } = error
-  if (error._tag === "EndpointsInvalid") return ExitCode.misuse(message)
+  if (error._tag !== "AdminError") return ExitCode.misuse(message)
   return error.kind === "OutcomeUnknown"
     ? new ExitCode.CommandFailed({
         message: `It is not known whether the request has taken effect: ${message}. Check \`${lookAt}\` before you retry`,

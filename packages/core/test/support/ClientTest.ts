@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
+import type { ClientOptions } from "../../src/RaftConfig.ts"
 import type { StartError } from "../../src/RaftNode.ts"
 import type { Class } from "../../src/StateMachine.ts"
 import * as RemoteChannel from "../../src/internal/service/client/RemoteChannel.ts"
@@ -24,7 +25,7 @@ export type Client<Methods = Tally["Service"]> = Methods & { readonly channel: R
 
 export const makeClient = <Methods>(
   { internals }: { readonly internals: Internals<Methods> },
-  options: RemoteChannel.Options
+  options: ClientOptions
 ) =>
   Effect.map(RemoteChannel.make(internals.machine.name, options), (channel): Client<Methods> => ({
     ...internals.makeMethods(channel),
@@ -36,7 +37,7 @@ export interface RemoteAccess<Methods = Tally["Service"]> {
   readonly clientNetwork: MemoryClientTransport.MemoryClientTransport
   /** A client that knows all nodes, or those given. */
   readonly client: (
-    options?: Partial<RemoteChannel.Options>
+    options?: Partial<ClientOptions>
   ) => Effect.Effect<Client<Methods>, InvalidOptions, Scope.Scope>
   /** Closes the node to clients, but not to its peers. */
   readonly close: (nodeId: NodeId) => Effect.Effect<void>

@@ -98,7 +98,7 @@ export const invalidCalls: ReadonlyArray<readonly [ReadonlyArray<unknown>, strin
   ),
   [fire({ at: 1, after: 1 }), "give after or at, not both"],
   [fire({ key: "~cron/a" }), "reserved for crons"],
-  [fire({ key: 1 }), "the key must be a well-formed string"],
+  [fire({ key: 1 }), "key: invalid value 1: expected string"],
   [fire({ key: "\ud800" }), "the key must be a well-formed string"],
-  [fire({ delay: 5 }), "unknown option delay"]
+  [fire({ delay: 5 }), "delay: unknown option"]
 ]

@@ -2,12 +2,14 @@
  * The page in a process that has started the nodes. All that the page asks of a node goes through this server, because a
  * page may only ask the server from which it came.
  */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as RcRef from "effect/RcRef"
 import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
@@ -52,10 +54,19 @@ export interface GatewayOptions {
     | undefined
 }
 
+const schema = OptionSchema.struct<GatewayOptions>()({
+  nodes: OptionSchema.Callback,
+  stateOf: OptionSchema.Callback,
+  cut: Schema.optional(OptionSchema.Callback),
+  isSampleLoadOn: Schema.optional(OptionSchema.Callback),
+  cause: Schema.optional(OptionSchema.Callback)
+})
+
 /** A client that asks for one key after the other does not connect to all nodes each time. */
 const idleTimeToLive = "10 seconds"
 
 export const start = Effect.fnUntraced(function* (options: GatewayOptions) {
+  yield* OptionSchema.decode(schema, options)
   const { cause, cut = () => [], isSampleLoadOn, nodes, stateOf } = options
   const server = yield* NodeHttp.Server
   const notes = yield* Notes.make

@@ -11,12 +11,12 @@ import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import { fitToMemory } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Autopilot from "../Autopilot.ts"
 import type { AnyNode } from "./AnyNode.ts"
 import * as Archived from "./Archived.ts"
-import * as ClientMemory from "./ClientMemory.ts"
 import type { Options, ServiceOptions } from "./Options.ts"
 import * as SoleMember from "./SoleMember.ts"
 import * as V8Heap from "./V8Heap.ts"
@@ -71,7 +71,7 @@ const assemble = <Id, E>(
       }
       const config: RaftConfig =
         options.config?.maxUncommittedBytes === undefined
-          ? { ...options.config, maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte) }
+          ? { ...options.config, maxUncommittedBytes: fitToMemory(64 * mebibyte) }
           : options.config
       const settings =
         http === undefined ? undefined : yield* HttpSettings.resolve({ ...withListen(http), insecure, tls })
@@ -128,12 +128,5 @@ const layerPeers = ({
 const layerClients = (
   clients: Options["clients"],
   { insecure, tls }: Pick<Options, "insecure" | "tls">
-): Layer.Layer<never, Raft.StartError> => {
-  if (clients === undefined) return Layer.empty
-  const limits = {
-    maxTotalUnsentBytes: ClientMemory.atMost(256 * mebibyte),
-    maxUnfinishedBytes: ClientMemory.atMost(64 * mebibyte)
-  }
-  // A spread of two size types is too complex for the compiler.
-  return TcpClientServer.layer(Object.assign(limits, withListen(clients), { insecure, tls }))
-}
+): Layer.Layer<never, Raft.StartError> =>
+  clients === undefined ? Layer.empty : TcpClientServer.layer({ ...withListen(clients), insecure, tls })

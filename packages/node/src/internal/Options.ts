@@ -1,21 +1,31 @@
 /**
- * The options of `NodeRaft`, and Schemas of their types. Node runs TypeScript without checking its types, and a typo would
- * silently leave the default. What a value means is checked where it is used: by the core, the transport or the HTTP server.
+ * The options of `NodeRaft`. Their Schemas are made of those of the core, the transport and the HTTP server, so a mistake is found
+ * before any of these starts, and is reported with its whole path.
  */
 import type * as Raft from "@effect-raft/core/Raft"
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { type ClientOptions as MachineClientOptions, InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
-import { decodeOption } from "@effect-raft/core/unstable"
+import {
+  NodeOptions,
+  OnDiskService,
+  OptionSchema,
+  RaftOptions,
+  RemoteChannel
+} from "@effect-raft/core/unstable"
 import type * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
+import { ClientServerOptions, securityFields } from "@effect-raft/transport-tcp/unstable"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
+import type * as Redacted from "effect/Redacted"
 import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import type * as NodeHttp from "../NodeHttp.ts"
 import type { Archive } from "./Archived.ts"
-import type { Options as AutopilotOptions } from "./autopilot/Service.ts"
+import { type Options as AutopilotOptions, optionsSchema as autopilot } from "./autopilot/Service.ts"
+import * as HttpSettings from "./http/Settings.ts"
 
 /**
  * A node: its place in the cluster, its files and its ports.
@@ -31,7 +41,7 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
   readonly listen?: string | undefined
   /**
    * The address at which it listens for remote clients, or an object with that address, the advertised one, and limits.
-   * Each limit for the memory of all clients is at most a sixteenth of the process's memory by default. Default: none.
+   * Default: none.
    */
   readonly clients?: string | Omit<TcpClientServer.Options, keyof NodeHttp.Security> | undefined
   /** Wraps the transport between the nodes, for example to count or to drop messages. */
@@ -67,82 +77,72 @@ export interface ServiceOptions<Http extends string | NodeHttp.Options = string 
       "autopilot" | "directory" | "http" | "insecure" | "listen" | "mapTransport" | "tls"
     > {}
 
-const text = Schema.optional(Schema.String)
-const texts = Schema.optional(Schema.Array(Schema.String))
-const count = Schema.optional(Schema.Finite)
-const checkedLater = Schema.optional(Schema.Unknown)
+export const service = OptionSchema.struct<ServiceOptions>()({
+  ...NodeOptions.schema.fields,
+  directory: OptionSchema.string("the path of the node's data"),
+  autopilot: Schema.optional(Schema.Union([Schema.Boolean, autopilot])),
+  listen: Schema.optional(Schema.String),
+  http: Schema.optional(Schema.Union([Schema.String, HttpSettings.schema])),
+  ...securityFields,
+  mapTransport: Schema.optional(OptionSchema.Callback)
+})
 
-const security = {
-  tls: Schema.optional(
-    Schema.Struct({ certificateFile: Schema.String, keyFile: Schema.String, authorityFile: Schema.String })
-  ),
-  insecure: Schema.optional(Schema.Boolean)
+export const onDisk = OptionSchema.struct<ServiceOptions>()({
+  ...service.fields,
+  ...OnDiskService.schema.fields
+})
+
+const clients = OptionSchema.struct<Extract<Options["clients"], object>>()(
+  Struct.omit(ClientServerOptions.schema.fields, ["tls", "insecure"])
+)
+
+export const node = OptionSchema.struct<Options>()({
+  ...service.fields,
+  ...RaftOptions.schema.fields,
+  clients: Schema.optional(Schema.Union([Schema.String, clients])),
+  archive: Schema.optional(
+    OptionSchema.opaque("the result of Archive.make({ url })", Predicate.hasProperty("~layerOnFiles"))
+  )
+})
+
+/**
+ * The options of `NodeRaft.layerDev`. `directory` is ".effect-raft-dev" by default, and `http` is "127.0.0.1:7101", where the
+ * `effect-raft` command looks for a node. Addresses must be on loopback.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface DevOptions extends Partial<Pick<Options, "directory" | "http" | "clients" | "config">> {}
+
+export const dev = OptionSchema.struct<DevOptions>()({
+  directory: Schema.optional(node.fields.directory),
+  ...Struct.pick(node.fields, ["http", "clients", "config"])
+})
+
+/**
+ * The nodes that a client uses, and how it connects to them.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {
+  /** The user to log in as, for a store with authentication. Without `tls`, the password is sent in plain text. */
+  readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted } | undefined
 }
 
-export const client = {
-  ...security,
+export const client = OptionSchema.struct<ClientOptions>()({
+  ...RemoteChannel.schema.fields,
+  // A client of several groups takes a function.
+  endpoints: Schema.Union([RemoteChannel.schema.fields.endpoints, OptionSchema.Callback]),
+  ...securityFields,
   user: Schema.optional(
-    Schema.Struct({
+    OptionSchema.struct<NonNullable<ClientOptions["user"]>>()({
       // The login is sent as `NAME:PASSWORD`, so a colon would end the name.
-      name: Schema.String.check(Schema.isPattern(/^[^:]+$/)),
+      name: OptionSchema.string("a name without a colon", (name) => /^[^:]+$/.test(name)),
       password: Schema.Union([Schema.String, Schema.Redacted(Schema.String)])
     })
   )
-}
-
-const listener = <Fields extends Schema.Struct.Fields>(fields: Fields) =>
-  Schema.optional(
-    Schema.Union([Schema.String, Schema.Struct({ listen: Schema.String, maxConnections: count, ...fields })])
-  )
-
-/** The options that both kinds of nodes have. */
-export const service = {
-  nodeId: Schema.String,
-  members: Schema.optional(Schema.Record(Schema.String, Schema.String)),
-  address: text,
-  join: checkedLater,
-  clusterName: checkedLater,
-  groupId: checkedLater,
-  preferredLeader: checkedLater,
-  config: Schema.optional(Schema.ObjectKeyword),
-  attributes: Schema.optional(Schema.ObjectKeyword),
-  directory: Schema.String.annotate({ message: "expected the path of the node's data" }),
-  autopilot: Schema.optional(Schema.Union([Schema.Boolean, Schema.ObjectKeyword])),
-  listen: text,
-  http: listener({ url: text, groups: texts, allowedHosts: texts }),
-  ...security,
-  mapTransport: Schema.optional(Schema.declare(Predicate.isFunction, { expected: "a function" }))
-} satisfies Record<keyof ServiceOptions, unknown>
-
-export const node = {
-  ...service,
-  release: checkedLater,
-  exactlyOnce: checkedLater,
-  acceptHistory: checkedLater,
-  clients: listener({ address: text }),
-  archive: Schema.optional(
-    Schema.declare(Predicate.hasProperty("~layerOnFiles"), {
-      expected: "the result of Archive.make({ url })"
-    })
-  )
-} satisfies Record<keyof Options, unknown>
-
-export const rejectUnknown = (known: ReadonlyArray<string>, options: object) => {
-  const option = Object.keys(options).find((name) => !known.includes(name))
-  return option === undefined
-    ? Effect.void
-    : Effect.fail(
-        new InvalidOptions({ option, detail: `unknown option; expected one of: ${known.join(", ")}` })
-      )
-}
-
-export const validate = (schemas: Readonly<Record<string, Schema.Codec<unknown>>>, options: object) =>
-  Effect.andThen(
-    rejectUnknown(Object.keys(schemas), options),
-    Effect.forEach(Object.entries(schemas), ([name, schema]) =>
-      decodeOption(name, schema, Reflect.get(options, name))
-    )
-  )
+})
 
 /**
  * Reads a `Config.Wrap`, like `Config.unwrap`. That function throws at an option that is `undefined`, although the type
@@ -161,15 +161,3 @@ export const readConfig = (
   const detail = "expected a Config; write a constant as Config.succeed(value), or use NodeRaft.layer"
   return Effect.fail(new InvalidOptions({ option: path.join(".") || "options", detail }))
 }
-
-/** Unlike the other errors, that of `user` does not show the value, which may contain a password. */
-export const validateClient = ({ user, ...options }: Record<keyof typeof client, unknown>) =>
-  Schema.is(client.user)(user)
-    ? validate(security, options)
-    : Effect.fail(
-        new InvalidOptions({
-          option: "user",
-          detail:
-            "invalid value: expected { name, password }, with a name without a colon, and a string or Redacted as password"
-        })
-      )

@@ -11,10 +11,15 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Autopilot from "../../src/Autopilot.ts"
+import { AccountDirectory } from "../../src/internal/autopilot/Kubernetes.ts"
 
-const build = (options: Autopilot.KubernetesOptions, env: Record<string, string>) =>
+const build = (
+  { accountDirectory, ...options }: Autopilot.KubernetesOptions & { readonly accountDirectory: string },
+  env: Record<string, string>
+) =>
   Layer.build(Autopilot.layerKubernetes(options)).pipe(
     Effect.map(Context.get(Autopilot.MemberSource)),
+    Effect.provideService(AccountDirectory, accountDirectory),
     Effect.provideService(ConfigProvider.ConfigProvider, ConfigProvider.fromEnv({ env }))
   )
 

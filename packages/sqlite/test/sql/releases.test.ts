@@ -108,7 +108,7 @@ const start = Effect.fnUntraced(function* (...upgraded: ReadonlyArray<string>) {
   for (const nodeId of cluster.nodeIds) yield* network.listen(nodeId, cluster.local(nodeId).clientService)
   const connect = (endpoints = cluster.nodeIds) =>
     Effect.provideService(
-      RemoteChannel.make(New.key, { endpoints, clusterName: "test", timeoutMillis: 3000 }),
+      RemoteChannel.make(New.key, { endpoints, clusterName: "test", timeout: 3000 }),
       RaftClientTransport,
       network.transport
     )

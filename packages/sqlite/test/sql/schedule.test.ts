@@ -38,7 +38,7 @@ it.effect("a violated constraint and an invalid delay each undo both the rows an
     const violated = yield* Effect.flip(Add({ id: 1, after: 0, catches: false }))
     const { message } = yield* Effect.flip(Add({ id: 2, after: 1e15, catches: false }))
     assert.strictEqual(violated._tag, "ConstraintViolated")
-    assert.include(message, "after is 1000000000000000")
+    assert.include(message, "after: invalid value 1000000000000000")
     assert.deepEqual(yield* counts, [1, 2])
   }).pipe(Effect.provide(Rows.layerMemory))
 )

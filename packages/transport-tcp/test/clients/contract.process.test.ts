@@ -13,7 +13,7 @@ const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
 const idleTimeout = 60_000
 
 const site: RaftClientTransportContract.Site = {
-  transport: TcpClientTransport.make({ idleTimeout }),
+  transport: Effect.runSync(TcpClientTransport.make({ idleTimeout })),
   listen: (clientService) => Effect.orDie(listen({ idleTimeout }, clientService)),
   nowhere: "127.0.0.1:1"
 }

@@ -32,7 +32,7 @@ const start = Effect.fnUntraced(function* (maxConnections: number) {
   const lost = yield* Queue.unbounded<readonly [name: string, isEvicted: boolean | undefined]>()
   /** Connects, and waits until the node has taken the request. */
   const connect = Effect.fnUntraced(function* (name: string, request: ClientRequest) {
-    const { send } = yield* TcpClientTransport.make().connect({
+    const { send } = yield* (yield* TcpClientTransport.make()).connect({
       ...welcome,
       machineName,
       endpoint: address,

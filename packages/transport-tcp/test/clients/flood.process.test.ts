@@ -33,7 +33,12 @@ it.live("a burst of requests from several clients is passed on in time slices, i
     }
     const endpoint = yield* listen({}, slowNode)
     const handler = { onAnswers: () => undefined, onLost: () => undefined }
-    const connect = TcpClientTransport.make().connect({ ...welcome, machineName, endpoint, handler })
+    const connect = Effect.runSync(TcpClientTransport.make()).connect({
+      ...welcome,
+      machineName,
+      endpoint,
+      handler
+    })
     const ids = Array.from({ length: requestsEach }, (_, id) => id)
     for (const { send } of yield* Effect.replicateEffect(connect, clients))
       for (const id of ids) send({ _tag: "Propose", id, command: Uint8Array.of(1) })
@@ -70,7 +75,7 @@ const answersBeforeClose = Effect.fnUntraced(function* (isAnswering: boolean) {
   }
   yield* Scope.provide(listener.serve(group), scope)
   let answered = 0
-  const { send } = yield* TcpClientTransport.make().connect({
+  const { send } = yield* (yield* TcpClientTransport.make()).connect({
     ...welcome,
     machineName,
     endpoint: address,

@@ -20,7 +20,7 @@ const serviceOf = (groupId: GroupId): RaftClientService["Service"] => ({
 
 const connect = Effect.fnUntraced(function* (endpoint: string, groupId: GroupId) {
   const lost = yield* Queue.unbounded<string>()
-  const { handshake } = yield* TcpClientTransport.make().connect({
+  const { handshake } = yield* (yield* Effect.orDie(TcpClientTransport.make())).connect({
     endpoint,
     clusterName: welcome.clusterName,
     clusterId: null,

@@ -39,7 +39,9 @@ const connect = Effect.fnUntraced(function* (
   yield* listener.serve(group)
   if (authenticate !== undefined) listener.authenticateWith!(authenticate)
   const events = yield* Queue.unbounded<string>()
-  const { send } = yield* TcpClientTransport.make({ authorization: Redacted.make("secret") }).connect({
+  const { send } = yield* (yield* TcpClientTransport.make({
+    authorization: Redacted.make("secret")
+  })).connect({
     ...welcome,
     machineName,
     endpoint: address,

@@ -10,6 +10,7 @@ import * as Queue from "effect/Queue"
 import type * as TcpClientServer from "../../src/TcpClientServer.ts"
 import * as ClientFrame from "../../src/internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "../../src/internal/clients/ClientHandshake.ts"
+import { MaxUnfinishedBytes } from "../../src/internal/clients/ClientServerOptions.ts"
 import { frame, frameHeaderBytes } from "../../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
@@ -216,7 +217,7 @@ describe("clients that send incomplete requests", () => {
       const logger = Logger.make(({ message }) => void Queue.offerUnsafe(lines, String(message)))
       yield* Effect.gen(function* () {
         // A limit below the size of one request is raised to that size: 1 MiB here.
-        const address = yield* listen({ maxUnfinishedBytes: 5 * answerBytes })
+        const address = yield* Effect.provideService(listen({}), MaxUnfinishedBytes, 5 * answerBytes)
         const port = Number(address.slice(address.lastIndexOf(":") + 1))
         const begun = frame(ClientFrame.frameTypes.Requests, new Uint8Array(16 * answerBytes)).subarray(
           0,

@@ -250,7 +250,7 @@ const listenRaw = (onSocket: (socket: Net.Socket) => void) =>
 const connect = (address: string, options: TcpClientTransport.Options = {}) =>
   Effect.gen(function* () {
     const lost = yield* Queue.unbounded<string>()
-    const connection = yield* TcpClientTransport.make(options).connect({
+    const connection = yield* (yield* Effect.orDie(TcpClientTransport.make(options))).connect({
       endpoint: address,
       clusterName: welcome.clusterName,
       clusterId: null,

@@ -160,7 +160,7 @@ describe("subscriptions over TCP", () => {
         }
       )
       const received = yield* Queue.unbounded<ClientAnswer | string>()
-      yield* TcpClientTransport.make().connect({
+      yield* (yield* TcpClientTransport.make()).connect({
         endpoint,
         clusterName: welcome.clusterName,
         clusterId: null,

@@ -54,8 +54,8 @@ const connectionOver = (incoming: Pipe, outgoing: Pipe): Connection => {
 }
 
 const defaults = {
-  keepAliveMillis: 1000,
-  silenceMillis: 5000,
+  keepAliveIntervalMillis: 1000,
+  idleTimeoutMillis: 5000,
   maxUnsentMessages: 4096,
   maxUnsentBytes: 1024 * 1024
 }

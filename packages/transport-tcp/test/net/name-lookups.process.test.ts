@@ -7,6 +7,7 @@ import { Authority } from "@effect-raft/test-certificates/Authority"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Address from "../../src/internal/net/Address.ts"
+import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
 import * as Credentials from "../../src/internal/tls/Credentials.ts"
 import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
 import { assert, beforeEach, describe, it, vi } from "@effect/vitest"
@@ -56,10 +57,8 @@ describe("a member whose name cannot be resolved", () => {
         const site = yield* TcpTransport.make({
           ...anyPort,
           insecure: true,
-          handshakeTimeout: 100,
-          minReconnectDelay: 1,
-          maxReconnectDelay: 2
-        })
+          handshakeTimeout: 100
+        }).pipe(Effect.provideService(ReconnectDelays, { redialMinMillis: 1, redialMaxMillis: 2 }))
         const first = yield* Scope.make()
         const { address } = yield* Effect.tap(TcpTransport.make(anyPort), (one) => openNode(one, b, {})).pipe(
           Scope.provide(first)

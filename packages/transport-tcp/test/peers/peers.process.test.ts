@@ -12,6 +12,7 @@ import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
+import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
 import {
   a,
   accept,
@@ -360,8 +361,9 @@ describe("a peer that does not run", () => {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
         const gone = yield* Effect.scoped(Effect.map(TcpTransport.make(anyPort), ({ address }) => address))
-        const shortTimes = { minReconnectDelay: 1, maxReconnectDelay: 2, idleTimeout: 50 }
-        const site = yield* TcpTransport.make({ ...anyPort, ...shortTimes })
+        const site = yield* TcpTransport.make({ ...anyPort, idleTimeout: 50 }).pipe(
+          Effect.provideService(ReconnectDelays, { redialMinMillis: 1, redialMaxMillis: 2 })
+        )
         yield* openNode(site, a, { b: gone })
         assert.match(yield* Queue.take(lines), /^Debug: No connection with b/)
         yield* logged(lines, /^Warn: No connection with b at 127\.0\.0\.1:\d+: .*ECONNREFUSED/)

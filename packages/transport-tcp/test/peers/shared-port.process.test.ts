@@ -12,6 +12,7 @@ import * as References from "effect/References"
 import { until } from "../../../../tests/support/Command.ts"
 import { ListEngine, toBytes } from "../../../../tests/support/fixtures/ListEngine.ts"
 import * as Patient from "../../../../tools/vitest/Patient.ts"
+import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
 import { a, anyPort, b, captureLog, logged, openNode } from "../support/Peers.ts"
 
 const countSockets = () => process.getActiveResourcesInfo().filter((kind) => kind === "TCPSocketWrap").length
@@ -69,7 +70,9 @@ it.live("a group that stays missing at a port with other groups is refused with 
     const { layer, lines } = yield* captureLog
     yield* Effect.gen(function* () {
       const site = yield* TcpTransport.make({ ...anyPort, keepAliveInterval: 100, idleTimeout: 1000 })
-      const caller = yield* TcpTransport.make({ ...anyPort, maxReconnectDelay: 20 })
+      const caller = yield* TcpTransport.make({ ...anyPort }).pipe(
+        Effect.provideService(ReconnectDelays, { redialMinMillis: 20, redialMaxMillis: 20 })
+      )
       yield* openNode(site, a, {}, { groupId: "orders" })
       yield* openNode(caller, b, { a: site.address }, { groupId: "ordrs" })
       yield* logged(

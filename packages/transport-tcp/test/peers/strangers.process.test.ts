@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 import * as TestClock from "effect/testing/TestClock"
+import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
 import {
   a,
   anyPort,
@@ -91,7 +92,9 @@ describe("unknown processes at the port", () => {
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
-        const early = yield* TcpTransport.make({ ...anyPort, minReconnectDelay: 1, maxReconnectDelay: 2 })
+        const early = yield* TcpTransport.make({ ...anyPort }).pipe(
+          Effect.provideService(ReconnectDelays, { redialMinMillis: 1, redialMaxMillis: 2 })
+        )
         const site = yield* TcpTransport.make(anyPort)
         yield* openNode(early, b, { a: site.address })
         yield* logged(
@@ -136,7 +139,9 @@ describe("unknown processes at the port", () => {
       yield* Effect.gen(function* () {
         const site = yield* TcpTransport.make(anyPort)
         yield* openNode(site, a, {})
-        const other = yield* TcpTransport.make({ ...anyPort, minReconnectDelay: 1, maxReconnectDelay: 2 })
+        const other = yield* TcpTransport.make({ ...anyPort }).pipe(
+          Effect.provideService(ReconnectDelays, { redialMinMillis: 1, redialMaxMillis: 2 })
+        )
         yield* openNode(other, b, { a: site.address }, { clusterName: ClusterName.make("x") })
         yield* logged(lines, /Warn: Refused a connection from 127/)
         yield* logged(lines, /Warn: a at 127\.0\.0\.1:\d+ refuses this node: node a belongs to cluster test/)

@@ -100,8 +100,13 @@ describe("clients with certificates", () => {
   )
 
   it("unencrypted connections to other machines must be allowed explicitly", () => {
-    assert.match(TcpClientTransport.make().validateAddress("db-1:7201") ?? "", /outside this machine/)
-    assert.isUndefined(TcpClientTransport.make({ insecure: true }).validateAddress("db-1:7201"))
-    assert.isUndefined(TcpClientTransport.make().validateAddress("127.0.0.1:7201"))
+    assert.match(
+      Effect.runSync(TcpClientTransport.make()).validateAddress("db-1:7201") ?? "",
+      /outside this machine/
+    )
+    assert.isUndefined(
+      Effect.runSync(TcpClientTransport.make({ insecure: true })).validateAddress("db-1:7201")
+    )
+    assert.isUndefined(Effect.runSync(TcpClientTransport.make()).validateAddress("127.0.0.1:7201"))
   })
 })

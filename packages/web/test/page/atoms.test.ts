@@ -213,7 +213,7 @@ it.each([
 })
 
 it("missing or invalid urls are refused", () => {
-  assert.throws(() => MachineAtoms.make(contract, { urls: [] }), "urls is empty")
+  assert.throws(() => MachineAtoms.make(contract, { urls: [] }), "at least one server")
   assert.throws(() => MachineAtoms.make(contract, { urls: ["localhost:80"] }), "expected a URL")
 })
 

@@ -161,7 +161,10 @@ it("a query without the bounds of a page is no list", () => {
     () => chat.list("Count", { cursor: String }),
     "needs the optional fields after, through, limit"
   )
-  assert.throws(() => chat.list("Messages", { cursor: ({ id }) => id, pageSize: 0 }), "a positive integer")
+  assert.throws(
+    () => chat.list("Messages", { cursor: ({ id }) => id, pageSize: 0 }),
+    "an integer of at least 1"
+  )
 })
 
 // @ts-expect-error a cursor of the wrong type

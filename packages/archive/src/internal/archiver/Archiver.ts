@@ -4,12 +4,11 @@
 import * as Leadership from "@effect-raft/core/Leadership"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { type ArchiveStatus, RaftNode } from "@effect-raft/core/RaftNode"
-import { toBytes, toMillis, decodeOption } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ObjectStoreError, type Service } from "../../ObjectStore.ts"
 import type * as RestoreSetting from "../creation/RestoreSetting.ts"
@@ -30,15 +29,13 @@ export interface Settings {
   readonly retention?: Duration.Input | undefined
   /** How long a write waits for others to share its segment. The upload comes on top. Default: 750 milliseconds. */
   readonly interval?: Duration.Input | undefined
-  /** A new backup is taken after so many segments. Default: 10,000. */
+  /** A new backup is taken after this many segments, or after 128 MiB of log (the size of the last backup, if that is more). Default: 10,000. */
   readonly backupAfterSegments?: number | undefined
-  /** A new backup is also taken after this much log, or the size of the last backup if that is more. Default: 128 MiB. */
-  readonly backupAfterSize?: ByteSize.Input | undefined
   /** How much of the latest log each node keeps in memory. An outage with more writes can leave a gap. Default: 32 MiB. */
-  readonly bufferSize?: ByteSize.Input | undefined
+  readonly bufferBytes?: ByteSize.Input | undefined
 }
 
-const mebibyte = 1024 * 1024
+const backupAfterBytes = 128 * 1024 * 1024
 /** The longest that the store delays the stop of a node. */
 const maxDelayMillis = 5_000
 /** How much of that a leader waits for the writes that it has already taken. Without a quorum they never complete. */
@@ -52,18 +49,12 @@ const maxProbeBackoffMillis = 10_000
 /** How often a node checks whether another cluster has restored its history. */
 const continuedCheckMillis = 60_000
 
-export const validateSettings = (settings: Settings) =>
-  Effect.all({
-    retentionMillis: toMillis("retention", settings.retention ?? "7 days"),
-    intervalMillis: toMillis("interval", settings.interval ?? 750),
-    backupAfterSegments: decodeOption(
-      "backupAfterSegments",
-      Schema.Int.check(Schema.isGreaterThan(0)),
-      settings.backupAfterSegments ?? 10_000
-    ),
-    backupAfterBytes: toBytes("backupAfterSize", settings.backupAfterSize, 128 * mebibyte),
-    bufferBytes: toBytes("bufferSize", settings.bufferSize, 32 * mebibyte)
-  })
+export const schema = OptionSchema.struct<Settings>()({
+  retentionMillis: OptionSchema.duration("7 days"),
+  intervalMillis: OptionSchema.duration("750 millis"),
+  backupAfterSegments: OptionSchema.count(10_000),
+  bufferBytes: OptionSchema.size("32 MiB")
+})
 
 /** What the node's start has shown. */
 export interface Origin {
@@ -73,7 +64,7 @@ export interface Origin {
 }
 
 export const start = Effect.fnUntraced(function* (store: Service, given: Settings, origin: Origin) {
-  const settings = yield* validateSettings(given)
+  const settings = { ...(yield* OptionSchema.decode(schema, given)), backupAfterBytes }
   const node = yield* RaftNode
   const source = node["~archive"]
   if (source.observer() !== undefined)

@@ -1,7 +1,7 @@
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { CreationGuard, decodeOption } from "@effect-raft/core/unstable"
+import { CreationGuard, OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
@@ -48,15 +48,11 @@ export interface Archive {
   ) => Layer.Layer<RaftNode, E | InvalidOptions | StorageError>
 }
 
-const optionNames: ReadonlyArray<keyof Options> = [
-  "url",
-  "restore",
-  "retention",
-  "interval",
-  "backupAfterSegments",
-  "backupAfterSize",
-  "bufferSize"
-]
+const schema = OptionSchema.struct<Options>()({
+  url: Schema.String,
+  restore: Schema.optional(Schema.String),
+  ...Archiver.schema.fields
+})
 
 /**
  * An archive for `NodeRaft.layer`. Give it to every node. The leader uploads a backup from time to time, and every committed entry.
@@ -87,17 +83,13 @@ const optionNames: ReadonlyArray<keyof Options> = [
  */
 export const make = (options: Options): Archive => {
   const opened = Effect.gen(function* () {
-    const unknown = Object.keys(options).find((name) => !optionNames.some((known) => known === name))
-    if (unknown !== undefined)
-      return yield* new InvalidOptions({
-        option: unknown,
-        detail: `unknown option; expected one of: ${optionNames.join(", ")}`
-      })
+    yield* OptionSchema.decode(schema, options)
+    const { url, ...others } = options
     const store = yield* Effect.mapError(
-      ObjectStore.open(yield* decodeOption("url", Schema.String, options.url)),
+      ObjectStore.open(url),
       ({ message }) => new InvalidOptions({ option: "url", detail: message })
     )
-    return makeOn(store, options)
+    return makeOn(store, others)
   })
   return {
     layer: (node) => Layer.unwrap(Effect.map(opened, (archive) => archive.layer(node))),
@@ -109,13 +101,12 @@ export const make = (options: Options): Archive => {
 /** An archive in a store that is open already. Tests pass one in memory, and on a real clock they shorten the wait before a restore. */
 export const makeOn = (
   store: ObjectStore.Service,
-  options: Omit<Options, "url">,
+  { restore: text, ...options }: Omit<Options, "url">,
   quietMillis?: number
 ): Archive => {
   /** Validates the options before the node starts, which may wait for long. */
   const prepare = Effect.gen(function* () {
-    const { intervalMillis } = yield* Archiver.validateSettings(options)
-    const text = yield* decodeOption("restore", Schema.UndefinedOr(Schema.String), options.restore)
+    const { intervalMillis } = yield* OptionSchema.decode(Archiver.schema, options)
     const read = text === undefined ? undefined : yield* RestoreSetting.open(text)
     let isNewCluster = false
     return {

@@ -89,7 +89,7 @@ export const make = (store: Service, place: Place) => {
         contents,
         continueAfter: Math.ceil((yield* Clock.currentTimeMillis) / 1000)
       }).pipe(
-        Effect.catchTag(["ContinueAfterInvalid", "DirectoryNotEmpty"], ({ message }) =>
+        Effect.catchTag(["ContinueAfterInvalid", "DirectoryNotEmpty", "InvalidOptions"], ({ message }) =>
           Reader.invalid(message)
         )
       )

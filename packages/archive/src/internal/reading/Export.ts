@@ -7,9 +7,10 @@
 import * as Backup from "@effect-raft/core/Backup"
 import { NodeId } from "@effect-raft/core/Identity"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { LogEntry, LogReplay, machineIdOf } from "@effect-raft/core/unstable"
+import { LogEntry, LogReplay, machineIdOf, OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { Digest } from "effect/crypto/Digest"
@@ -40,6 +41,13 @@ export interface ExportOptions extends Reader.ReadOptions {
       }) => Effect.Effect<void>)
     | undefined
 }
+
+const schema = OptionSchema.struct<ExportOptions>()({
+  ...Reader.schema.fields,
+  sqlOnly: Schema.optional(Schema.Boolean),
+  directory: Schema.optional(Schema.String),
+  onProgress: Schema.optional(OptionSchema.Callback)
+})
 
 /**
  * The result of an export.
@@ -91,6 +99,7 @@ export const exportBackup = Effect.fnUntraced(function* (
   ArchiveError | ObjectStore.ObjectStoreError | StorageError,
   Digest | Scope.Scope
 > {
+  yield* Reader.decodeOptions(schema, options)
   const { history, target } = yield* Reader.select(store, options)
   const bad: Array<BadObject> = []
   while (true) {

@@ -1,5 +1,5 @@
 /** Reads the archived entries around a time, without applying them. */
-import { EntrySummary, LogEntry, type Machine, machineIdOf, toMillis } from "@effect-raft/core/unstable"
+import { EntrySummary, LogEntry, type Machine, machineIdOf, OptionSchema } from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -46,10 +46,7 @@ export const log = (
   options: Reader.ReadOptions & { readonly within?: Duration.Input | undefined }
 ): Stream.Stream<LogLine, ArchiveError | ObjectStore.ObjectStoreError> =>
   Effect.gen(function* () {
-    const withinMillis = yield* Effect.mapError(
-      toMillis("within", options.within ?? "1 minute"),
-      ({ message }) => Reader.invalid(message)
-    )
+    const { withinMillis } = yield* Reader.decodeOptions(schema, options)
     const { history, target } = yield* Reader.select(store, options)
     const read = (object: Catalog.SegmentObject) =>
       Effect.catchTag(Reader.readSegment(store, object), "BadObject", (bad) =>
@@ -102,3 +99,8 @@ export const log = (
       Stream.flattenIterable
     )
   }).pipe(Stream.unwrap)
+
+const schema = OptionSchema.struct<Parameters<typeof log>[1]>()({
+  ...Reader.schema.fields,
+  withinMillis: OptionSchema.duration("1 minute")
+})

@@ -1,6 +1,7 @@
 /** What `list`, `log` and `export` share: the choice of a history and a target, the segments, and the machines' code. */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { AnyClass } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
@@ -96,23 +97,32 @@ export const list = (
     }))
   )
 
-const isValidAt = Schema.is(
-  Schema.Union([
-    Schema.Literal("latest"),
-    Schema.Struct({ index: Schema.Natural }),
-    Schema.Struct({ millis: Schema.Int.check(Schema.isBetween({ minimum: -8e15, maximum: 8e15 })) })
-  ])
-)
+/** It may have both fields, as the ends of the ranges from `list` do. */
+const Position = Schema.Union([
+  Schema.Struct({ index: Schema.Natural }),
+  Schema.Struct({ millis: OptionSchema.integer(-8e15, 8e15) })
+])
+
+export const schema = OptionSchema.struct<ReadOptions>()({
+  at: OptionSchema.opaque(
+    '"latest", or { index } or { millis } with an integer',
+    (at) => at === "latest" || Schema.is(Position)(at)
+  ),
+  history: Schema.optional(Schema.String),
+  machines: Schema.optional(Schema.Array(Schema.ObjectKeyword)),
+  makeDatabase: Schema.optional(OptionSchema.Callback)
+})
 
 export const invalid = (detail: string) => new ArchiveError({ reason: "InvalidRequest", detail })
+
+export const decodeOptions = <A>(options: Schema.Codec<A, unknown>, given: ReadOptions) =>
+  Effect.mapError(OptionSchema.decode(options, given), ({ message }) => invalid(message))
 
 /** Never guesses among histories: a copy for staging covers the same times as its original. */
 export const select = Effect.fnUntraced(function* (
   store: ObjectStore.Service,
   { at, history: name }: ReadOptions
 ) {
-  if (!isValidAt(at))
-    return yield* invalid('at: expected "latest", or { index } or { millis } with an integer')
   const histories = yield* readHistories(store)
   if (histories.length === 0)
     return yield* new ArchiveError({

@@ -12,13 +12,12 @@
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
-import { toBytes } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Inspectable from "effect/Inspectable"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
@@ -62,6 +61,11 @@ export interface Options {
   readonly keepFinished?: Duration.Input | undefined
 }
 
+export const schema = OptionSchema.struct<Options>()({
+  maxBytes: OptionSchema.size("256 MiB"),
+  keepFinishedMillis: OptionSchema.withDefault(OptionSchema.AnyMillis, "7 days")
+})
+
 /** The caller of a workflow that sleeps asks for the result up to every 30 seconds. If it was deleted, the workflow would run again. */
 const minKeepFinished = Duration.minutes(5)
 
@@ -74,18 +78,14 @@ const Transaction = Context.Reference<Array<NewReply> | undefined>("@effect-raft
 })
 
 /** The storage below Effect's `MessageStorage`, with encoded messages. */
-export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days", maxBytes }: Options) {
+export const makeEncoded = Effect.fnUntraced(function* (options: Options) {
   const cluster = yield* ClusterMachine
   const runner = yield* LocalRunner
   const { call } = runner.shutdown
-  const kept = Duration.fromInput(keepFinished)
-  if (Option.isNone(kept)) {
-    const detail = `invalid value "${Inspectable.toStringUnknown(keepFinished)}": expected a duration such as "30 days"`
-    return yield* new InvalidOptions({ option: "keepFinished", detail })
-  }
+  const { keepFinishedMillis, maxBytes } = yield* OptionSchema.decode(schema, options)
   const limits = {
-    maxBytes: yield* toBytes("maxBytes", maxBytes, 256 * 1024 * 1024),
-    keepFinishedMillis: Math.ceil(toMillis(Duration.max(kept.value, minKeepFinished)))
+    maxBytes,
+    keepFinishedMillis: toMillis(Duration.max(Duration.millis(keepFinishedMillis), minKeepFinished))
   }
 
   /**

@@ -56,7 +56,7 @@ const show = (value: unknown, path: ReadonlyArray<string>): string => {
   return ` ${Formatter.format(Predicate.isString(value) ? hideCredentials(value.slice(0, 2000)).slice(0, 200) : value)}`
 }
 
-export const hideCredentials = (url: string): string => url.replace(/^(\w+:\/\/)?.*@/s, "$1…@")
+const hideCredentials = (url: string): string => url.replace(/^(\w+:\/\/)?.*@/s, "$1…@")
 
 /** What to write instead of the unknown name: the nearest valid one, if any is near, and all of them. */
 export const suggest = (unknown: string, names: ReadonlyArray<string>): string => {

@@ -5,13 +5,13 @@
  * two in step. {@link decode} refuses unknown names at every level, because a typo would silently leave the default.
  */
 import * as ByteSize from "effect/ByteSize"
+import * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
-import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaGetter from "effect/SchemaGetter"
 import * as SchemaParser from "effect/SchemaParser"
@@ -20,25 +20,22 @@ import { toInvalidOptions } from "./OptionErrors.ts"
 
 const strict = { onExcessProperty: "error" } as const
 
-const parse = <A>(schema: Schema.ConstraintDecoder<A>, given: unknown, name?: string) =>
-  Result.mapError(
-    SchemaParser.decodeUnknownResult(schema)(given === undefined ? {} : given, strict),
-    (issue) => toInvalidOptions(issue, given, name)
-  )
-
 /** Options that are left out count as `{}`. `name` begins the path in the error, if the options are part of others. */
 export const decode = <A>(
   schema: Schema.ConstraintDecoder<A>,
   given: unknown,
   name?: string
-): Effect.Effect<A, InvalidOptions> => {
-  const parsed = parse(schema, given, name)
-  return Result.isSuccess(parsed) ? Exit.succeed(parsed.success) : Exit.fail(parsed.failure)
-}
+): Exit.Exit<A, InvalidOptions> =>
+  Exit.mapError(SchemaParser.decodeUnknownExit(schema)(given === undefined ? {} : given, strict), (issue) =>
+    toInvalidOptions(issue, given, name)
+  )
 
-/** {@link decode} for a function that does not return an Effect. */
-export const decodeOrThrow = <A>(schema: Schema.ConstraintDecoder<A>, given: unknown, name?: string): A =>
-  Result.getOrThrow(parse(schema, given, name))
+/** {@link decode} for a function that does not return an Effect. A defect, such as a stack overflow, is thrown as it is. */
+export const decodeOrThrow = <A>(schema: Schema.ConstraintDecoder<A>, given: unknown, name?: string): A => {
+  const decoded = decode(schema, given, name)
+  if (Exit.isSuccess(decoded)) return decoded.value
+  throw Cause.squash(decoded.cause)
+}
 
 type PublicName<Key> = Key extends `${infer Name}Millis` ? Name : Key
 
@@ -80,14 +77,14 @@ export const struct =
       for (const [key, name] of names) if (options[name] !== undefined) decoded[key] = options[name]
       return decoded
     })
-    return Object.assign(schema, { fields }) as Struct<Fields>
+    return Object.assign(schema as Schema.Codec<unknown>, { fields }) as Struct<Fields>
   }
 
-const convert = <From, To>(
+const convert = <From, To extends Schema.Top>(
   from: Schema.Codec<From, unknown>,
-  to: Schema.Codec<To>,
-  f: (value: From) => To
-): Schema.Codec<To, unknown> =>
+  to: To,
+  f: (value: From) => To["Encoded"]
+) =>
   from.pipe(
     Schema.decodeTo(to, {
       decode: SchemaGetter.transform(f),
@@ -100,7 +97,7 @@ export const withDefault = <S extends Schema.Top>(schema: S, byDefault: S["Encod
   Schema.withDecodingDefault<S>(Effect.succeed(byDefault))(schema)
 
 /** A number that passes `isValid`. `expected` completes the phrase "expected …", here and below. */
-export const number = (expected: string, isValid: (value: number) => boolean): Schema.Codec<number> =>
+export const number = (expected: string, isValid: (value: number) => boolean) =>
   Schema.Number.check(Schema.makeFilter(isValid, { expected, identifier: expected }))
 
 export const string = (expected: string, isValid: (value: string) => boolean = (text) => text !== "") =>
@@ -122,12 +119,16 @@ export const Count = integer(1)
 
 const durationUnits = /^(weeks|days|hours|minutes|(milli|micro|nano)?seconds)$/
 
-/** Effect reads NaN as zero, and ignores the misspelled unit in `{ minutes: 1, secnds: 30 }`. */
-const isMistyped = (value: unknown): boolean =>
-  Number.isNaN(value) ||
-  (Predicate.isObject(value) &&
-    !Duration.isDuration(value) &&
-    !Object.keys(value).every((unit) => durationUnits.test(unit)))
+/** `Duration` takes NaN, an unknown unit and any other object, such as a `Date`, for zero. */
+const isMistyped = (value: unknown): boolean => {
+  if (typeof value !== "object" || value === null || Duration.isDuration(value)) return Number.isNaN(value)
+  if (Array.isArray(value)) return value.some(Number.isNaN)
+  const parts = Object.entries(value)
+  return (
+    parts.length === 0 ||
+    parts.some(([unit, count]) => !durationUnits.test(unit) || !Number.isFinite(count ?? 0))
+  )
+}
 
 /** A `Duration.Input`, decoded to whole milliseconds. What is not a duration becomes NaN. */
 export const millis = (expected: string, isValid: (millis: number) => boolean) =>
@@ -145,6 +146,9 @@ export const MillisOrZero = millis(
   'a finite duration such as "2 seconds", or 0',
   (value) => value >= 0 && Number.isSafeInteger(value)
 )
+
+/** May also be zero or infinite. */
+export const AnyMillis = millis('a duration such as "30 seconds"', (value) => value >= 0)
 
 /** A `ByteSize.Input`, decoded to a number of bytes from 1 to `maxBytes`. */
 export const bytes = (maxBytes = Infinity) =>

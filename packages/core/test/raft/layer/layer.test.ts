@@ -114,7 +114,7 @@ it.effect("a second cluster with the same node ids is told to set a groupId, and
 it.effect("a setting of state machines is refused instead of being ignored", () =>
   Effect.gen(function* () {
     const { message } = yield* Effect.flip(start({ ...alone, config: { snapshotEveryEntries: 10 } as never }))
-    assert.match(message, /^snapshotEveryEntries: unknown option; expected one of: electionTimeout, /)
+    assert.match(message, /^config.snapshotEveryEntries: unknown option; .*xpected one of: electionTimeout, /)
     assert.match(
       (yield* Effect.flip(start({ nodeId: "n4", members }))).message,
       /^members: n4 is not one of them/

@@ -47,7 +47,7 @@ it.effect(
       const tooLarge = yield* reasonOf(local(leader).start(bytes("abcd")))
       assert.deepInclude(specificOf(tooLarge), { _tag: "CommandTooLarge", bytes: 4, maxBytes: 3 })
       const invalid = yield* reasonOf(local(leader).start("a" as never))
-      assert.match(invalid.message, /^Invalid argument of start: Expected Uint8Array/)
+      assert.match(invalid.message, /^Invalid argument of start: command: .*expected Uint8Array/)
       assert.strictEqual((yield* propose(leader, "abc")).index, 2)
     })
 )

@@ -265,7 +265,7 @@ for (const successor of ["n1", "n5"] as const) {
         duplication: 0,
         heldRequests: 0,
         heldReplies: 0,
-        heldMillis: [0, 0],
+        holdTimeMillis: [0, 0],
         inOrder: true
       },
       config: { maxAppendBytes: 1 }

@@ -123,7 +123,7 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const client = yield* remote.client({ timeoutMillis: 1000 })
+      const client = yield* remote.client({ timeout: 1000 })
       yield* cluster.drive(client.Append({ text: "x" }))
       for (const follower of others(cluster, leader)) yield* remote.kill(follower)
       const sent = yield* settle(cluster, client.Append({ text: "sent" }))
@@ -143,7 +143,7 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const [follower] = others(cluster, leader)
       yield* remote.close(leader)
-      const client = yield* remote.client({ endpoints: [addressOf(follower)], timeoutMillis: 1000 })
+      const client = yield* remote.client({ endpoints: [addressOf(follower)], timeout: 1000 })
       const outcome = yield* settle(cluster, client.Append({ text: "x" }))
       assert.isTrue(Result.isFailure(outcome))
       assert.include(
@@ -291,7 +291,7 @@ clientTest("a deposed leader answers no linearizable query", { size: 3 }, (clust
     const reader = yield* remote.client({
       endpoints: [addressOf(deposed)],
       queryAt: "any",
-      timeoutMillis: 2000
+      timeout: 2000
     })
     assert.strictEqual(yield* cluster.drive(reader.Count()), 0)
     cluster.network.isolate(deposed)

@@ -63,7 +63,7 @@ it.effect(
   "a timeout below that for connecting ends a command and a subscription, and names the silent node",
   () =>
     Effect.gen(function* () {
-      const client = yield* makeClient(Tally, { endpoints: ["a"], timeoutMillis: 300 })
+      const client = yield* makeClient(Tally, { endpoints: ["a"], timeout: 300 })
       const expected = {
         message: "No node accepted the request within 300 ms: a did not answer",
         outcome: "none",
@@ -103,7 +103,7 @@ for (const [state, outcome] of [
         if (outcome === "unknown")
           yield* remote.clientNetwork.listen("other", { ...clientService, accept: () => silent })
         const first = yield* remote.client()
-        const other = yield* remote.client({ endpoints: ["other"], timeoutMillis: 2000 })
+        const other = yield* remote.client({ endpoints: ["other"], timeout: 2000 })
         const opened = yield* cluster.drive(first.channel.proposeRecord({ _tag: "Open" }))
         const slowOpen = intercept(other.channel, "Open", () => Effect.delay(Effect.succeed(opened), 1500))
         const propose = yield* makeProposer(

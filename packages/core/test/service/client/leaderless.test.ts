@@ -137,7 +137,7 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [survivor, other] = followersOf(cluster, leader)
-      const client = yield* remote.client({ timeoutMillis: 5000 })
+      const client = yield* remote.client({ timeout: 5000 })
       yield* cluster.drive(client.Append({ text: "before" }))
       yield* remote.kill(other)
       yield* remote.kill(leader)

@@ -230,7 +230,7 @@ feedTest(
 feedTest("without any node a subscription fails after the timeout", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
-    const client = yield* remote.client({ timeoutMillis: 3000 })
+    const client = yield* remote.client({ timeout: 3000 })
     const { run, seen } = subscriber(client)
     const reading = yield* start(Effect.result(run))
     yield* cluster.at().Append({ text: "a" })

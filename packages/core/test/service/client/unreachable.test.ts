@@ -12,7 +12,7 @@ import { Tally } from "../../support/Tally.ts"
 it.effect("a client stops connecting when all its calls have timed out, until the next call", () =>
   Effect.gen(function* () {
     let dials = 0
-    const client = yield* makeClient(Tally, { endpoints: ["a", "b"], timeoutMillis: 1000 }).pipe(
+    const client = yield* makeClient(Tally, { endpoints: ["a", "b"], timeout: 1000 }).pipe(
       Effect.provideService(RaftClientTransport, {
         validateAddress: () => undefined,
         connect: ({ endpoint }) =>
@@ -105,7 +105,7 @@ for (const far of ["every node", "only the leader"])
 
 it.effect("the connect timeout of a frozen node stops growing at four seconds", () =>
   Effect.gen(function* () {
-    const client = yield* makeClient(Tally, { endpoints: ["a"], timeoutMillis: 60_000 }).pipe(
+    const client = yield* makeClient(Tally, { endpoints: ["a"], timeout: 60_000 }).pipe(
       Effect.provideService(RaftClientTransport, {
         validateAddress: () => undefined,
         connect: () => Effect.never

@@ -24,24 +24,24 @@ const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]>
   [
     "a transfer to an empty name",
     (node) => node.transferLeadership({ to: "" }),
-    /^Invalid argument of transferLeadership: Expected 1 to 64 letters.*\["to"\]$/
+    /^Invalid argument of transferLeadership: options.to: .*expected 1 to 64 letters/
   ],
-  ["a name instead of options", (node) => node.transferLeadership("n2" as never), /\["options"\]$/],
+  ["a name instead of options", (node) => node.transferLeadership("n2" as never), /options: invalid value/],
   [
     "a learner with an invalid id",
     (node) => node.changeMembership({ _tag: "AddLearner", nodeId: "n 4", address: "n4" }),
-    /changeMembership: .*\["nodeId"\]$/
+    /changeMembership: .*nodeId: invalid value/
   ],
   [
     "an invalid voter",
     (node) => node.changeMembership({ _tag: "ReplaceVoters", voters: [""] }),
-    /\["voters"\]/
+    /change.voters.\d: /
   ],
-  ["an unknown change", (node) => node.changeMembership({ _tag: "Add" } as never), /\["change"\]$/],
+  ["an unknown change", (node) => node.changeMembership({ _tag: "Add" } as never), /change: invalid value/],
   [
     "a fraction as index",
     (_, __, node) => Stream.runHead(node.committed({ from: 1.5 })),
-    /committed: .*\["from"\]$/
+    /committed: .*from: invalid value/
   ],
   [
     "an unknown consistency",

@@ -33,14 +33,17 @@ it.effect("a node takes durations and sizes with units", () =>
 )
 
 it.effect.each([
-  [{ electionTimeout: "soon" }, /^electionTimeout: invalid value "soon": expected a duration/],
-  [{ maxCommandBytes: "large" }, /^maxCommandBytes: invalid value "large": expected a number of bytes/],
+  [{ electionTimeout: "soon" }, /^config.electionTimeout: invalid value "soon": expected a .* duration/],
+  [
+    { maxCommandBytes: "large" },
+    /^config.maxCommandBytes: invalid value "large": expected .* a number of bytes/
+  ],
   [
     { electionTimeoutMillis: 500 },
-    /^electionTimeoutMillis: unknown option; expected one of: electionTimeout,/
+    /^config.electionTimeoutMillis: unknown option; did you mean electionTimeout\?/
   ],
-  [{ preVote: false }, /^preVote: unknown option/],
-  [{ requestTimeout: 0 }, /"requestTimeout"/]
+  [{ preVote: false }, /^config.preVote: unknown option/],
+  [{ requestTimeout: 0 }, /^config.requestTimeout: invalid value 0: expected a positive/]
 ] as const)("a node refuses %j", ([config, message]) =>
   Effect.map(Effect.flip(start(config)), (error) => assert.match(error.message, message))
 )
@@ -51,4 +54,11 @@ it.effect("a client refuses an option that it does not know", () =>
     const error = yield* Effect.flip(Layer.build(Layer.provide(Bank.layerClient(options), memory)))
     assert.match(error.message, /^timeoutMs: unknown option/)
   })
+)
+
+it.effect("a node refuses an invalid id", () =>
+  Effect.map(
+    Effect.flip(Layer.build(Layer.provide(Bank.layer({ nodeId: "a b", join: true }), memory))),
+    ({ message }) => assert.include(message, 'nodeId: invalid value "a b": expected 1 to 64 letters')
+  )
 )

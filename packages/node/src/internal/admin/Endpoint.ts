@@ -3,6 +3,7 @@
  * on it.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -93,6 +94,8 @@ export const preflight = (client: HttpClient.HttpClient, url: string): Effect.Ef
 /** The timeout of a first preflight. It includes DNS, TCP and TLS. */
 const firstPreflightMillis = 1_000
 
+const requestOptions = Schema.Struct({ preflight: OptionSchema.flag(true) })
+
 /**
  * The API at `text`: an HTTP URL, which may have a path (of a proxy) and credentials (for Basic authentication). With a
  * `pin`, nodes of other clusters refuse its requests.
@@ -140,8 +143,9 @@ export const make = Effect.fnUntraced(function* <Id extends string, Groups exten
   const request = Effect.fnUntraced(function* <A, E>(
     call: (api: Api) => Effect.Effect<A, E | Undeclared>,
     timeout: Duration.Input,
-    options = { preflight: true }
+    given?: object
   ) {
+    const options = OptionSchema.decodeOrThrow(requestOptions, given)
     const timeoutMillis = Duration.toMillis(timeout)
     const startedMillis = yield* Monotonic.currentMillis
     if (options.preflight && startedMillis - answeredMillis > aliveMillis)

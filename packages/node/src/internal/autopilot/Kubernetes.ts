@@ -1,7 +1,7 @@
 /** Reads the number of a StatefulSet's replicas from the API server of Kubernetes, as a pod does with its service account. */
 import * as Fs from "node:fs/promises"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { decodeOption } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Config from "effect/Config"
 import * as Context from "effect/Context"
@@ -25,8 +25,6 @@ export interface Options {
   readonly port: number
   /** The headless Service that gives the pods their names, so that a peer is at `POD.SERVICE:PORT`. Default: the name of the StatefulSet. */
   readonly service?: string | undefined
-  /** Where the files `token`, `ca.crt` and `namespace` are. Default: where Kubernetes mounts them. */
-  readonly accountDirectory?: string | undefined
 }
 
 const Name = Schema.String.check(
@@ -35,11 +33,15 @@ const Name = Schema.String.check(
   })
 )
 
-const Settings = Schema.Struct({
+const schema = OptionSchema.struct<Options>()({
   statefulSet: Name,
-  port: Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 65_535 })),
-  service: Schema.optional(Name),
-  accountDirectory: Schema.optional(Schema.String)
+  port: OptionSchema.integer(1, 65_535),
+  service: Schema.optional(Name)
+})
+
+/** Where the files `token`, `ca.crt` and `namespace` are. Tests have their own. */
+export const AccountDirectory = Context.Reference("@effect-raft/node/AccountDirectory", {
+  defaultValue: () => "/var/run/secrets/kubernetes.io/serviceaccount"
 })
 
 /** The API server leaves out a count of 0. The limit keeps a typo from filling the membership with learners. */
@@ -55,9 +57,9 @@ const serverUrl = Config.map(
 )
 
 export const make = Effect.fnUntraced(function* (options: Options) {
-  const settings = yield* decodeOption("autopilot.source", Settings, options)
-  const { accountDirectory = "/var/run/secrets/kubernetes.io/serviceaccount", port, statefulSet } = settings
-  const invalid = (detail: string) => new InvalidOptions({ option: "autopilot.source", detail })
+  const { port, service, statefulSet } = yield* OptionSchema.decode(schema, options, "autopilot.kubernetes")
+  const accountDirectory = yield* AccountDirectory
+  const invalid = (detail: string) => new InvalidOptions({ option: "autopilot.kubernetes", detail })
   const readAccount = (name: string) =>
     Effect.tryPromise({
       try: () => Fs.readFile(`${accountDirectory}/${name}`, "utf8"),
@@ -99,7 +101,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     }
     const { spec } = yield* HttpClientResponse.schemaBodyJson(Scale)(response)
     const pods = Array.from({ length: spec.replicas ?? 0 }, (_, ordinal) => `${statefulSet}-${ordinal}`)
-    return Object.fromEntries(pods.map((pod) => [pod, `${pod}.${settings.service ?? statefulSet}:${port}`]))
+    return Object.fromEntries(pods.map((pod) => [pod, `${pod}.${service ?? statefulSet}:${port}`]))
   }).pipe(
     Effect.mapError((error) =>
       error._tag === "SourceUnavailable" ? error : new SourceUnavailable({ message: describe(error) })

@@ -2,7 +2,7 @@
 import type { Administration } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { messageOf } from "@effect-raft/core/RaftError"
-import { toMillis } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -11,29 +11,11 @@ import * as Runtime from "effect/Runtime"
 import * as DelayedStop from "./DelayedStop.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Reconciler from "./Reconciler.ts"
-import { Autopilot, MemberSource, type Options } from "./Service.ts"
+import { Autopilot, MemberSource, type Options, optionsSchema } from "./Service.ts"
 import * as Source from "./Source.ts"
 import * as Steps from "./Steps.ts"
 
-const optionNames: ReadonlyArray<keyof Options> = ["source", "maxStopDelay"]
-
 const defectCure = "Restart the node. If the defect returns, report it, and change the members by hand"
-
-const validate = Effect.fnUntraced(function* (options: Options) {
-  const unknown = Object.keys(options).find((name) => !optionNames.some((known) => known === name))
-  const invalid = (option: string, detail: string) =>
-    new InvalidOptions({ option: `autopilot.${option}`, detail })
-  if (unknown !== undefined)
-    return yield* invalid(unknown, `unknown option; expected one of: ${optionNames.join(", ")}`)
-  if (options.source !== undefined && !Layer.isLayer(options.source))
-    return yield* invalid(
-      "source",
-      "expected a Layer of Autopilot.MemberSource, such as Autopilot.layerKubernetes(…)"
-    )
-  return options.maxStopDelay === undefined
-    ? 0
-    : yield* toMillis("autopilot.maxStopDelay", options.maxStopDelay)
-})
 
 const buildSource = (layer: Layer.Layer<MemberSource, unknown>) =>
   Effect.mapBoth(Layer.build(layer), {
@@ -48,7 +30,7 @@ const buildSource = (layer: Layer.Layer<MemberSource, unknown>) =>
   })
 
 export const start = Effect.fnUntraced(function* (node: Administration, options: Options) {
-  const maxDelayMillis = yield* validate(options)
+  const { maxStopDelayMillis = 0 } = yield* OptionSchema.decode(optionsSchema, options, "autopilot")
   const metrics = yield* Metrics.make(node)
   const timeoutMillis = Duration.toMillis(node.config.electionTimeout)
   const reader =
@@ -59,7 +41,7 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
   // After a defect the answer may be stale, and the veto must not keep an operator from doing the autopilot's work.
   const source = { ...reader, declared: () => (defect === undefined ? reader.declared() : undefined) }
   const reconciler = yield* Reconciler.make(node, source, metrics)
-  const stop = yield* DelayedStop.make(node, source, maxDelayMillis)
+  const stop = yield* DelayedStop.make(node, source, maxStopDelayMillis)
 
   const port = node["~autopilot"]
   if (port.hooks !== undefined)

@@ -1,8 +1,9 @@
 /** The services, options and status of the autopilot. */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
-import type * as Layer from "effect/Layer"
+import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 
 /**
@@ -53,6 +54,16 @@ export interface Options {
    */
   readonly maxStopDelay?: Duration.Input | undefined
 }
+
+export const optionsSchema = OptionSchema.struct<Options>()({
+  source: Schema.optional(
+    OptionSchema.opaque(
+      "a Layer of Autopilot.MemberSource, such as Autopilot.layerKubernetes(…)",
+      Layer.isLayer
+    )
+  ),
+  maxStopDelayMillis: Schema.optional(OptionSchema.Millis)
+})
 
 /**
  * What the autopilot of a node is doing.

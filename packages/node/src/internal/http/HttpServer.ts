@@ -12,6 +12,7 @@ import {
   makeListener,
   makePortQueues
 } from "@effect-raft/transport-tcp/unstable"
+import { fitToMemory } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Clock from "effect/Clock"
@@ -20,7 +21,6 @@ import * as Scope from "effect/Scope"
 import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Host from "effect/net/Host"
-import * as ClientMemory from "../ClientMemory.ts"
 import * as HttpMemory from "./HttpMemory.ts"
 import { pathOf } from "./RouteTable.ts"
 import type { Rules } from "./Rules.ts"
@@ -36,7 +36,7 @@ const handshakeMillis = 5_000
 const defaultStallMillis = 60_000
 
 /** The memory for all clients, see HttpMemory. */
-const defaultMaxHeldBytes = ClientMemory.atMost(256 * 1024 * 1024)
+const defaultMaxHeldBytes = fitToMemory(256 * 1024 * 1024)
 
 /** How long a connection above the limit stays open, until it gets its 503. */
 const excessMillis = 5_000

@@ -1,8 +1,10 @@
 /**
  * Who may send a request to a route. The rules are annotations of an `HttpApi` endpoint, or options of a plain route.
  */
-import type { CertificateRole } from "@effect-raft/core/CertificateRole"
+import { CertificateRole } from "@effect-raft/core/CertificateRole"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
+import * as Schema from "effect/Schema"
 import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 
 /**
@@ -65,6 +67,13 @@ export class CrossSite extends Context.Service<CrossSite, boolean>()(
 export class RestOfPath extends Context.Service<RestOfPath, true>()(
   "@effect-raft/node/NodeHttp/RestOfPath"
 ) {}
+
+export const rulesSchema = OptionSchema.struct<Partial<Rules>>()({
+  role: Schema.optional(Schema.Union([CertificateRole, Schema.Literal("anyone")])),
+  access: Schema.optional(Schema.Literals(["admin", "caller", "open"])),
+  crossSite: Schema.optional(Schema.Boolean),
+  contentTypes: Schema.optional(Schema.Array(Schema.String))
+})
 
 const read: Rules = { role: "reader", access: "admin", crossSite: true, contentTypes: [] }
 const change: Rules = { role: "operator", access: "admin", crossSite: false, contentTypes: [] }

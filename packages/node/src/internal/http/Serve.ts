@@ -4,6 +4,7 @@
  */
 import type { Administration } from "@effect-raft/core/RaftNode"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -32,6 +33,7 @@ import * as HttpServer from "./HttpServer.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RouteTable from "./RouteTable.ts"
 import * as Rules from "./Rules.ts"
+import { rulesSchema } from "./Rules.ts"
 import { type Authenticator, Server } from "./Service.ts"
 import type { Settings } from "./Settings.ts"
 
@@ -126,7 +128,8 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: AnyNode
     Server.of({
       ...listening,
       addApi: addApi(table),
-      addRoute: table.add,
+      addRoute: (route, rules) =>
+        Effect.suspend(() => table.add(route, OptionSchema.decodeOrThrow(rulesSchema, rules))),
       hasRoute: (method, path) => table.find(method, path) !== undefined,
       authenticateWith: (given) => Effect.sync(() => void (authenticator = given)),
       stream: (body, contentType) =>

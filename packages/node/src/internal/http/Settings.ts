@@ -2,13 +2,14 @@
  * The options of an HTTP server, checked before anything is started.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { toBytes, toMillis } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { securityFields } from "@effect-raft/transport-tcp/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Inspectable from "effect/Inspectable"
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 
@@ -52,55 +53,41 @@ export interface Security {
   readonly insecure?: boolean | undefined
 }
 
-const names: ReadonlyArray<keyof Options> = [
-  "listen",
-  "url",
-  "allowedHosts",
-  "keepAliveTimeout",
-  "maxConnections",
-  "maxHeldBytes"
-]
-
 const isHttpUrl = (text: string): boolean => /^https?:$/.test(URL.parse(text)?.protocol ?? "")
+
+const expectedUrl = 'the URL at which clients reach this node, such as "https://db-1:7101"'
+
+export const schema = OptionSchema.struct<Options>()({
+  listen: OptionSchema.string('an address such as "127.0.0.1:7101"', (text) =>
+    Result.isSuccess(Host.hostPortFromString(text))
+  ),
+  url: Schema.optional(OptionSchema.string(expectedUrl, isHttpUrl)),
+  allowedHosts: OptionSchema.withDefault(Schema.Array(Schema.String), []),
+  keepAliveTimeoutMillis: OptionSchema.duration("75 seconds"),
+  maxConnections: Schema.optional(OptionSchema.Count),
+  maxHeldBytes: Schema.optional(OptionSchema.Bytes)
+})
+
+const withSecurity = OptionSchema.struct<Options & Security>()({ ...schema.fields, ...securityFields })
 
 export type Settings = Effect.Success<ReturnType<typeof resolve>>
 
-export const resolve = Effect.fnUntraced(function* (options: Options & Security) {
-  const { allowedHosts = [], insecure = false, maxConnections, tls, url } = options
-  const invalid = (option: keyof Options, expected: string) =>
-    new InvalidOptions({
-      option: `http.${option}`,
-      detail: `invalid value "${Inspectable.toStringUnknown(options[option])}": expected ${expected}`
-    })
-
-  // A typo would silently leave the default.
-  const unknown = Object.keys(options).find((name) => ![...names, "tls", "insecure"].includes(name))
-  if (unknown !== undefined) {
-    const detail = `unknown option; expected one of: ${names.join(", ")}`
-    return yield* new InvalidOptions({ option: `http.${unknown}`, detail })
+export const resolve = Effect.fnUntraced(function* (given: Options & Security) {
+  const { insecure = false, url, ...options } = yield* OptionSchema.decode(withSecurity, given, "http")
+  const { tls } = options
+  const listen = Host.hostPortFromStringUnsafe(options.listen)
+  if (tls === undefined && !insecure && !Tls.isLoopback(listen.host)) {
+    const detail = `invalid value "${options.listen}": expected a loopback address. Set tls, or insecure if the network can be trusted`
+    return yield* new InvalidOptions({ option: "http.listen", detail })
   }
-  const listen = Result.getOrUndefined(Host.hostPortFromString(options.listen))
-  if (listen === undefined) return yield* invalid("listen", 'an address such as "127.0.0.1:7101"')
-  if (tls === undefined && !insecure && !Tls.isLoopback(listen.host))
-    return yield* invalid("listen", "a loopback address. Set tls, or insecure if the network can be trusted")
-  const isEveryAddress = NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host)
-  if (url === undefined ? isEveryAddress : !isHttpUrl(url))
-    return yield* invalid("url", 'the URL at which clients reach this node, such as "https://db-1:7101"')
-  if (maxConnections !== undefined && !(Number.isInteger(maxConnections) && maxConnections > 0))
-    return yield* invalid("maxConnections", "a positive integer")
+  if (url === undefined && NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host))
+    return yield* new InvalidOptions({ option: "http.url", detail: `missing; expected ${expectedUrl}` })
   return {
+    ...options,
     listen,
-    tls,
-    allowedHosts,
-    maxConnections,
     /** The URL, given the actual port. */
     urlAt: (port: number): string =>
       url ??
-      `${tls === undefined ? "http" : "https"}://${Host.formatHostPort(Host.hostPortUnsafe(listen.host, port))}`,
-    keepAliveTimeoutMillis: yield* toMillis(
-      "http.keepAliveTimeout",
-      options.keepAliveTimeout ?? "75 seconds"
-    ),
-    maxHeldBytes: yield* toBytes("http.maxHeldBytes", options.maxHeldBytes, undefined)
+      `${tls === undefined ? "http" : "https"}://${Host.formatHostPort(Host.hostPortUnsafe(listen.host, port))}`
   }
 })

@@ -1,13 +1,13 @@
 /** Turns the definition of a `SqlMachine` into that of a `StateMachine`. */
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { type Migration, Feature } from "@effect-raft/core/unstable"
+import { Feature, type Migration, OptionSchema } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import * as BuiltIns from "./BuiltIns.ts"
 import { type Database, inMemory, type Outcome } from "./Database.ts"
 import type * as Functions from "./Functions.ts"
@@ -45,19 +45,31 @@ export interface Definition {
   readonly queryTimeout?: Duration.Input
 }
 
-const definitionKeys = [
-  "migrations",
-  "allow",
-  "commands",
-  "jobs",
-  "crons",
-  "queries",
-  "functions",
-  "maxQueryRows",
-  "queryTimeout"
-]
-
 const defaultQueryTimeoutMillis = 10_000
+
+const checkedLater = Schema.optional(Schema.Unknown)
+
+/** The core checks the methods, and the functions below check the migrations and the SQL functions. */
+const schema = OptionSchema.struct<Omit<Definition, symbol>>()({
+  migrations: checkedLater,
+  allow: checkedLater,
+  commands: checkedLater,
+  jobs: checkedLater,
+  crons: checkedLater,
+  queries: checkedLater,
+  functions: checkedLater,
+  maxQueryRows: OptionSchema.withDefault(
+    OptionSchema.number("a number of at least 1, or Infinity", (rows) => rows >= 1),
+    defaultMaxRows
+  ),
+  queryTimeoutMillis: OptionSchema.withDefault(
+    OptionSchema.millis(
+      'a duration from 1 ms to 1 hour, such as "30 seconds"',
+      (millis) => millis >= 1 && millis <= 3_600_000
+    ),
+    defaultQueryTimeoutMillis
+  )
+})
 
 const reportsKey = "~effect-raft/sqlite/reports"
 
@@ -73,17 +85,14 @@ export const reportsOf = (machine: object): Reports => {
 }
 
 export const make = (name: string, definition: Definition): object => {
-  const { allow, crons, jobs, maxQueryRows = defaultMaxRows } = definition
+  const { allow, crons, jobs } = definition
   const commands: Record<string, Command> = { ...definition.commands, ...BuiltIns.commands }
   const queries: Record<string, Query> = { ...definition.queries, ...BuiltIns.queries }
-  const unknown = Object.keys(definition).find((key) => !definitionKeys.includes(key))
-  if (unknown !== undefined)
-    throw new Error(
-      `${name} has an unknown field "${unknown}"; expected one of: ${definitionKeys.join(", ")}`
-    )
-  if (typeof maxQueryRows !== "number" || !(maxQueryRows >= 1))
-    throw new Error(`${name}: maxQueryRows must be a number of at least 1, or Infinity`)
-  const timeoutMillis = toTimeoutMillis(name, definition.queryTimeout ?? defaultQueryTimeoutMillis)
+  const { maxQueryRows, queryTimeoutMillis: timeoutMillis } = OptionSchema.decodeOrThrow(
+    schema,
+    Struct.omit(definition, [Feature.cronsKey]),
+    name
+  )
   const migrations = toMigrations(name, definition.migrations)
   const functions = toFunctions(name, definition.functions)
   /** The statements that each handler has run in this process. */
@@ -152,12 +161,6 @@ export const make = (name: string, definition: Definition): object => {
     return Scans.findDependencies(scripts, mayBeLive, functions)
   }
   return Object.assign(machine, { [reportsKey]: { fullScans, dependencies } satisfies Reports })
-}
-
-const toTimeoutMillis = (machine: string, given: Duration.Input): number => {
-  const millis = Option.match(Duration.fromInput(given), { onNone: () => 0, onSome: Duration.toMillis })
-  if (millis >= 1 && millis <= 3_600_000) return millis
-  throw new Error(`${machine}: queryTimeout must be a duration from 1 ms to 1 hour, such as "30 seconds"`)
 }
 
 const isNamedMigration = Schema.is(Schema.Struct({ name: Schema.String, sql: Schema.String }))

@@ -2,10 +2,11 @@
 import { GroupId } from "@effect-raft/core/Identity"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { StartError } from "@effect-raft/core/RaftNode"
-import { decodeOption, type RaftOptions, MachineConfig } from "@effect-raft/core/unstable"
+import { MachineConfig, OptionSchema, type RaftOptions } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import { show } from "../invariants/Difference.ts"
@@ -48,6 +49,20 @@ export interface ClusterOptions {
    */
   readonly beside?: Pick<ClusterControl, "~testbed"> | undefined
 }
+
+export const schema = OptionSchema.struct<ClusterOptions>()({
+  size: OptionSchema.count(3),
+  spares: OptionSchema.withDefault(OptionSchema.integer(0), 0),
+  seed: Schema.optional(Schema.String),
+  timeoutScale: OptionSchema.withDefault(OptionSchema.integer(1, 100_000), 1),
+  network: OptionSchema.withDefault(LinkFaults.schema, {}),
+  disk: Schema.optional(
+    OptionSchema.opaque("a disk, such as that of Faults.makeMemoryDisk", Predicate.hasProperty("storage"))
+  ),
+  trace: Schema.optional(Schema.Boolean),
+  groupId: Schema.optional(GroupId),
+  beside: Schema.optional(OptionSchema.opaque("another test cluster", Predicate.hasProperty("~testbed")))
+})
 
 /**
  * Controls the nodes of a cluster, their network, their disks and the time. `E` is the error of the layer that runs in each node,
@@ -138,13 +153,8 @@ interface Within {
   readonly within?: Duration.Input
 }
 
-const scaleTimeouts = Effect.fnUntraced(function* (config: RaftOptions.Options["config"], scale: number) {
+const scaleTimeouts = (config: RaftOptions.Options["config"], scale: number) => {
   if (scale === 1) return config
-  if (!Number.isInteger(scale) || scale < 1 || scale > 100_000)
-    return yield* new InvalidOptions({
-      option: "timeoutScale",
-      detail: `expected a whole number from 1 to 100,000, got ${scale}`
-    })
   const defaults = new MachineConfig({})
   return {
     ...config,
@@ -153,7 +163,7 @@ const scaleTimeouts = Effect.fnUntraced(function* (config: RaftOptions.Options["
     requestTimeoutMillis: scale * (config?.requestTimeoutMillis ?? defaults.requestTimeoutMillis),
     sessionTimeoutMillis: scale * (config?.sessionTimeoutMillis ?? defaults.sessionTimeoutMillis)
   }
-})
+}
 
 const join = Effect.fnUntraced(function* (testbed: Testbed, { groupId, seed, trace }: ClusterOptions) {
   const invalid = (option: string, detail: string) => new InvalidOptions({ option, detail })
@@ -173,13 +183,11 @@ const join = Effect.fnUntraced(function* (testbed: Testbed, { groupId, seed, tra
 })
 
 export const toSettings = Effect.fnUntraced(function* (
-  options: ClusterOptions,
-  config: RaftOptions.Options["config"]
+  kind: Schema.Codec<typeof schema.Type & Pick<RaftOptions.Options, "config">, unknown>,
+  options: ClusterOptions
 ) {
-  const { disk, groupId, seed = "1", size = 3, spares = 0, timeoutScale = 1, trace = true } = options
-  yield* decodeOption("size", Schema.Int.check(Schema.isGreaterThan(0)), size)
-  yield* decodeOption("spares", Schema.Natural, spares)
-  yield* decodeOption("groupId", Schema.optional(GroupId), groupId)
+  const { config, network, size, spares, timeoutScale } = yield* OptionSchema.decode(kind, options)
+  const { disk, groupId, seed = "1", trace = true } = options
   const testbed = options.beside && (yield* join(options.beside["~testbed"] as Testbed, options))
   const settings: TestNodes.Options = {
     size,
@@ -188,9 +196,9 @@ export const toSettings = Effect.fnUntraced(function* (
     testbed,
     seed: testbed?.seed ?? seed,
     trace,
-    config: yield* scaleTimeouts(config, timeoutScale),
+    config: scaleTimeouts(config, timeoutScale),
     timeoutScale,
-    network: LinkFaults.resolve(options.network ?? {}),
+    network,
     ...(disk !== undefined && { disk })
   }
   return settings

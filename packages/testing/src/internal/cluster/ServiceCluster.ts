@@ -4,7 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { NodeId } from "@effect-raft/core/Identity"
 import { Raft } from "@effect-raft/core/Raft"
-import { RaftService } from "@effect-raft/core/unstable"
+import { OptionSchema, RaftService } from "@effect-raft/core/unstable"
+import * as Schema from "effect/Schema"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import * as ServiceDisk from "../disk/ServiceDisk.ts"
 import * as SnapshotComparison from "../invariants/SnapshotComparison.ts"
@@ -34,6 +35,12 @@ export interface ServiceChecks<A = never> {
    */
   readonly compareSnapshots?: boolean | ((snapshot: Uint8Array) => unknown) | undefined
 }
+
+export const checksSchema = OptionSchema.struct<ServiceChecks>()({
+  failure: Schema.optional(OptionSchema.opaque("an Effect", Effect.isEffect)),
+  describeCommand: Schema.optional(OptionSchema.Callback),
+  compareSnapshots: Schema.optional(Schema.Union([Schema.Boolean, OptionSchema.Callback]))
+})
 
 export interface Options extends TestNodes.Options, ServiceChecks {
   /** Called for each two snapshots that were compared. Without it, a test fails at its end if there were none. */

@@ -1,9 +1,11 @@
 /** The ways in which a test waits for its cluster. Each lets the time pass, and dies as soon as something has failed in the testbed. */
 import type { NodeId } from "@effect-raft/core/Identity"
-import { Membership, NodeState } from "@effect-raft/core/unstable"
+import { Membership, NodeState, OptionSchema } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import type { Time } from "../time/Time.ts"
 import { type AnyNodes, NotReached } from "./Nodes.ts"
 import type { Testbed } from "./Testbed.ts"
@@ -25,6 +27,15 @@ type Waits = Pick<
 /** Far longer than the default grace periods of the library. */
 const finishMillis = 120_000
 
+const schema = OptionSchema.struct<NonNullable<Parameters<Waits["until"]>[2]>>()({
+  withinMillis: Schema.optional(OptionSchema.MillisOrZero)
+})
+
+const leaderSchema = OptionSchema.struct<NonNullable<Parameters<Waits["awaitLeader"]>[0]>>()({
+  ...schema.fields,
+  among: Schema.optional(Schema.Array(Schema.String))
+})
+
 export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits => {
   const { check, hasFailed, seed } = testbed
 
@@ -32,7 +43,7 @@ export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits
     new NotReached({ what, withinMillis, seed, events: testbed.trace.story(20) })
 
   const until: Waits["until"] = Effect.fnUntraced(function* (what, holds, waiting) {
-    const withinMillis = toMillis("within", waiting?.within ?? 10_000 * timeoutScale)
+    const { withinMillis = 10_000 * timeoutScale } = OptionSchema.decodeOrThrow(schema, waiting)
     const isReached = holds() || (yield* time.until(() => hasFailed() || holds(), withinMillis))
     if (testbed.failures.first !== undefined || !isReached) yield* check
     if (!isReached) return yield* notReached(what, withinMillis)
@@ -80,18 +91,18 @@ export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits
     })
 
   const awaitLeader: Waits["awaitLeader"] = Effect.fnUntraced(function* (waiting) {
+    const { among } = OptionSchema.decodeOrThrow(leaderSchema, waiting)
     let leader: NodeId | undefined
     const isElected = () => {
-      leader = leaders().find((nodeId) => (waiting?.among?.includes(nodeId) ?? true) && isFollowed(nodeId))
+      leader = leaders().find((nodeId) => (among?.includes(nodeId) ?? true) && isFollowed(nodeId))
       return leader !== undefined
     }
-    yield* until("a leader is elected", isElected, waiting)
+    yield* until("a leader is elected", isElected, Struct.omit(waiting ?? {}, ["among"]))
     return leader!
   })
 
   return {
-    advance: (duration) =>
-      Effect.suspend(() => Effect.andThen(time.advance(toMillis("advance", duration)), check)),
+    advance: (duration) => Effect.suspend(() => Effect.andThen(time.advance(toMillis(duration)), check)),
     until,
     drive,
     finish,
@@ -102,8 +113,8 @@ export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits
 }
 
 /** With a duration that is no number, or infinite, a wait would never end. */
-const toMillis = (name: string, duration: Duration.Input): number => {
+const toMillis = (duration: Duration.Input): number => {
   const millis = typeof duration === "number" ? duration : Duration.toMillis(duration)
   if (Number.isFinite(millis) && millis >= 0) return millis
-  throw new Error(`invalid ${name}: expected a finite duration of 0 or more, got ${millis} ms`)
+  throw new Error(`invalid advance: expected a finite duration of 0 or more, got ${millis} ms`)
 }

@@ -1,8 +1,10 @@
 /** The simulated disk on which a service or a storage engine keeps its own data. It crashes, and is wiped, together with the log's disk. */
 import { IoFailed, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Fate, FaultyDisk } from "./FaultyDisk.ts"
 
@@ -82,6 +84,8 @@ type Rows = Map<string, Uint8Array>
 
 const rowsPerRead = 8
 
+const rangeSchema = Schema.Struct({ gte: Schema.optional(Schema.String), lt: Schema.optional(Schema.String) })
+
 /** The contents of one disk, which outlive the processes that use it. */
 export class Volume {
   private readonly name: string
@@ -116,8 +120,9 @@ export class Volume {
 
     const toReader = (rows: () => Rows): DiskReader => ({
       get: (key) => read("Read", () => copy(rows().get(key))),
-      scan: ({ gte = "", lt } = {}) =>
-        Stream.paginate(gte, (from) =>
+      scan: (range) => {
+        const { gte = "", lt } = OptionSchema.decodeOrThrow(rangeSchema, range)
+        return Stream.paginate(gte, (from) =>
           read("Scan", () => {
             const keys = Array.from(rows().keys())
               .filter((key) => key >= from && (lt === undefined || key < lt))
@@ -126,6 +131,7 @@ export class Volume {
             return [page, Option.fromUndefinedOr(keys[rowsPerRead])] as const
           })
         )
+      }
     })
 
     const session: Session = {

@@ -5,6 +5,8 @@
  * The problem is NP-complete, so the number of steps is limited, and the verdict is `TooHard` at the limit.
  * `linearizability/Search` describes the search; a `Model`, such as `KvModel`, describes the object.
  */
+import { OptionSchema } from "@effect-raft/core/unstable"
+import * as Schema from "effect/Schema"
 import { type Counterexample, isWitness, renderCounterexample, toCounterexample } from "./Counterexample.ts"
 import { Demand } from "./Demand.ts"
 import type { Operation } from "./History.ts"
@@ -52,7 +54,13 @@ export interface Options<Input = never, Output = never> {
   readonly maxSteps?: number
 }
 
-const defaultMaxSteps = 5_000_000
+const schema = OptionSchema.struct<Options>()({
+  order: Schema.optional(OptionSchema.opaque("an array of operations", Array.isArray)),
+  maxSteps: OptionSchema.withDefault(
+    OptionSchema.number("a number of at least 0", (steps) => steps >= 0),
+    5_000_000
+  )
+})
 
 /**
  * Checks all parts of a history. Operations with the outcome `Fail` are ignored; `Unknown` ones can take effect at any
@@ -75,6 +83,7 @@ export const check = <State, Input, Output>(
   operations: ReadonlyArray<Operation<Input, Output>>,
   options?: Options<Input, Output>
 ): Verdict<State, Input, Output> => {
+  const { maxSteps } = OptionSchema.decodeOrThrow(schema, options)
   checkTimes(operations)
   let steps = 0
   let tooHard: string | undefined
@@ -85,7 +94,7 @@ export const check = <State, Input, Output>(
       steps += order.length
       continue
     }
-    const found = decide(model, part.operations, options?.maxSteps ?? defaultMaxSteps)
+    const found = decide(model, part.operations, maxSteps)
     steps += found.steps
     if (found._tag === "NoOrder") {
       const counterexample = toCounterexample(found.longest, part.operations)

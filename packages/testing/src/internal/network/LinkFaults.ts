@@ -4,10 +4,11 @@
  * The random numbers for a message depend only on the network's seed, the link and the message's number on the link. So
  * a run can be repeated from its seed.
  */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import type { MemoryTransport } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -25,11 +26,11 @@ export interface LinkSettings {
   readonly replyLoss: number
   /** Probability that a message arrives twice, each time with its own delay. */
   readonly duplication: number
-  /** Probability that a request is delayed by a further `heldMillis`. */
+  /** Probability that a request is delayed by a further `holdTimeMillis`. */
   readonly heldRequests: number
-  /** Probability that a reply is delayed by a further `heldMillis`. */
+  /** Probability that a reply is delayed by a further `holdTimeMillis`. */
   readonly heldReplies: number
-  readonly heldMillis: readonly [least: number, most: number]
+  readonly holdTimeMillis: readonly [least: number, most: number]
   /** Whether messages arrive in order, as over TCP: a delay then also delays the later messages. */
   readonly inOrder: boolean
   /**
@@ -39,21 +40,28 @@ export interface LinkSettings {
   readonly bytesPerSecond?: number
 }
 
-/** Converts the public settings, and fills in their defaults. */
-export const resolve = (settings: Presets.LinkSettings): LinkSettings => ({
-  requestDelayMillis: toMillis(settings.requestDelay ?? [0, 0]),
-  replyDelayMillis: toMillis(settings.replyDelay ?? [0, 0]),
-  requestLoss: settings.requestLoss ?? 0,
-  replyLoss: settings.replyLoss ?? 0,
-  duplication: settings.duplication ?? 0,
-  heldRequests: settings.heldRequests ?? 0,
-  heldReplies: settings.heldReplies ?? 0,
-  heldMillis: toMillis(settings.holdTime ?? [200, 2200]),
-  inOrder: settings.inOrder ?? false
+const range = (min: number, max: number) =>
+  OptionSchema.withDefault(Schema.Tuple([OptionSchema.MillisOrZero, OptionSchema.MillisOrZero]), [min, max])
+
+const probability = OptionSchema.withDefault(
+  OptionSchema.number("a probability from 0 to 1", (value) => value >= 0 && value <= 1),
+  0
+)
+
+export const schema = OptionSchema.struct<Presets.LinkSettings>()({
+  requestDelayMillis: range(0, 0),
+  replyDelayMillis: range(0, 0),
+  requestLoss: probability,
+  replyLoss: probability,
+  duplication: probability,
+  heldRequests: probability,
+  heldReplies: probability,
+  holdTimeMillis: range(200, 2200),
+  inOrder: OptionSchema.flag(false)
 })
 
-const toMillis = ([min, max]: readonly [Duration.Input, Duration.Input]) =>
-  [Math.ceil(Duration.toMillis(min)), Math.ceil(Duration.toMillis(max))] as const
+export const resolve = (settings: Presets.LinkSettings): LinkSettings =>
+  OptionSchema.decodeOrThrow(schema, settings)
 
 export const reliable = resolve(Presets.reliable)
 export const unreliable = resolve(Presets.unreliable)
@@ -130,7 +138,7 @@ export const drawDelay = (rng: Rng, settings: LinkSettings, reply: boolean): num
   if (rng.happens(reply ? settings.replyLoss : settings.requestLoss)) return lost
   const delayMillis = rng.within(reply ? settings.replyDelayMillis : settings.requestDelayMillis)
   return rng.happens(reply ? settings.heldReplies : settings.heldRequests)
-    ? delayMillis + rng.within(settings.heldMillis)
+    ? delayMillis + rng.within(settings.holdTimeMillis)
     : delayMillis
 }
 

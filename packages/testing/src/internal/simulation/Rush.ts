@@ -148,7 +148,7 @@ interface Reply {
 /** As in an application, the callers of a process share a session. */
 const withSession = (channel: () => Session.NodeChannel, counters: Coverage.Counters) =>
   Effect.acquireRelease(
-    Effect.sync(() => SessionClients.makeClient(channel, counters, RemoteChannel.defaults.timeoutMillis)),
+    Effect.sync(() => SessionClients.makeClient(channel, counters, RemoteChannel.defaultTimeoutMillis)),
     ({ end }) => end
   ).pipe(Effect.map(({ propose }): Send => propose))
 

@@ -5,13 +5,14 @@
  * seed gives the same failure on every machine.
  */
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
-import * as Duration from "effect/Duration"
+import { OptionSchema } from "@effect-raft/core/unstable"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import type * as Layer from "effect/Layer"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
 import { toList } from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as DrawPlan from "./DrawPlan.ts"
-import type * as Plan from "./Plan.ts"
 import * as Simulation from "./Simulation.ts"
 import { type Report, type Summary, sweep, toReport } from "./Sweep.ts"
 import type { Call, WorkloadFor } from "./Workload.ts"
@@ -73,6 +74,26 @@ export interface SimulateOptions<M extends Machines> extends RunOptions<M> {
   readonly onRun?: ((progress: Summary, report: ReportFor<M>) => boolean | undefined) | undefined
 }
 
+const runSchema = OptionSchema.struct<RunOptions>()({
+  app: Schema.optional(OptionSchema.opaque("a Layer", Layer.isLayer)),
+  size: Schema.optional(OptionSchema.Count),
+  clients: Schema.optional(OptionSchema.Count),
+  operationsPerSecond: Schema.optional(OptionSchema.Count),
+  durationMillis: Schema.optional(OptionSchema.Millis),
+  heartbeatIntervalMillis: Schema.optional(OptionSchema.Millis),
+  faults: Schema.optional(Schema.Literals(["swarm", "overload", "none"])),
+  disks: Schema.optional(OptionSchema.Callback),
+  stateOnDisk: Schema.optional(Schema.Boolean),
+  trace: Schema.optional(Schema.Boolean)
+})
+
+export const schema = OptionSchema.struct<SimulateOptions<never>>()({
+  ...runSchema.fields,
+  seed: Schema.optional(Schema.Int),
+  runs: Schema.optional(OptionSchema.Count),
+  onRun: Schema.optional(OptionSchema.Callback)
+})
+
 type ReportFor<M extends Machines> = Report<
   Call<StateOf<Each<M>>, CommandOf<Each<M>>> & { readonly machine: string }
 >
@@ -112,10 +133,10 @@ export const simulate = <const M extends Machines>(
 ): Effect.Effect<Summary> =>
   Effect.flatMap(Effect.context(), (context) => {
     const application = toApplication(machines, workloads, options)
+    const bounds = OptionSchema.decodeOrThrow(schema, options)
     return sweep({
       ...options,
-      bounds: toBounds(options),
-      draw: (seed) => drawPlan(seed, options),
+      draw: (seed) => DrawPlan.draw(String(seed), bounds),
       settingsOf: ({ faults: _, ...settings }) => settings,
       run: (plan, trace) =>
         Simulation.runApplication(application, plan, {
@@ -139,9 +160,10 @@ export const simulateSeed = <const M extends Machines>(
   seed: number,
   options: NoInfer<RunOptions<M>> = {}
 ): ReportFor<M> => {
+  const bounds = OptionSchema.decodeOrThrow(runSchema, options)
   const { disks, trace } = options
   const application = toApplication(machines, workloads, options)
-  const report = Simulation.runApplication(application, drawPlan(seed, options), {
+  const report = Simulation.runApplication(application, DrawPlan.draw(String(seed), bounds), {
     disks,
     trace,
     checksHandlers: true
@@ -163,19 +185,3 @@ const toApplication = <M extends Machines>(
       )
   return { ...application, app }
 }
-
-const drawPlan = (seed: number, options: Omit<RunOptions, "app">): Plan.Plan =>
-  DrawPlan.draw(String(seed), toBounds(options))
-
-export const toBounds = (options: Omit<RunOptions, "app">): DrawPlan.Bounds => ({
-  size: options.size,
-  clients: options.clients,
-  operationsPerSecond: options.operationsPerSecond,
-  durationMillis: toMillis(options.duration),
-  heartbeatIntervalMillis: toMillis(options.heartbeatInterval),
-  faults: options.faults,
-  stateOnDisk: options.stateOnDisk
-})
-
-const toMillis = (duration: Duration.Input | undefined) =>
-  duration === undefined ? undefined : Math.ceil(Duration.toMillis(duration))

@@ -3,10 +3,12 @@ import { GroupId } from "@effect-raft/core/Identity"
 import type * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import type * as Raft from "@effect-raft/core/Raft"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { decodeOption, NodeOptions, OnDiskService } from "@effect-raft/core/unstable"
+import { NodeOptions, OnDiskService, OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import type { ServiceChecks } from "../cluster/ServiceCluster.ts"
+import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
+import { checksSchema, type ServiceChecks } from "../cluster/ServiceCluster.ts"
 import type { Disk } from "../disk/ServiceDisk.ts"
 import { nothingCompared } from "../invariants/SnapshotComparison.ts"
 import type { Operation } from "../linearizability/History.ts"
@@ -14,7 +16,7 @@ import type { Network } from "../network/Rpc.ts"
 import * as DrawServicePlan from "./DrawServicePlan.ts"
 import * as ServiceSimulation from "./ServiceSimulation.ts"
 import type { ServiceWorkload } from "./ServiceSimulation.ts"
-import { type SimulateOptions, toBounds } from "./Simulate.ts"
+import { type SimulateOptions, schema } from "./Simulate.ts"
 import { type Report, type Summary, sweep } from "./Sweep.ts"
 
 /**
@@ -104,6 +106,25 @@ export interface SimulateOnDiskOptions<A, Input, Output> extends Omit<
   readonly config?: OnDiskRaft.Options["config"]
 }
 
+const workloadSchema = OptionSchema.struct<ServiceWorkload<never, never, never>>()({
+  makeClerk: OptionSchema.Callback,
+  next: OptionSchema.Callback,
+  model: Schema.ObjectKeyword,
+  background: Schema.optional(OptionSchema.opaque("an Effect", Effect.isEffect))
+})
+
+const serviceSchema = OptionSchema.struct<SimulateServiceOptions<never, never, never>>()({
+  ...Struct.omit(schema.fields, ["app", "heartbeatIntervalMillis", "stateOnDisk"]),
+  ...checksSchema.fields,
+  faults: Schema.optional(Schema.Literals(["swarm", "none"])),
+  config: Schema.optional(NodeOptions.config)
+})
+
+const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, never>>()({
+  ...Struct.omit(serviceSchema.fields, ["compareSnapshots"]),
+  config: Schema.optional(OnDiskService.config)
+})
+
 /**
  * Like {@link simulateService}, for a service on `OnDiskRaft`. The two layers are built as in `makeOnDisk`, and all groups have the same
  * `stateMachine`. It must keep its data on the `Disk`: a simulation cannot wait for real I/O.
@@ -161,8 +182,11 @@ const sweepService = <A, State, Input, Output>(
   Effect.gen(function* () {
     const context = yield* Effect.context()
     const { compareSnapshots, describeCommand, disks, failure } = options
-    const { configNames } = stateMachine === undefined ? NodeOptions : OnDiskService
-    const config = yield* NodeOptions.toConfig(options.config, configNames)
+    const { config, ...bounds } = yield* OptionSchema.decode(
+      stateMachine === undefined ? serviceSchema : onDiskSchema,
+      options
+    )
+    yield* OptionSchema.decode(workloadSchema, workload, "workload")
     const layers = new Map(Layer.isLayer(service) ? [[undefined, service]] : yield* toGroups(service))
     const tested = {
       layers,
@@ -172,10 +196,8 @@ const sweepService = <A, State, Input, Output>(
       describeCommand,
       failure
     } as ServiceSimulation.Service
-    const bounds = toBounds(options)
     const summary = yield* sweep({
       ...options,
-      bounds,
       draw: (seed) => {
         const groupIds = Array.from(layers.keys())
         const plan = DrawServicePlan.draw(String(seed), bounds, groupIds)
@@ -208,6 +230,6 @@ const toGroups = Effect.fnUntraced(function* (layers: object) {
       option: "service",
       detail: "expected a Layer, or a Layer for each groupId"
     })
-  for (const [groupId] of groups) yield* decodeOption("groupId", GroupId, groupId)
+  for (const [groupId] of groups) yield* OptionSchema.decode(GroupId, groupId, "groupId")
   return groups
 })

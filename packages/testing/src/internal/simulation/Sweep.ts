@@ -1,11 +1,8 @@
 /** A series of simulated runs, one for each seed: their totals, and the error for the first that fails. */
-import { decodeOption } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import type { Failed } from "../cluster/Failures.ts"
 import type { Operation } from "../linearizability/History.ts"
 import * as Coverage from "./Coverage.ts"
-import type { Bounds } from "./DrawPlan.ts"
 import * as Expectations from "./Expectations.ts"
 import type * as Plan from "./Plan.ts"
 import type * as Run from "./Run.ts"
@@ -60,26 +57,11 @@ export class SimulationFailed extends Error {
   }
 }
 
-const Positive = Schema.Int.check(Schema.isGreaterThan(0))
-
-/** With most other values the runs would pass, and have tested nothing. */
-const schemas = {
-  runs: Positive,
-  seed: Schema.Int,
-  size: Positive,
-  clients: Positive,
-  duration: Positive,
-  operationsPerSecond: Positive,
-  faults: Schema.Literals(["swarm", "overload", "none"])
-}
-
 /** Runs one seed after the other, and dies with the first failure after it has reduced its plan. */
 export const sweep = Effect.fnUntraced(function* <Entry extends Operation<unknown, unknown>>(options: {
   readonly runs?: number | undefined
   readonly seed?: number | undefined
   readonly trace?: boolean | undefined
-  /** What the user has fixed of each plan. */
-  readonly bounds: Bounds
   readonly onRun?: ((progress: Summary, report: Report<Entry>) => boolean | undefined) | undefined
   readonly draw: (seed: number) => Plan.Plan
   /** What the message of a failure shows of a plan, beside its faults. */
@@ -87,10 +69,6 @@ export const sweep = Effect.fnUntraced(function* <Entry extends Operation<unknow
   readonly run: (plan: Plan.Plan, trace: boolean | undefined) => Run.Report<Entry>
 }) {
   const { draw, onRun, run, runs = 100, seed: first = 1 } = options
-  const { durationMillis: duration, ...bounds } = options.bounds
-  const given: Record<string, unknown> = { ...bounds, duration, runs, seed: first }
-  for (const [name, schema] of Object.entries(schemas))
-    yield* Effect.orDie(decodeOption(name, Schema.optional(schema), given[name]))
   let summary = emptySummary(first)
   for (let seed = first; seed < first + runs; seed++) {
     const result = run(draw(seed), options.trace)

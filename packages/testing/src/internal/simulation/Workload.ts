@@ -1,6 +1,8 @@
 /** The requests of the clients in a simulation, and the checks of their results. */
 import type { Any, CommandOf, StateOf } from "@effect-raft/core/StateMachine"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { Operation } from "../linearizability/History.ts"
@@ -118,7 +120,17 @@ export interface WorkloadFor<M extends Any> {
 export const workload = <M extends Any>(
   machine: M,
   calls: NoInfer<Workload<StateOf<M>, CommandOf<M>, M["Service"]>>
-): WorkloadFor<M> => ({ machine, workload: calls as never })
+): WorkloadFor<M> => {
+  OptionSchema.decodeOrThrow(schema, calls, "workload")
+  return { machine, workload: calls as never }
+}
+
+const schema = OptionSchema.struct<Workload<never, never>>()({
+  next: OptionSchema.Callback,
+  invariant: Schema.optional(OptionSchema.Callback),
+  check: Schema.optional(OptionSchema.Callback),
+  subscribers: Schema.optional(OptionSchema.Callback)
+})
 
 export const isRead = <Request>(request: Request): request is Extract<Request, Read<never>> =>
   typeof request === "function"

@@ -5,6 +5,7 @@
  * and unlike an error it cannot be mistaken for "no effect": a client that loses its connection knows that the outcome
  * of its writes is unknown. Each protocol decides when to wait, to reject a request before it runs, or to take memory back.
  */
+import * as NodeOs from "node:os"
 
 /**
  * The part of one connection.
@@ -88,3 +89,13 @@ export class MemoryBudget {
     return false
   }
 }
+
+/** The memory that this process may use. Without a limit, Node returns 0 or a very large number. */
+const processBytes = (): number => Math.min(NodeOs.totalmem(), process.constrainedMemory() || Infinity)
+
+/**
+ * A default limit of `bytes`, but at most a sixteenth of the memory, because the system would kill the node in a small container.
+ * What clients send is copied several times.
+ */
+export const fitToMemory = (bytes: number, availableBytes = processBytes()): number =>
+  Math.min(bytes, Math.floor(availableBytes / 16))

@@ -38,7 +38,7 @@ export interface LinkConnection {
 }
 
 type Limits = Pick<TcpSettings, "maxUnsentMessages" | "maxUnsentBytes">
-export type Settings = Limits & Pick<TcpSettings, "keepAliveMillis" | "silenceMillis">
+export type Settings = Limits & Pick<TcpSettings, "keepAliveIntervalMillis" | "idleTimeoutMillis">
 
 /**
  * Whether another message may wait for a peer. An empty queue takes a message of any size.
@@ -105,13 +105,13 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
       handler.onMessage(message)
     }
 
-    /** Checks once per `keepAliveMillis`, which is cheaper than reading the clock for each message. */
+    /** Checks once per `keepAliveIntervalMillis`, which is cheaper than reading the clock for each message. */
     const watchdog = Effect.fnUntraced(function* () {
       let silentMillis = 0
       while (true) {
-        yield* untilNextCheck(settings.keepAliveMillis)
-        silentMillis = connection.activity.hasReceived ? 0 : silentMillis + settings.keepAliveMillis
-        if (silentMillis >= settings.silenceMillis)
+        yield* untilNextCheck(settings.keepAliveIntervalMillis)
+        silentMillis = connection.activity.hasReceived ? 0 : silentMillis + settings.keepAliveIntervalMillis
+        if (silentMillis >= settings.idleTimeoutMillis)
           return yield* new ConnectionLost({ detail: `nothing was received for ${silentMillis} ms` })
         if (!hasSent && !connection.isCongested()) control(keepAlive)
         connection.activity.hasReceived = false

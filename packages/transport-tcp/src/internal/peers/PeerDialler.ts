@@ -159,7 +159,7 @@ export class PeerDialler {
   private reportUnreachable(message: string): Effect.Effect<void> {
     return Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {
       this.failingSinceMillis ??= nowMillis
-      const isLong = nowMillis - this.failingSinceMillis >= this.options.tcp.silenceMillis
+      const isLong = nowMillis - this.failingSinceMillis >= this.options.tcp.idleTimeoutMillis
       return isLong && !this.link.isConnected
         ? this.options.warn(message)
         : Effect.logDebug(ErrorText.escape(message))

@@ -1,4 +1,5 @@
 /** Settings of the TCP transport. */
+import * as Context from "effect/Context"
 
 /**
  * The largest body of a frame between two nodes. A larger frame closes the connection, and larger messages are not sent.
@@ -11,8 +12,13 @@ export interface TcpSettings {
   readonly maxUnsentMessages: number
   readonly maxUnsentBytes: number
   readonly handshakeTimeoutMillis: number
-  readonly keepAliveMillis: number
-  readonly silenceMillis: number
+  readonly keepAliveIntervalMillis: number
+  readonly idleTimeoutMillis: number
   readonly redialMinMillis: number
   readonly redialMaxMillis: number
 }
+
+/** The delay between two attempts to connect doubles from the first of these to the second. Tests shorten them. */
+export const ReconnectDelays = Context.Reference("@effect-raft/transport-tcp/ReconnectDelays", {
+  defaultValue: () => ({ redialMinMillis: 20, redialMaxMillis: 1000 })
+})

@@ -6,7 +6,7 @@
  * certificate does not belong to the node, it is an error. After each read, connections are closed whose other end has a
  * certificate that has expired, or whose authority was removed.
  */
-import { BoundedLog, ErrorText } from "@effect-raft/core/unstable"
+import { BoundedLog, ErrorText, OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeCrypto from "node:crypto"
 import type { X509Certificate } from "node:crypto"
 import * as NodeFs from "node:fs/promises"
@@ -41,6 +41,20 @@ export interface TlsFiles {
   /** The certificates of the trusted authorities. */
   readonly authorityFile: string
 }
+
+const PemPath = OptionSchema.string(
+  "the path of a file in PEM",
+  (text) => text !== "" && !text.includes("-----BEGIN")
+)
+
+export const tlsSchema = OptionSchema.struct<TlsFiles>()({
+  certificateFile: PemPath,
+  keyFile: PemPath,
+  authorityFile: PemPath
+})
+
+/** The options that all listeners and clients have. */
+export const securityFields = { tls: Schema.optional(tlsSchema), insecure: Schema.optional(Schema.Boolean) }
 
 /** The contents of the files, in PEM. */
 export interface Pem {

@@ -1,10 +1,12 @@
 /** The atoms of `MachineAtoms.make`, which has their types and their documentation. */
 import type { Contract } from "@effect-raft/core/Contract"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
+import * as Schema from "effect/Schema"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
 import * as Atom from "effect/reactivity/Atom"
 import * as Rpcs from "../Rpcs.ts"
@@ -25,7 +27,17 @@ interface ListOptions {
   readonly pageSize?: number | undefined
 }
 
-const defaultPageSize = 50
+const listSchema = OptionSchema.struct<ListOptions>()({
+  cursor: OptionSchema.Callback,
+  pageSize: OptionSchema.count(50)
+})
+
+const schema = OptionSchema.struct<Omit<Connection.Target, "group">>()({
+  urls: Schema.Array(Schema.String).check(
+    Schema.isMinLength(1, { expected: "the URL of at least one server" })
+  ),
+  token: Schema.optional(OptionSchema.Callback)
+})
 
 const toSocketUrl = (url: string, base: string | undefined): string => {
   const resolved = URL.canParse(url, base) ? new URL(url, base).href.replace(/^http/, "ws") : ""
@@ -40,7 +52,7 @@ const refusals = Atom.family((message: string) =>
 
 /** The atoms that open a session, and replace it. No session outlasts its last user by more than its unused answers may. */
 const makeSessions = (contract: Contract, options: Omit<Connection.Target, "group">) => {
-  if (options.urls.length === 0) throw new Error("MachineAtoms.make: urls is empty; name at least one server")
+  OptionSchema.decodeOrThrow(schema, options)
   // A server that renders the page has no location, but does not connect either.
   const base = globalThis.location?.href
   for (const url of options.urls) toSocketUrl(url, base ?? "http://localhost")
@@ -126,15 +138,15 @@ export const make = (contract: Contract, options: Omit<Connection.Target, "group
   })
 
   let lists = 0
-  const list = (name: string, { cursor, pageSize = defaultPageSize }: ListOptions) => {
+  const list = (name: string, options: ListOptions) => {
+    const { cursor } = options
+    const { pageSize } = OptionSchema.decodeOrThrow(listSchema, options, name)
     const codec = findCodec("queries", name)
     const missing = Lists.fields.find((field) => !codec.fields.includes(field))
     if (missing !== undefined)
       throw new Error(
         `${name} is no list: its payload needs the optional fields ${Lists.fields.join(", ")}, but lacks ${missing}`
       )
-    if (!Number.isSafeInteger(pageSize) || pageSize < 1)
-      throw new Error(`The pageSize of ${name} is ${pageSize}; expected a positive integer`)
     const number = ++lists
     const atoms = byPayload((_, json) => {
       const key = toKey(name, json)

@@ -96,7 +96,7 @@ const renewalMillis = 3_000
 export interface Target {
   readonly group: OpenSocket.Group
   readonly urls: ReadonlyArray<string>
-  readonly token: GetToken | undefined
+  readonly token?: GetToken | undefined
 }
 
 export type GetToken = (options: { readonly forceRefresh: boolean }) => Token | Promise<Token>

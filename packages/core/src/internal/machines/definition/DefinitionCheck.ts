@@ -4,6 +4,7 @@ import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import { suggest } from "../../util/OptionErrors.ts"
 import * as JobPolicy from "./JobPolicy.ts"
 import { hasFields } from "./Classes.ts"
 import * as Codecs from "./Codecs.ts"
@@ -55,7 +56,7 @@ const methodKeys = [
 const checkKeys = (where: string, value: object, known: ReadonlyArray<string>): void => {
   const unknown = Object.keys(value).find((key) => !known.includes(key))
   if (unknown !== undefined)
-    throw new Error(`${where} has an unknown field "${unknown}"; expected one of: ${known.join(", ")}`)
+    throw new Error(`${where} has an unknown field "${unknown}"; ${suggest(unknown, known)}`)
 }
 
 const checkFunction = (where: string, owner: object | undefined, key: string): void => {
@@ -97,13 +98,15 @@ const checkMethod = (where: string, schemas: AnySchemas): void => {
       throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
 }
 
-const jobKeys = ["payload", "maxAttempts", "backoff", "timeout", "onFailure"]
-
 const checkJobs = (name: string, { commands, jobs = {} }: AnyDefinition): void => {
   for (const [tag, job] of Object.entries(jobs)) {
     const subject = `${name}: the job "${tag}"`
-    checkKeys(`${subject}, whose handler belongs in layerJobs,`, job, jobKeys)
-    const { onFailure } = JobPolicy.resolve(subject, job)
+    const handler = Object.entries(job).find(
+      ([key, value]) => key !== "payload" && typeof value === "function"
+    )
+    if (handler !== undefined)
+      throw new Error(`${subject} has the function "${handler[0]}", but its handler belongs in layerJobs`)
+    const { onFailure } = JobPolicy.resolve(`${name}: jobs.${tag}`, job)
     if (onFailure === undefined) continue
     if (!Object.hasOwn(commands, onFailure))
       throw new Error(

@@ -1,7 +1,9 @@
 /** A feature is a contract with its handlers: a part of a machine's definition that can be written in a file of its own. */
 import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
 import type { CertificateRole } from "../../../CertificateRole.ts"
 import type { Contract, Failure, Methods, Payload, Success } from "../../../Contract.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import type { QueryMeta } from "../model/ApplyMeta.ts"
 import { cronsKey } from "../model/CronsKey.ts"
 import type { Allow, Crons, ReadResult } from "./Definition.ts"
@@ -79,8 +81,16 @@ export interface Feature<C, State, ReadState = State> {
 
 export { cronsKey }
 
+/** `state` and `schedules` only give the handlers their types. */
+const schema = OptionSchema.struct<Options<Contract, []> & { readonly state?: unknown }>()({
+  state: Schema.optional(Schema.Unknown),
+  schedules: Schema.optional(Schema.Array(Schema.Unknown)),
+  crons: Schema.optional(Schema.ObjectKeyword)
+})
+
 /** Node runs TypeScript without checking its types, so this repeats what they require. */
-export const make = (contract: Contract, handlers: object, crons: object | undefined): object => {
+export const make = (contract: Contract, handlers: object, options: object | undefined): object => {
+  const { crons } = OptionSchema.decodeOrThrow(schema, options, "implement")
   const names = Object.keys({ ...contract.commands, ...contract.queries, ...contract.jobs })
   const unknown = Object.keys(handlers).find((name) => !names.includes(name))
   if (unknown !== undefined)

@@ -1,7 +1,7 @@
 /** How often and for how long a job is attempted. Only the leader reads this, so a release may change it freely. */
-import * as Duration from "effect/Duration"
-import * as Formatter from "effect/Formatter"
-import * as Option from "effect/Option"
+import type * as Duration from "effect/Duration"
+import * as Schema from "effect/Schema"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 
 /**
  * The options of a job, beside its `payload`.
@@ -36,25 +36,22 @@ const hourMillis = 3_600_000
 /** JavaScript's timers end at 2^31 ms. */
 const maxDurationMillis = 24 * 24 * hourMillis
 
-/** Throws if an option is invalid. The message begins with `subject`. */
-export const resolve = (subject: string, options: JobOptions) => {
-  const { backoff = "1 second", maxAttempts = 20, onFailure, timeout = "5 minutes" } = options
-  const invalid = (option: string, value: unknown, expected: string) =>
-    new Error(`${subject} has the ${option} ${Formatter.format(value)}; expected ${expected}`)
-  const toMillis = (option: string, value: Duration.Input): number => {
-    const millis = Option.match(Duration.fromInput(value), { onNone: () => NaN, onSome: Duration.toMillis })
-    if (millis > 0 && millis <= maxDurationMillis) return Math.ceil(millis)
-    throw invalid(option, value, 'a positive duration of at most 24 days, such as "30 seconds"')
-  }
-  if (!Number.isInteger(maxAttempts) || maxAttempts < 1 || maxAttempts > 10_000)
-    throw invalid("maxAttempts", maxAttempts, "an integer from 1 to 10,000")
-  return {
-    maxAttempts,
-    backoffMillis: toMillis("backoff", backoff),
-    timeoutMillis: toMillis("timeout", timeout),
-    onFailure
-  }
-}
+const Millis = OptionSchema.millis(
+  'a positive duration of at most 24 days, such as "30 seconds"',
+  (millis) => millis > 0 && millis <= maxDurationMillis
+)
+
+const schema = OptionSchema.struct<JobOptions & { readonly payload?: unknown }>()({
+  payload: Schema.optional(Schema.Unknown),
+  maxAttempts: OptionSchema.withDefault(OptionSchema.integer(1, 10_000), 20),
+  backoffMillis: OptionSchema.withDefault(Millis, "1 second"),
+  timeoutMillis: OptionSchema.withDefault(Millis, "5 minutes"),
+  onFailure: Schema.optional(Schema.String)
+})
+
+/** Throws if an option is invalid. The message begins with `path`. */
+export const resolve = (path: string, options: JobOptions) =>
+  OptionSchema.decodeOrThrow(schema, options, path)
 
 /** The delay after this attempt. `random`, from 0 to 1, keeps jobs that have failed together from returning together. */
 export const toBackoffMillis = ({ backoffMillis }: JobPolicy, attempt: number, random: number): number => {

@@ -3,7 +3,9 @@ import * as Cron from "effect/Cron"
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
 import { messageOf } from "../../../RaftError.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 
 /** A cron as the application writes it, without its types. */
 export interface AnyCron {
@@ -19,6 +21,12 @@ type EncodeItem = (name: string, payload: unknown) => { readonly isJob: boolean;
 export const maxCrons = 1000
 const maxPayloadBytes = 64 * 1024
 const validLabel = /^[\w-]{1,100}$/
+
+const schema = OptionSchema.struct<AnyCron>()({
+  cron: OptionSchema.opaque('a Cron such as Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")', Cron.isCron),
+  run: OptionSchema.string("the name of a command or job"),
+  payload: Schema.optional(Schema.Unknown)
+})
 
 /** Throws an error that names the first mistake. */
 export const compile = (
@@ -40,12 +48,8 @@ export const compile = (
 /** `label` is the key of the cron in `crons`, and its `name` is the command or job that it runs. */
 const compileOne = (label: string, written: AnyCron, encodeItem: EncodeItem) => {
   if (!validLabel.test(label)) throw new Error("expected a name of 1 to 100 letters, digits, _ and -")
-  if (!Cron.isCron(written?.cron))
-    throw new Error(
-      'expected { cron, run }, with a Cron such as Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")'
-    )
-  const { cron, payload = {}, run, ...unknown } = written
-  for (const field in unknown) throw new Error(`unknown field ${field}; expected cron, run or payload`)
+  OptionSchema.decodeOrThrow(schema, written)
+  const { cron, payload = {}, run } = written
   const { bytes, isJob } = encodeItem(run, payload)
   if (bytes.byteLength > maxPayloadBytes)
     throw new Error(`the payload takes ${bytes.byteLength} bytes; at most ${maxPayloadBytes} are allowed`)

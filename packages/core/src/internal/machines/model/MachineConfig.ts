@@ -1,18 +1,24 @@
 import * as Schema from "effect/Schema"
-import { natural, positive, ResolvedConfig } from "../../raft/model/ResolvedConfig.ts"
+import { natural, positive, ResolvedConfig, setting } from "../../raft/model/ResolvedConfig.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
+
+/** The settings of the machines that are options. `RaftConfig` describes them. */
+export const machineSettings = {
+  sessionTimeoutMillis: setting(OptionSchema.Millis, 60_000),
+  consistencyCheckIntervalMillis: setting(OptionSchema.Millis, 600_000),
+  maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
+  diskQuotaBytes: Schema.optionalKey(OptionSchema.Bytes),
+  memoryQuotaBytes: Schema.optionalKey(OptionSchema.Bytes),
+  maxLiveQueryBytes: setting(OptionSchema.Bytes, 128 * 1024 * 1024)
+}
 
 /** The settings of a node with state machines, as numbers: those of Raft, and those of the floors above it. */
 export class MachineConfig extends ResolvedConfig.extend<MachineConfig>("effect-raft/MachineConfig")({
+  ...machineSettings,
   /** Pending requests of one remote client's connection. Further ones fail with `Overloaded`. */
   maxClientRequests: positive(8192),
   /** Streams of one remote client's connection, and the live queries of its pages. Further ones fail with `Overloaded`. All users of a web process share them. */
   maxClientStreams: positive(65_536),
-  sessionTimeoutMillis: positive(60_000),
-  consistencyCheckIntervalMillis: positive(600_000),
-  maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
-  diskQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
-  memoryQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
-  maxLiveQueryBytes: positive(128 * 1024 * 1024),
   /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. */
   maxSessions: positive(4096),
   /** Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first. */

@@ -3,11 +3,11 @@
  * command succeeds.
  */
 import * as DateTime from "effect/DateTime"
-import * as Duration from "effect/Duration"
 import * as Formatter from "effect/Formatter"
-import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
 import { messageOf, QuotaExceeded } from "../../../RaftError.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
 import { CommandDefect, isShortage } from "../model/Handler.ts"
 import * as StateDigest from "../model/StateDigest.ts"
@@ -97,17 +97,14 @@ export class Planner {
   readonly schedule = (name: string, payload: object, options?: ScheduleOptions): void => {
     const { index, machineVersion, timestampMillis } = this.running("schedule")
     try {
-      const { after, at, cancellable = true, key, ...unknown } = options ?? {}
-      for (const option in unknown)
-        throw new Error(`unknown option ${option}; expected after, at, key or cancellable`)
-      if (typeof cancellable !== "boolean") throw new Error("cancellable must be true or false")
+      const { afterMillis, cancellable, key } = OptionSchema.decodeOrThrow(schema, options)
       if (key !== undefined) validateKey(key)
       const { bytes, isJob } = Versions.at(this.machine, machineVersion).encodeItem(name, payload)
       if (bytes.byteLength > maxItemBytes)
         throw new Error(
           `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
         )
-      const dueMillis = toDueMillis({ after, at }, timestampMillis)
+      const dueMillis = toDueMillis(afterMillis, options?.at, timestampMillis)
       if (!isJob && this.timersLeft-- <= 0)
         throw new Error(
           "the machine is over its quota, so a timer may schedule only one more. Free space, and retry this one"
@@ -166,31 +163,27 @@ const validateKey = (key: unknown): void => {
     throw new Error(`keys that begin with ${cronKeyPrefix} are reserved for crons`)
 }
 
-const units = ["weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds", "nanoseconds"]
-
-/** `Duration` takes NaN, an unknown unit and any other object, such as a `Date`, for zero. The item would then run at once. */
-const isMistakenForZero = (after: unknown): boolean => {
-  if (typeof after !== "object" || after === null || Duration.isDuration(after)) return Number.isNaN(after)
-  if (Array.isArray(after)) return after.some(Number.isNaN)
-  const parts = Object.entries(after)
-  return (
-    parts.length === 0 || parts.some(([unit, count]) => !units.includes(unit) || !Number.isFinite(count ?? 0))
-  )
-}
-
-const toDelayMillis = (after: Duration.Input): number => {
-  const duration = isMistakenForZero(after) ? undefined : Option.getOrUndefined(Duration.fromInput(after))
-  const millis = duration === undefined ? NaN : Duration.toMillis(duration)
-  if (Number.isFinite(millis) && millis <= maxDelayMillis) return Math.max(0, Math.ceil(millis))
-  throw new Error(
-    `after is ${Formatter.format(after)}; expected a duration of up to 1,000 years, such as "10 minutes" or a number of milliseconds`
-  )
-}
+const schema = OptionSchema.struct<ScheduleOptions>()({
+  afterMillis: Schema.optional(
+    OptionSchema.millis(
+      'a duration of up to 1,000 years, such as "10 minutes" or a number of milliseconds',
+      (millis) => Number.isFinite(millis) && millis <= maxDelayMillis
+    )
+  ),
+  // Its range depends on the time of the entry.
+  at: Schema.optional(Schema.Unknown),
+  key: Schema.optional(Schema.String),
+  cancellable: OptionSchema.flag(true)
+})
 
 /** `at` cannot be a string, because one without an offset would depend on the time zone of the node. */
-const toDueMillis = ({ after, at }: ScheduleOptions, nowMillis: number): number => {
-  if (at === undefined) return after === undefined ? nowMillis : nowMillis + toDelayMillis(after)
-  if (after !== undefined) throw new Error("give after or at, not both")
+const toDueMillis = (
+  afterMillis: number | undefined,
+  at: ScheduleOptions["at"],
+  nowMillis: number
+): number => {
+  if (at === undefined) return nowMillis + Math.max(0, afterMillis ?? 0)
+  if (afterMillis !== undefined) throw new Error("give after or at, not both")
   const millis = DateTime.isDateTime(at)
     ? DateTime.toEpochMillis(at)
     : Predicate.isDate(at)

@@ -5,8 +5,8 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import { InvalidArgument } from "../errors/Calls.ts"
-import { messageOf } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import { MembershipChange } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
@@ -30,8 +30,8 @@ export const makeValidate =
     given: Record<keyof Methods[Name]["Type"], unknown>,
     method: string = name
   ): Effect.Effect<Methods[Name]["Type"], E> =>
-    Effect.mapErrorEager(Schema.decodeUnknownEffect(methods[name]!)(given), (error) =>
-      toError(new InvalidArgument({ method, detail: messageOf(error).replaceAll(/\s*\n\s*/g, " ") }))
+    Effect.mapErrorEager(OptionSchema.decode(methods[name]!, given), ({ message }) =>
+      toError(new InvalidArgument({ method, detail: message }))
     )
 
 /** The methods of `Raft` and `OnDiskRaft`. */

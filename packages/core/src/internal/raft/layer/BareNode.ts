@@ -31,7 +31,7 @@ export interface Kind<Found extends number | undefined, Reply, Methods> {
 }
 
 export const checkOptions = (given: NodeOptions.NumericOptions) =>
-  NodeOptions.check(given, NodeOptions.schemas, (config) => ResolvedConfig.makeEffect(config))
+  NodeOptions.check(given, (config) => ResolvedConfig.makeEffect(config))
 
 /** Starts a node, which runs until the Scope closes or the node fails. */
 export const start = Effect.fnUntraced(function* <Found extends number | undefined, Reply, Methods>(

@@ -4,11 +4,12 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as SchemaIssue from "effect/SchemaIssue"
+import * as Struct from "effect/Struct"
 import { InvalidOptions, type RaftConfig } from "../../../RaftConfig.ts"
-import { decodeOption, toNumbers } from "../../util/Options.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import { none, ofVoters } from "../model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
-import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import { raftSettings, type ResolvedConfig } from "../model/ResolvedConfig.ts"
 
 /**
  * The place of a node in its cluster.
@@ -71,8 +72,9 @@ export interface NumericOptions extends Omit<Options, "config"> {
   readonly config?: NumericConfig
 }
 
-/** The Schema of each option. `config` has its own, `ResolvedConfig`. */
-export const schemas = {
+export const config = OptionSchema.struct<Config>()(Struct.map(raftSettings, Schema.optional))
+
+export const schema = OptionSchema.struct<Options>()({
   nodeId: NodeId,
   members: Schema.optional(Schema.Record(Schema.String, Schema.String)),
   address: Schema.optional(Schema.String),
@@ -81,36 +83,18 @@ export const schemas = {
   groupId: Schema.optional(GroupId),
   preferredLeader: Schema.optional(NodeId),
   attributes: Schema.optional(Schema.Record(Schema.String, Schema.String)),
-  config: Schema.optional(Schema.ObjectKeyword)
-} satisfies Record<keyof Options, Schema.Top>
+  config: Schema.optional(config)
+})
 
-/** The settings that are options in {@link Config}. */
-export const configNames = [
-  "electionTimeoutMillis",
-  "heartbeatIntervalMillis",
-  "maxUncommittedBytes",
-  "maxCommandBytes",
-  "snapshotTrailingEntries",
-  "requestTimeoutMillis"
-] as const
-
-/** Converts the `config` of a node to numbers. Fails for a setting that is not one of `names`. */
-export const toConfig = (config: object | undefined, names: ReadonlyArray<string>) =>
-  Effect.andThen(decodeOption("config", schemas.config, config), toNumbers(config ?? {}, names))
-
-/** Validates the options that have a Schema in `known`, and fills in the defaults. */
+/** Checks that decoded options fit together, and fills in the defaults. */
 export const check = Effect.fnUntraced(function* <Resolved>(
   options: NumericOptions,
-  known: Record<string, Schema.ConstraintDecoder<unknown>>,
   resolve: (config: NumericConfig) => Effect.Effect<Resolved, SchemaIssue.Issue>
 ) {
-  for (const [option, schema] of Object.entries(known))
-    yield* decodeOption(option, schema, options[option as keyof Options])
   const { nodeId } = options
   const config = yield* Effect.mapError(
     resolve({ ...options.config }),
-    (issue) =>
-      new InvalidOptions({ option: "config", detail: publicNames(new Schema.SchemaError(issue).message) })
+    (issue) => new InvalidOptions({ option: "config", detail: new Schema.SchemaError(issue).message })
   )
   const addresses = new Map(Object.entries(options.members ?? {}))
   return {
@@ -126,8 +110,6 @@ export const check = Effect.fnUntraced(function* <Resolved>(
   }
 })
 
-const publicNames = (message: string): string => message.replaceAll("Millis", "")
-
 /** The initial membership of a new cluster; empty for a node that joins an existing one. */
 const toBootstrapMembership = Effect.fnUntraced(function* (options: NumericOptions) {
   const { nodeId } = options
@@ -141,7 +123,7 @@ const toBootstrapMembership = Effect.fnUntraced(function* (options: NumericOptio
   if (options.join === true) return none
   if (names.length === 0)
     return yield* invalid("list the members of a new cluster, or set join: true to join an existing one")
-  for (const name of names) yield* decodeOption("members", NodeId, name)
+  for (const name of names) yield* OptionSchema.decode(NodeId, name, "members")
   if (!names.includes(nodeId)) return yield* invalid(`${nodeId} is not one of them (${names.join(", ")})`)
   return ofVoters(members)
 })

@@ -4,7 +4,9 @@ import { constVoid } from "effect/Function"
 import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import { InvalidOptions } from "../../../RaftConfig.ts"
+import * as Struct from "effect/Struct"
+import { InvalidOptions, type RaftConfig } from "../../../RaftConfig.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import { type ForwardingApplication, makeReasonCodec } from "../calls/Forwarding.ts"
 import * as Proposals from "../calls/Proposals.ts"
 import * as Reads from "../calls/Reads.ts"
@@ -25,6 +27,7 @@ import type { NodeStopped } from "../errors/Stops.ts"
 import { Lagging, NoLeader, NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
 import { newStore } from "../model/ClusterIdentity.ts"
 import * as LogIndex from "../model/LogIndex.ts"
+import { snapshotSettings } from "../model/ResolvedConfig.ts"
 import * as Term from "../model/Term.ts"
 import * as Recovery from "../node/Recovery.ts"
 import { OnDiskStateMachine } from "../ports/OnDiskStateMachine.ts"
@@ -55,8 +58,28 @@ export type ProposeReason =
  */
 export type ReadReason = NoLeader | Lagging | Overloaded | ReasonGroup<InvalidArgument> | NodeStopped
 
-/** Raft takes the snapshots of this node, so it has the settings for that too. */
-export const configNames = [...NodeOptions.configNames, "snapshotEveryEntries", "snapshotEveryBytes"] as const
+/**
+ * The place of a node in its cluster, as for `Raft.layer`.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options extends Omit<NodeOptions.Options, "config"> {
+  /** Timeouts and limits. A snapshot of this node is only a `flush`, after which the log is compacted. */
+  readonly config?:
+    | (NodeOptions.Config & Pick<RaftConfig, "snapshotEveryBytes" | "snapshotEveryEntries">)
+    | undefined
+}
+
+export const config = OptionSchema.struct<NonNullable<Options["config"]>>()({
+  ...NodeOptions.config.fields,
+  ...Struct.map(snapshotSettings, Schema.optional)
+})
+
+export const schema = OptionSchema.struct<Options>()({
+  ...NodeOptions.schema.fields,
+  config: Schema.optional(config)
+})
 
 /** Starts a node, which runs until the Scope closes or the node fails. */
 export const make = Effect.fnUntraced(function* (options: NodeOptions.NumericOptions) {

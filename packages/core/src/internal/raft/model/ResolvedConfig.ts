@@ -4,25 +4,49 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 
-export const positive = (byDefault: number) =>
-  Schema.Int.check(Schema.isGreaterThan(0)).pipe(Schema.withConstructorDefault(Effect.succeed(byDefault)))
+/** A default of the constructor, not of decoding: a node with a database and a test cluster have other defaults for what is left out. */
+export const setting = <S extends Schema.Top & Schema.WithoutConstructorDefault>(
+  schema: S,
+  byDefault: S["~type.make.in"]
+) => Schema.withConstructorDefault<S>(Effect.succeed(byDefault))(schema)
 
-/** A size in bytes, at most 64 MiB, so that every transport can send it. */
-const sentBytes = (byDefault: number) =>
-  Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 64 * 1024 * 1024 })).pipe(
-    Schema.withConstructorDefault(Effect.succeed(byDefault))
-  )
+export const positive = (byDefault: number) => setting(OptionSchema.Count, byDefault)
+export const natural = (byDefault: number) => setting(OptionSchema.integer(0), byDefault)
 
-export const natural = (byDefault: number) =>
-  Schema.Natural.pipe(Schema.withConstructorDefault(Effect.succeed(byDefault)))
+/** At most 64 MiB, so that every transport can send it. */
+const sentBytes = (byDefault: number) => setting(OptionSchema.bytes(64 * 1024 * 1024), byDefault)
 
-const enabled = Schema.Boolean.pipe(Schema.withConstructorDefault(Effect.succeed(true)))
+const enabled = setting(Schema.Boolean, true)
+
+/** The settings that are options of every node. */
+export const raftSettings = {
+  electionTimeoutMillis: setting(OptionSchema.Millis, 500),
+  heartbeatIntervalMillis: setting(OptionSchema.Millis, 100),
+  maxUncommittedBytes: setting(OptionSchema.Bytes, 64 * 1024 * 1024),
+  maxCommandBytes: sentBytes(1024 * 1024),
+  snapshotTrailingEntries: natural(10_000),
+  requestTimeoutMillis: setting(OptionSchema.Millis, 3000)
+}
+
+/** Options of the nodes whose snapshots Raft takes. */
+export const snapshotSettings = {
+  snapshotEveryEntries: positive(1_000_000),
+  snapshotEveryBytes: setting(OptionSchema.Bytes, 64 * 1024 * 1024)
+}
+
+/** Options of the nodes with state machines. */
+export const leaseSettings = {
+  leaseReads: setting(Schema.Boolean, false),
+  maxClockDriftPercent: setting(OptionSchema.integer(0, 99), 10)
+}
 
 export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/ResolvedConfig")(
   Schema.Struct({
-    electionTimeoutMillis: positive(500),
-    heartbeatIntervalMillis: positive(100),
+    ...raftSettings,
+    ...snapshotSettings,
+    ...leaseSettings,
     /**
      * Whether a node asks for pre-votes before an election, so that a rejoining node does not disturb the leader
      * (thesis, 9.6).
@@ -33,8 +57,6 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
      * ignore candidates while they hear from a leader (4.2.3).
      */
     checkQuorum: enabled,
-    leaseReads: Schema.Boolean.pipe(Schema.withConstructorDefault(Effect.succeed(false))),
-    maxClockDriftPercent: natural(10),
     /** The size of one append message. It contains at least one entry, even if that is larger. */
     maxAppendBytes: sentBytes(512 * 1024),
     /** Entries that were sent to one follower and not acknowledged. At the limit the leader waits. */
@@ -46,21 +68,16 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
      * rejected, because the learner could not help to form a quorum until it has caught up (thesis, section 4.2.1).
      */
     maxPromotionLagBytes: natural(1024 * 1024),
-    maxUncommittedBytes: positive(64 * 1024 * 1024),
     /** Proposals and reads that wait in the mailbox. Further ones fail with `Overloaded`. */
     maxQueuedRequests: positive(16_384),
     /** Messages from peers that wait in the mailbox. Further ones are dropped, as a network might do. */
     maxQueuedMessages: positive(16_384),
-    maxCommandBytes: sentBytes(1024 * 1024),
-    snapshotEveryEntries: positive(1_000_000),
-    snapshotEveryBytes: positive(64 * 1024 * 1024),
     /**
      * The smallest log for which a snapshot is taken. Above it, a snapshot is due when the log is six times as large
      * as the last snapshot, or, beyond eight times this value, twice as large. One second after the last entry, half
      * the size of the last snapshot is sufficient.
      */
     snapshotAtLeastBytes: positive(2 * 1024 * 1024),
-    snapshotTrailingEntries: natural(10_000),
     /**
      * The largest size of the trailing entries. As much remains as the state has, but at least 512 KiB and a quarter of what the snapshot covers.
      * A leader keeps up to the whole size for a follower that still needs the entries. So the log is at most as large
@@ -70,8 +87,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
      */
     snapshotTrailingBytes: natural(16 * 1024 * 1024),
     /** The size of one chunk of a snapshot that is sent to a follower. */
-    snapshotChunkBytes: sentBytes(256 * 1024),
-    requestTimeoutMillis: positive(3000)
+    snapshotChunkBytes: sentBytes(256 * 1024)
   }).check(
     Schema.makeFilter((config) =>
       config.heartbeatIntervalMillis * 2 <= config.electionTimeoutMillis
@@ -82,11 +98,6 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
       config.leaseReads && !config.checkQuorum
         ? "leaseReads requires checkQuorum: without it followers do not protect the leader, and a lease has no effect"
         : undefined
-    ),
-    Schema.makeFilter((config) =>
-      config.maxClockDriftPercent < 100
-        ? undefined
-        : `maxClockDriftPercent must be below 100, got ${config.maxClockDriftPercent}`
     )
   )
 ) {}

@@ -18,7 +18,7 @@ import type { ClusterId } from "../../raft/model/ClusterIdentity.ts"
 import type { ClusterName, GroupId } from "../../raft/model/NodeId.ts"
 import { Endpoints } from "./Endpoints.ts"
 
-/** The checked `RemoteChannel.Options`. */
+/** The decoded `ClientOptions`. */
 export interface Settings {
   readonly transport: RaftClientTransport["Service"]
   readonly endpoints: ReadonlyArray<string>
@@ -30,10 +30,12 @@ export interface Settings {
   readonly timeoutMillis: number
   readonly connectTimeoutMillis: number
   readonly stallTimeoutMillis: number
-  readonly initialBackoffMillis: number
-  readonly maxBackoffMillis: number
   readonly maxCalls: number
 }
+
+/** The delay before a retry doubles from the first of these to the second. */
+const initialBackoffMillis = 4
+export const maxBackoffMillis = 250
 
 export type Dialer = ReturnType<typeof make>
 
@@ -41,7 +43,7 @@ export const make = (settings: Settings) => {
   const { clusterName, connectTimeoutMillis, groupId, machineName, transport } = settings
   const endpoints = new Endpoints(settings.endpoints)
 
-  const pauseMillis = () => endpoints.pauseMillis(settings.initialBackoffMillis, settings.maxBackoffMillis)
+  const pauseMillis = () => endpoints.pauseMillis(initialBackoffMillis, maxBackoffMillis)
   /** Closed during a pause. */
   const mayDial = Latch.makeUnsafe(true)
 

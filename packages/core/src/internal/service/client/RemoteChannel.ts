@@ -9,14 +9,12 @@
  * After an interruption the node drops a call that still waits. A command that was already sent may also be applied.
  */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as MutableRef from "effect/MutableRef"
-import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import { RaftClientTransport } from "../ports/RaftClientTransport.ts"
 import { type ClientOptions, InvalidOptions } from "../../../RaftConfig.ts"
-import { decodeOption } from "../../util/Options.ts"
 import type { NodeChannel } from "../../machines/sessions/Session.ts"
 import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
 import * as Router from "./Router.ts"
@@ -28,38 +26,44 @@ export interface RemoteChannel extends NodeChannel {
   readonly pendingCalls: () => number
 }
 
-type Durations = "timeout" | "connectTimeout" | "stallTimeout" | "initialBackoff" | "maxBackoff"
+export const defaultTimeoutMillis = 10_000
 
-/** `ClientOptions` with numbers for its durations. */
-export interface Options
-  extends Omit<ClientOptions, Durations | "exactlyOnce">, Partial<Record<`${Durations}Millis`, number>> {}
-
-/** The options that are whole numbers above 0, with their defaults. */
-export const defaults = {
-  timeoutMillis: 10_000,
-  connectTimeoutMillis: 1000,
-  stallTimeoutMillis: 50,
-  initialBackoffMillis: 4,
-  maxBackoffMillis: 250,
-  maxCalls: 16_384
-}
-
-export const optionNames: ReadonlyArray<keyof Options> = [
-  "endpoints",
-  "clusterName",
-  "clusterId",
-  "groupId",
-  ...Record.keys(defaults),
-  "queryAt"
-]
+export const schema = OptionSchema.struct<ClientOptions>()({
+  endpoints: Schema.Array(Schema.String).check(
+    Schema.isMinLength(1, { expected: "the address of at least one node" })
+  ),
+  clusterName: OptionSchema.withDefault(ClusterName, "effect-raft"),
+  clusterId: Schema.optional(ClusterId),
+  groupId: OptionSchema.withDefault(GroupId, "default"),
+  exactlyOnce: Schema.optional(Schema.Boolean),
+  timeoutMillis: OptionSchema.duration(defaultTimeoutMillis),
+  connectTimeoutMillis: OptionSchema.duration("1 second"),
+  stallTimeoutMillis: OptionSchema.duration("50 millis"),
+  maxCalls: OptionSchema.count(16_384),
+  queryAt: Schema.optional(Schema.Literals(["leader", "any"]))
+})
 
 /** Creates a channel that is closed with the Scope. It connects with the first call. */
 export const make = Effect.fnUntraced(function* (
   machineName: string,
-  options: Options
+  given: ClientOptions
 ): Effect.fn.Return<RemoteChannel, InvalidOptions, RaftClientTransport | Scope.Scope> {
   const transport = yield* RaftClientTransport
-  const settings = { ...(yield* check(options, transport)), machineName, transport }
+  const options = yield* OptionSchema.decode(schema, given)
+  for (const endpoint of options.endpoints) {
+    const problem = transport.validateAddress(endpoint)
+    if (problem !== undefined)
+      return yield* new InvalidOptions({
+        option: "endpoints",
+        detail: `invalid address "${endpoint}": ${problem}`
+      })
+  }
+  const settings = {
+    ...options,
+    clusterId: MutableRef.make(options.clusterId ?? null),
+    machineName,
+    transport
+  }
   const anyNode = yield* Router.make(settings, "any")
   const leader = yield* Router.make(settings, "leader", anyNode)
   const reader = options.queryAt === "any" ? anyNode : leader
@@ -93,32 +97,3 @@ export const make = Effect.fnUntraced(function* (
     pendingCalls: () => (leader === reader ? leader.size : leader.size + reader.size)
   }
 })
-
-const check = Effect.fnUntraced(function* (options: Options, transport: RaftClientTransport["Service"]) {
-  const endpoints = yield* decodeOption("endpoints", Schema.Array(Schema.String), options.endpoints)
-  yield* decodeOption("queryAt", Schema.optional(Schema.Literals(["leader", "any"])), options.queryAt)
-  if (endpoints.length === 0) return yield* invalid("endpoints", "expected the address of at least one node")
-  for (const endpoint of endpoints) {
-    const problem = transport.validateAddress(endpoint)
-    if (problem !== undefined) return yield* invalid("endpoints", `invalid address "${endpoint}": ${problem}`)
-  }
-  const settings = Record.map(defaults, (byDefault, option) => options[option] ?? byDefault)
-  for (const [option, value] of Object.entries(settings)) {
-    if (!Number.isInteger(value) || value <= 0)
-      return yield* invalid(
-        option.replace("Millis", ""),
-        `expected a whole number above 0, got ${Formatter.format(value)}`
-      )
-  }
-  return {
-    ...settings,
-    endpoints,
-    clusterName: yield* decodeOption("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
-    clusterId: MutableRef.make(
-      yield* decodeOption("clusterId", Schema.NullOr(ClusterId), options.clusterId ?? null)
-    ),
-    groupId: yield* decodeOption("groupId", GroupId, options.groupId ?? "default")
-  }
-})
-
-const invalid = (option: string, detail: string) => Effect.fail(new InvalidOptions({ option, detail }))

@@ -217,7 +217,7 @@ export class Router {
     const recover = (last: SpecificReason): Effect.Effect<Uint8Array, SpecificReason> => {
       if (isSafe(last)) return Effect.catch(again, recover)
       // Ends before the timeout would, which says less.
-      const hasTime = this.nowMillis() + mismatchPauseMillis + this.settings.maxBackoffMillis < dueMillis
+      const hasTime = this.nowMillis() + mismatchPauseMillis + Dialer.maxBackoffMillis < dueMillis
       if (last._tag !== "ApiMismatch" || !hasTime) return Effect.fail(last)
       if (!call.isQuery || this.fallback === undefined)
         return Effect.catch(Effect.delay(again, mismatchPauseMillis), recover)

@@ -5,12 +5,11 @@ import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
 import * as Layer from "effect/Layer"
 import * as Predicate from "effect/Predicate"
-import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { type ClientOptions, InvalidOptions } from "../../../RaftConfig.ts"
-import { decodeOption, toMillis, toNumbers } from "../../util/Options.ts"
 import * as RaftNode from "../../../RaftNode.ts"
 import type { Channel } from "../../machines/sessions/Channel.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import * as RemoteChannel from "../client/RemoteChannel.ts"
 import type { Tagged } from "../../machines/model/Handler.ts"
 import * as DatabaseReplica from "../../machines/database/DatabaseReplica.ts"
@@ -94,13 +93,13 @@ export const toContext = Effect.fnUntraced(function* (
   return Context.add(context, RaftNode.RaftNode, raftNode) as Context.Context<never>
 })
 
-export const layer = (machines: unknown, { config, ...options }: RaftNode.Options) =>
+export const layer = (machines: unknown, options: RaftNode.Options) =>
   Layer.effectContext(
     Effect.gen(function* () {
       const classes = yield* toList(machines)
       const node = yield* LocalNode.start(
         classes.map(({ internals }) => internals.machine),
-        { ...options, config: yield* RaftOptions.toConfig(config) }
+        yield* OptionSchema.decode(RaftOptions.schema, options)
       )
       return yield* toContext(classes, node, options)
     })
@@ -116,19 +115,14 @@ export const layerMemory = (machines: unknown) =>
   )
 
 /** Each machine has its own connections and its own session. */
-export const layerClient = (machines: unknown, { exactlyOnce, ...options }: ClientOptions) =>
+export const layerClient = (machines: unknown, options: ClientOptions) =>
   Layer.effectContext(
     Effect.gen(function* () {
-      yield* decodeOption("exactlyOnce", RaftOptions.schemas.exactlyOnce, exactlyOnce)
-      const settings: RemoteChannel.Options = {
-        endpoints: [],
-        ...(yield* toNumbers(options, RemoteChannel.optionNames))
-      }
-      const { timeoutMillis = RemoteChannel.defaults.timeoutMillis } = settings
+      const { exactlyOnce, timeoutMillis } = yield* OptionSchema.decode(RemoteChannel.schema, options)
       let context = Context.empty()
       for (const each of yield* toList(machines)) {
         const { machine, makeMethods } = each.internals
-        const channel = yield* RemoteChannel.make(machine.name, settings)
+        const channel = yield* RemoteChannel.make(machine.name, options)
         context = Context.add(
           context,
           each,
@@ -139,15 +133,17 @@ export const layerClient = (machines: unknown, { exactlyOnce, ...options }: Clie
     })
   )
 
-const Concurrency = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 10_000 }))
-const defaultConcurrency = 16
-
 export interface JobsOptions {
   /** How many jobs of each name run at a time. Default: 16. */
   readonly concurrency?: number | undefined
   /** How long running jobs may take to finish at SIGTERM, or when the layer closes (except with storage in memory). Default: 5 seconds. */
   readonly gracePeriod?: Duration.Input | undefined
 }
+
+const jobsSchema = OptionSchema.struct<JobsOptions>()({
+  concurrency: OptionSchema.withDefault(OptionSchema.integer(1, 10_000), 16),
+  gracePeriodMillis: OptionSchema.duration("5 seconds")
+})
 
 /** The nodes whose jobs are being run. Two runners would each start every job. */
 const withJobs = new WeakSet<object>()
@@ -168,12 +164,7 @@ const layerJobs = (
       const unknown = Object.keys(handlers ?? {}).find((name) => !names.includes(name))
       if (unknown !== undefined)
         return yield* invalid(`there is no job ${unknown}; expected one of: ${names.join(", ")}`)
-      const concurrency = yield* decodeOption(
-        "concurrency",
-        Concurrency,
-        options?.concurrency ?? defaultConcurrency
-      )
-      const gracePeriodMillis = yield* toMillis("gracePeriod", options?.gracePeriod ?? "5 seconds")
+      const { concurrency, gracePeriodMillis } = yield* OptionSchema.decode(jobsSchema, options)
       const node = yield* Node
       if (withJobs.has(node)) return yield* invalid("this node runs the jobs already; provide the layer once")
       yield* Effect.acquireRelease(

@@ -2,7 +2,6 @@
  * The Schemas of the parameters of the public methods of nodes and state machines; see `raft/layer/Arguments.ts`. The payloads of
  * commands and queries have the Schemas of their state machine.
  */
-import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import { maxIdBytes } from "../../../Caller.ts"
 import { CertificateRole } from "../../../CertificateRole.ts"
@@ -11,8 +10,7 @@ import * as Arguments from "../../raft/layer/Arguments.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { ScheduledItem } from "../../machines/model/RaftStatus.ts"
 import { expectedKey, keyPattern } from "../../machines/model/IdempotencyKey.ts"
-
-const Callback = Schema.declare(Predicate.isFunction, { expected: "a function" })
+import { Callback } from "../../util/OptionSchema.ts"
 
 const options = <Fields extends Schema.Struct.Fields>(fields: Fields) =>
   Schema.UndefinedOr(Schema.Struct(fields))

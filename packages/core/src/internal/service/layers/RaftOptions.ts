@@ -3,28 +3,35 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { InvalidOptions } from "../../../RaftConfig.ts"
+import * as Struct from "effect/Struct"
+import { InvalidOptions, type RaftConfig } from "../../../RaftConfig.ts"
 import { messageOf } from "../../../RaftError.ts"
 import type * as RaftNode from "../../../RaftNode.ts"
 import * as NodeOptions from "../../raft/layer/NodeOptions.ts"
 import type * as MachineRecovery from "../../machines/recovery/MachineRecovery.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
-import { MachineConfig } from "../../machines/model/MachineConfig.ts"
+import { MachineConfig, machineSettings } from "../../machines/model/MachineConfig.ts"
+import { leaseSettings, raftSettings, snapshotSettings } from "../../raft/model/ResolvedConfig.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 
 /** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
 export interface Options extends Omit<RaftNode.Options, "config"> {
   readonly config?: (typeof MachineConfig)["~type.make.in"]
 }
 
-/** The Schema of each option. `config` has its own, `MachineConfig`. */
-export const schemas = {
-  ...NodeOptions.schemas,
+export const config = OptionSchema.struct<RaftConfig>()(
+  Struct.map({ ...raftSettings, ...leaseSettings, ...snapshotSettings, ...machineSettings }, Schema.optional)
+)
+
+export const schema = OptionSchema.struct<RaftNode.Options>()({
+  ...NodeOptions.schema.fields,
+  config: Schema.optional(config),
   release: Schema.optional(
     Schema.String.check(Schema.isPattern(/^[ -~]{1,64}$/, { expected: "1 to 64 printable ASCII characters" }))
   ),
   exactlyOnce: Schema.optional(Schema.Boolean),
   acceptHistory: Schema.optional(Schema.Boolean)
-} satisfies Record<keyof RaftNode.Options, Schema.Top>
+})
 
 /** The validated options, as `Wiring` needs them. */
 export type Checked = Omit<MachineRecovery.Options, "machines">
@@ -63,31 +70,13 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
 /** Handshakes and the metadata of snapshots name all of them, and have a limited size. */
 const maxMachines = 32
 
-/** The settings that are options in `RaftConfig`. */
-export const configNames: ReadonlyArray<keyof typeof MachineConfig.fields> = [
-  ...NodeOptions.configNames,
-  "leaseReads",
-  "maxClockDriftPercent",
-  "snapshotEveryEntries",
-  "snapshotEveryBytes",
-  "sessionTimeoutMillis",
-  "consistencyCheckIntervalMillis",
-  "maxMachineVersion",
-  "diskQuotaBytes",
-  "memoryQuotaBytes",
-  "maxLiveQueryBytes"
-]
-
-/** Converts the `config` of a node to numbers. */
-export const toConfig = (config: RaftNode.Options["config"]) => NodeOptions.toConfig(config, configNames)
-
-/** Validates all options before anything is started. */
+/** Checks that decoded options fit together, before anything is started. */
 export const check = Effect.fnUntraced(function* (
   options: Options,
   isOnDisk: boolean = false
 ): Effect.fn.Return<Checked, InvalidOptions> {
   const { acceptHistory, release } = options
-  const checked = yield* NodeOptions.check(options, schemas, (config) =>
+  const checked = yield* NodeOptions.check(options, (config) =>
     MachineConfig.makeEffect({ ...(isOnDisk && defaultsOnDisk), ...config })
   )
   return { ...checked, acceptHistory, release }

@@ -9,7 +9,9 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import * as OptionSchema from "../../util/OptionSchema.ts"
 import {
   type ClientAnswer,
   type ClientConnection,
@@ -150,7 +152,7 @@ export const layerServer = (options: { readonly listen: string }): Layer.Layer<n
   Layer.effect(
     RaftClientListener,
     MemoryClients.useSync(({ listen }) => ({
-      address: options.listen,
+      address: OptionSchema.decodeOrThrow(Schema.Struct({ listen: Schema.String }), options).listen,
       serve: (clientService) => listen(options.listen, clientService)
     }))
   )

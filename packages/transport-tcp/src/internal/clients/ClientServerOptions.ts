@@ -1,0 +1,67 @@
+/** The options of `TcpClientServer`, which are also a node's option `clients`. */
+import type { PeerAddress } from "@effect-raft/core/Membership"
+import { OptionSchema } from "@effect-raft/core/unstable"
+import type * as ByteSize from "effect/ByteSize"
+import * as Context from "effect/Context"
+import type * as Duration from "effect/Duration"
+import * as Schema from "effect/Schema"
+import { fitToMemory } from "../net/MemoryBudget.ts"
+import { securityFields, type TlsFiles } from "../tls/Credentials.ts"
+
+/**
+ * Settings of a listener; all but `listen` have a default.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Options {
+  /** Where to listen for clients: "127.0.0.1:7201", "[::1]:7201". Port 0 takes any free port. */
+  readonly listen: PeerAddress
+  /**
+   * The address at which clients reach the listener, to which other nodes redirect them. Default: the address of
+   * `listen`, unless that stands for every address of the machine. Port 0 stands for the port at which it listens.
+   */
+  readonly address?: PeerAddress | undefined
+  /** The node's certificate; clients must present one too. Without it connections are not encrypted. */
+  readonly tls?: TlsFiles | undefined
+  /** Whether connections without `tls` may leave this machine. Default: false. */
+  readonly insecure?: boolean | undefined
+  /** Larger answers fail with `AnswerTooLarge`. Default: 16 MiB. */
+  readonly maxAnswerBytes?: ByteSize.Input | undefined
+  /**
+   * A further connection evicts the one that has been idle longest, or is closed if all have calls or subscriptions.
+   * Default: 10,000, or an eighth of the files that the process may open.
+   */
+  readonly maxConnections?: number | undefined
+  /** Time limit for the handshake. Default: 5 seconds. */
+  readonly handshakeTimeout?: Duration.Input | undefined
+  /**
+   * A connection is closed when the client sends nothing, or reads none of its answers, for this long. Idle clients
+   * send pings. Default: 15 seconds.
+   */
+  readonly idleTimeout?: Duration.Input | undefined
+  /** While this many bytes of answers to one client are unsent, its further queries wait. Default: 1 MiB. */
+  readonly maxUnsentBytes?: ByteSize.Input | undefined
+  /**
+   * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`, and commands
+   * with large replies with `OutcomeUnknown`. One client may take an eighth. Default: 256 MiB, or a sixteenth of the memory if that is less.
+   */
+  readonly maxTotalUnsentBytes?: ByteSize.Input | undefined
+}
+
+export const schema = OptionSchema.struct<Options>()({
+  listen: OptionSchema.string('an address such as "127.0.0.1:7201"'),
+  address: Schema.optional(Schema.String),
+  ...securityFields,
+  maxAnswerBytes: OptionSchema.size("16 MiB"),
+  maxConnections: Schema.optional(OptionSchema.Count),
+  handshakeTimeoutMillis: OptionSchema.duration("5 seconds"),
+  idleTimeoutMillis: OptionSchema.duration("15 seconds"),
+  maxUnsentBytes: OptionSchema.size("1 MiB"),
+  maxTotalUnsentBytes: Schema.optional(OptionSchema.Bytes)
+})
+
+/** The limit for the incomplete frames of all clients, above which the connection with the largest one is closed. Tests lower it. */
+export const MaxUnfinishedBytes = Context.Reference("@effect-raft/transport-tcp/MaxUnfinishedBytes", {
+  defaultValue: () => fitToMemory(64 * 1024 * 1024)
+})

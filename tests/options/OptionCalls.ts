@@ -1,0 +1,209 @@
+/** How to call each public function that takes options. `more` is spread over valid options. */
+import { Archive, ObjectStore } from "@effect-raft/archive"
+import { ClusterMachine, RaftCluster, RaftClusterStorage, RaftWorkflows } from "@effect-raft/cluster"
+import {
+  Groups,
+  OnDiskRaft,
+  Raft,
+  RaftClientTransport,
+  RaftStorage,
+  RaftTransport,
+  StateMachine
+} from "@effect-raft/core"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import { Dashboard } from "@effect-raft/dashboard"
+import { Admin, Autopilot, NodeHttp, NodeRaft } from "@effect-raft/node"
+import { SqlBackup, SqlMachine } from "@effect-raft/sqlite"
+import { FileAdmin, FileStorage } from "@effect-raft/storage-file"
+import {
+  Linearizability,
+  OnDiskStateMachineContract,
+  RaftStorageContract,
+  RaftTest
+} from "@effect-raft/testing"
+import { TcpClientServer, TcpClientTransport, TcpTransport } from "@effect-raft/transport-tcp"
+import { MachineAtoms, MachineHttp, MachineWeb, StaticFiles, WebServer } from "@effect-raft/web"
+import * as Config from "effect/Config"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as HttpApi from "effect/http-api/HttpApi"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as HttpRouter from "effect/http/HttpRouter"
+import { ListEngine } from "../support/fixtures/ListEngine.ts"
+
+class Counter extends StateMachine.Service<Counter>()("Counter", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Add: { apply: (total) => ({ state: total + 1 }) },
+    Plan: {
+      payload: { json: Schema.String },
+      apply: (state, { json }, meta) => {
+        meta.schedule("Add", {}, JSON.parse(json) as {})
+        return { state }
+      }
+    }
+  },
+  queries: { Total: { success: Schema.Int, read: (total) => total } }
+}) {}
+
+class Counters extends Groups.Service<Counters>()("Counters", { machine: Counter, count: 2 }) {}
+
+/** An argument that is not looked at, because the options are refused first. */
+const unused = {} as never
+
+const listen = "127.0.0.1:0"
+const place = { nodeId: "n1", members: { n1: listen } }
+const node = { ...place, directory: "unused" }
+const endpoints = ["127.0.0.1:1"]
+const engine = Layer.succeed(OnDiskRaft.OnDiskStateMachine, new ListEngine().machine)
+
+export const services = Layer.mergeAll(
+  RaftWorkflows.layer,
+  Layer.provide(OnDiskRaft.layer(place), engine),
+  FetchHttpClient.layer,
+  HttpRouter.layer
+).pipe(
+  Layer.provideMerge(StateMachine.layerMemory([Counter, ClusterMachine])),
+  Layer.provideMerge(
+    Layer.mergeAll(RaftStorage.layerMemory, RaftTransport.layerMemory, RaftClientTransport.layerMemory)
+  )
+)
+
+const admin = Admin.make({ endpoints: ["http://127.0.0.1:1"] })
+const cluster = RaftTest.make(Counter, { size: 1 })
+const disk = Effect.map(RaftTest.makeService(Layer.empty, { size: 1 }), ({ app }) =>
+  Context.get(app("n1"), RaftTest.Disk)
+)
+const remove = { _tag: "Remove", nodeId: "n2" } as const
+const { flatMap } = Effect
+
+/** A call throws, or returns an Effect, a Layer or a Stream. */
+export type Calls = Readonly<Record<string, (more: object) => unknown>>
+
+export const calls: Calls = {
+  "archive/Archive.make": (more) => Archive.make({ url: "file:unused", ...more }).layer(Counter.layerMemory),
+  "archive/Archive.export": (more) =>
+    flatMap(ObjectStore.makeMemory, (store) => Archive.export(store, { at: "latest", ...more })),
+  "archive/Archive.log": (more) => Archive.log(unused, { at: "latest", ...more }),
+  "cluster/RaftCluster.layer": (more) => RaftCluster.layer({ runner: false, ...more }),
+  "cluster/RaftClusterStorage.layer": (more) => RaftClusterStorage.layer(RaftCluster.layerMemory, more),
+  "cluster/RaftWorkflows.RaftWorkflows.list": (more) =>
+    RaftWorkflows.RaftWorkflows.use((all) => all.list(more)),
+  "cluster/RaftWorkflows.RaftWorkflows.retry": (more) =>
+    RaftWorkflows.RaftWorkflows.use((all) => all.retry("id", more)),
+  "cluster/RaftWorkflows.RaftWorkflows.delete": (more) =>
+    RaftWorkflows.RaftWorkflows.use((all) => all.delete("id", more)),
+  "core/Groups.Class.layerClient": (more) => Counters.layerClient({ endpoints: () => endpoints, ...more }),
+  "core/OnDiskRaft.OnDiskRaft.changeMembership": (more) =>
+    RaftNode.use((own) => own.changeMembership({ ...remove, ...more })),
+  "core/OnDiskRaft.OnDiskRaft.transferLeadership": (more) =>
+    RaftNode.use((own) => own.transferLeadership(more)),
+  "core/OnDiskRaft.OnDiskRaft.read": (more) =>
+    OnDiskRaft.OnDiskRaft.use((raft) => raft.read(Effect.void, more)),
+  "core/OnDiskRaft.layer": (more) => OnDiskRaft.layer({ ...place, ...more }),
+  "core/OnDiskRaft.seed": (more) => OnDiskRaft.seed({ ...place, ...more }, Stream.empty),
+  "core/Raft.layer": (more) => Raft.layer({ ...place, ...more }),
+  "core/RaftClientTransport.layerMemoryServer": (more) =>
+    RaftClientTransport.layerMemoryServer({ listen, ...more }),
+  "core/RaftNode.RaftNode.requireOperator": (more) =>
+    RaftNode.use((own) => own.requireOperator({ kind: "client", id: null }, more)),
+  "core/RaftNode.RaftNode.scheduled": (more) => RaftNode.use((own) => own.scheduled(more)),
+  "core/RaftNode.RaftNode.pauseSchedule": (more) => RaftNode.use((own) => own.pauseSchedule(more)),
+  "core/RaftNode.RaftNode.resumeSchedule": (more) => RaftNode.use((own) => own.resumeSchedule(more)),
+  "core/RaftNode.MachineNode.read": (more) => Counter.Node.use((own) => own.read(String, more)),
+  "core/RaftNode.MachineNode.committed": (more) =>
+    Stream.unwrap(Counter.Node.useSync((own) => own.committed({ from: 1, ...more }))),
+  "core/StateMachine.Class.layer": (more) => Counter.layer({ ...place, ...more }),
+  "core/StateMachine.Class.layerClient": (more) => Counter.layerClient({ endpoints, ...more }),
+  "core/StateMachine.Class.layerJobs": (more) => Counter.layerJobs({}, more),
+  "core/StateMachine.CommandMeta.schedule": (more) =>
+    Counter.use((counter) => counter.Plan({ json: JSON.stringify(more) })),
+  "core/StateMachine.CommandMethods": (more) => Counter.use((counter) => counter.Add({}, more)),
+  "core/StateMachine.QueryMethods": (more) => Counter.use((counter) => counter.Total({}, more)),
+  "core/StateMachine.StateMethods.state": (more) => Counter.use((counter) => counter.state(more)),
+  "core/StateMachine.layer": (more) => StateMachine.layer(Counter, { ...place, ...more }),
+  "core/StateMachine.layerClient": (more) => StateMachine.layerClient([Counter], { endpoints, ...more }),
+  "core/StateMachine.implement": (more) => StateMachine.implement({}, {}, { state: Schema.Int, ...more }),
+  "dashboard/Dashboard.layerGateway": (more) =>
+    Dashboard.layerGateway({ nodes: () => [], stateOf: () => "down", ...more }),
+  "node/Admin.make": (more) => Admin.make({ endpoints, ...more }),
+  "node/Admin.Admin.changeMembership": (more) => flatMap(admin, (own) => own.changeMembership(remove, more)),
+  "node/Admin.Admin.transferLeadership": (more) => flatMap(admin, (own) => own.transferLeadership(more)),
+  "node/Admin.Admin.scheduled": (more) => flatMap(admin, (own) => own.scheduled(more)),
+  "node/Admin.Admin.pauseSchedule": (more) => flatMap(admin, (own) => own.pauseSchedule(more)),
+  "node/Admin.Admin.resumeSchedule": (more) => flatMap(admin, (own) => own.resumeSchedule(more)),
+  "node/Admin.Admin.call": (more) => flatMap(admin, (own) => own.call({ name: "Add", ...more })),
+  "node/Admin.Admin.query": (more) => flatMap(admin, (own) => own.query({ name: "Total" }, more)),
+  "node/Admin.Admin.follow": (more) =>
+    Stream.unwrap(Effect.map(admin, (own) => own.follow({ name: "Total", ...more }))),
+  "node/Admin.Node.request": (more) =>
+    flatMap(Admin.makeNode("http://127.0.0.1:1"), (own) =>
+      own.request(() => Effect.void, 1, { preflight: false, ...more })
+    ),
+  "node/Autopilot.layer": (more) => Autopilot.layer(RaftNode, more),
+  "node/Autopilot.layerKubernetes": (more) =>
+    Autopilot.layerKubernetes({ statefulSet: "shop", port: 1, ...more }),
+  "node/NodeHttp.layer": (more) => NodeHttp.layer({ listen, ...more }),
+  "node/NodeHttp.layerServer": (more) => NodeHttp.layerServer({ listen, ...more }),
+  "node/NodeHttp.Server.addRoute": (more) =>
+    Effect.provide(
+      NodeHttp.Server.use((server) => server.addRoute(unused, more)),
+      NodeHttp.layerServer({ listen })
+    ),
+  "node/NodeRaft.layer": (more) => NodeRaft.layer(Counter, { ...node, ...more }),
+  "node/NodeRaft.layerService": (more) => NodeRaft.layerService({ ...node, ...more }),
+  "node/NodeRaft.layerOnDisk": (more) => NodeRaft.layerOnDisk({ ...node, ...more }),
+  "node/NodeRaft.layerConfig": (more) => NodeRaft.layerConfig(Counter, Config.succeed({ ...node, ...more })),
+  "node/NodeRaft.layerDev": (more) => NodeRaft.layerDev(Counter, more),
+  "node/NodeRaft.layerClient": (more) => NodeRaft.layerClient(Counter, { endpoints, ...more }),
+  "sqlite/SqlBackup.fromFile": (more) =>
+    SqlBackup.fromFile("unused", { machine: "Shop", migrations: 1, directory: "unused", ...more }),
+  "sqlite/SqlMachine.implement": (more) => SqlMachine.implement({}, {}, more),
+  "storage-file/FileAdmin.inspect": (more) => FileAdmin.inspect("unused", more),
+  "storage-file/FileAdmin.recover": (more) => FileAdmin.recover({ directory: "unused", ...more }),
+  "storage-file/FileAdmin.restore": (more) =>
+    FileAdmin.restore({ directory: "unused", owner: unused, meta: unused, contents: Stream.empty, ...more }),
+  "storage-file/FileStorage.layer": (more) => FileStorage.layer({ directory: "unused", ...more }),
+  "testing/Linearizability.check": (more) => Linearizability.check(Linearizability.KvModel, [], more),
+  "testing/OnDiskStateMachineContract.cases": (more) =>
+    OnDiskStateMachineContract.cases({ open: () => engine, commands: [], ...more })[0]!.run,
+  "testing/RaftStorageContract.cases": (more) => RaftStorageContract.cases({ homes: "One", ...more }),
+  "testing/RaftTest.ClusterControl.setLinks": (more) => flatMap(cluster, (own) => own.setLinks(more)),
+  "testing/RaftTest.ClusterControl.awaitLeader": (more) => flatMap(cluster, (own) => own.awaitLeader(more)),
+  "testing/RaftTest.ClusterControl.until": (more) =>
+    flatMap(cluster, (own) => own.until("now", () => true, more)),
+  "testing/RaftTest.ClusterControl.drive": (more) => flatMap(cluster, (own) => own.drive(Effect.void, more)),
+  "testing/RaftTest.Disk.scan": (more) => Effect.map(disk, (own) => own.scan(more)),
+  "testing/RaftTest.make": (more) => RaftTest.make(Counter, more),
+  "testing/RaftTest.makeService": (more) => RaftTest.makeService(Layer.empty, more),
+  "testing/RaftTest.makeOnDisk": (more) => RaftTest.makeOnDisk(engine, Layer.empty, more),
+  "testing/RaftTest.simulate": (more) => RaftTest.simulate(Counter, [], more),
+  "testing/RaftTest.simulateSeed": (more) => RaftTest.simulateSeed(Counter, [], 1, more),
+  "testing/RaftTest.simulateService": (more) => RaftTest.simulateService(Layer.empty, unused, more),
+  "testing/RaftTest.simulateOnDisk": (more) => RaftTest.simulateOnDisk(engine, Layer.empty, unused, more),
+  "testing/RaftTest.workload": (more) => RaftTest.workload(Counter, { next: () => unused, ...more }),
+  "transport-tcp/TcpClientServer.make": (more) => TcpClientServer.make({ listen, ...more }),
+  "transport-tcp/TcpClientServer.layer": (more) => TcpClientServer.layer({ listen, ...more }),
+  "transport-tcp/TcpClientTransport.make": (more) => TcpClientTransport.make(more),
+  "transport-tcp/TcpClientTransport.layer": (more) => TcpClientTransport.layer(more),
+  "transport-tcp/TcpClientTransport.layerTls": (more) =>
+    TcpClientTransport.layerTls({ tls: unused, ...more }),
+  "transport-tcp/TcpTransport.make": (more) => TcpTransport.make({ listen, ...more }),
+  "transport-tcp/TcpTransport.layer": (more) => TcpTransport.layer({ listen, ...more }),
+  "web/MachineAtoms.make": (more) => MachineAtoms.make({}, { urls: ["/"], ...more }),
+  "web/MachineAtoms.MachineAtoms.list": (more) =>
+    MachineAtoms.make({}, { urls: ["/"] }).list("Rows" as never, more as never),
+  "web/MachineWeb.layer": (more) => MachineWeb.layer("api", {}, Counter, { caller: () => unused, ...more }),
+  "web/MachineWeb.layerGroup": (more) =>
+    MachineWeb.layerGroup(HttpApi.make("api").add(MachineHttp.group("api", {})), "api", {}, Counter, {
+      caller: () => unused,
+      ...more
+    }),
+  "web/MachineWeb.layerCaller": (more) => MachineWeb.layerCaller({ caller: () => unused, ...more }),
+  "web/StaticFiles.layer": (more) => StaticFiles.layer({ root: "unused", ...more }),
+  "web/WebServer.layer": (more) => WebServer.layer({ port: 0, ...more })
+}
