@@ -13,7 +13,7 @@ interface Options {
 }
 
 const schema = OptionSchema.struct<Options>()({
-  directory: OptionSchema.string("a path"),
+  directory: Schema.Union([OptionSchema.string("a path"), OptionSchema.Callback]),
   timeoutMillis: OptionSchema.duration("2 seconds"),
   maxBytes: Schema.optional(OptionSchema.Bytes),
   mode: Schema.optional(Schema.Literals(["fast", "safe"])),
@@ -49,7 +49,7 @@ it.each([
   [{ http: { prot: 1 } }, "http.prot: unknown option; did you mean port? Expected one of: port"],
   [{ http: {} }, "http.port: missing; expected an integer of at least 1"],
   [{ http: 1 }, "http: invalid value 1: expected string or an object with { port }"],
-  [{ directory: 1 }, "directory: invalid value 1: expected a path"],
+  [{ directory: 1 }, "directory: invalid value 1: expected a path or a function"],
   [{ timeout: "soon" }, `timeout: invalid value "soon": ${duration}`],
   [{ timeout: null }, `timeout: invalid value null: ${duration}`],
   [{ timeout: { minutes: 1, secnds: 30 } }, `timeout: invalid value: ${duration}`],

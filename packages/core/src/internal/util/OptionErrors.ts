@@ -20,7 +20,7 @@ export const toInvalidOptions = (issue: SchemaIssue.Issue, given: unknown, name?
   const field = fields.find((each) => each.name === keys.at(-1))
   if (leaf._tag === "MissingKey" && field !== undefined) {
     const type = SchemaAST.isUnknown(field.type) ? SchemaAST.toEncoded(field.type) : field.type
-    return invalid(`missing; ${toPhrase(SchemaIssue.defaultLeafHook(new SchemaIssue.InvalidType(type)))}`)
+    return invalid(`missing; ${describeType(type)}`)
   }
   // A check of several options together brings its own sentence.
   if (leaf._tag === "InvalidValue" && leaf.annotations?.message !== undefined) return invalid(first.message)
@@ -28,7 +28,9 @@ export const toInvalidOptions = (issue: SchemaIssue.Issue, given: unknown, name?
     (inner, key) => (Predicate.hasProperty(inner, key) ? inner[key] : undefined),
     given
   )
-  return invalid(`invalid value${show(value, path)}: ${toPhrase(first.message)}`)
+  return invalid(
+    `invalid value${show(value, path)}: ${leaf._tag === "AnyOf" ? describeType(leaf.ast) : toPhrase(first.message)}`
+  )
 }
 
 type Fields = SchemaAST.Objects["propertySignatures"]
@@ -37,9 +39,15 @@ type Fields = SchemaAST.Objects["propertySignatures"]
 const findLeaf = (issue: SchemaIssue.Issue, fields: Fields): { leaf: SchemaIssue.Issue; fields: Fields } => {
   if (issue._tag === "Composite")
     return findLeaf(issue.issues[0], SchemaAST.isObjects(issue.ast) ? issue.ast.propertySignatures : [])
+  // A value that has the type of no member of a union is told about all of them.
+  if (issue._tag === "AnyOf" && issue.issues.every(({ _tag }) => _tag === "InvalidType"))
+    return { leaf: issue, fields }
   const cause = "issue" in issue ? issue.issue : issue._tag === "AnyOf" ? issue.issues[0] : undefined
   return cause === undefined ? { leaf: issue, fields } : findLeaf(cause, fields)
 }
+
+const describeType = (type: SchemaAST.AST): string =>
+  toPhrase(SchemaIssue.defaultLeafHook(new SchemaIssue.InvalidType(type)))
 
 const toPhrase = (message: string): string =>
   message
@@ -53,7 +61,7 @@ const secretNames = /^(user|password|authorization|tls|archive)$/
 const show = (value: unknown, path: ReadonlyArray<string>): string => {
   const mayBeSecret = path.length === 0 || path.some((name) => secretNames.test(name))
   if (Predicate.isObjectKeyword(value) || (mayBeSecret && Predicate.isNotNullish(value))) return ""
-  return ` ${Formatter.format(Predicate.isString(value) ? hideCredentials(value.slice(0, 2000)).slice(0, 200) : value)}`
+  return ` ${Formatter.format(Predicate.isString(value) ? hideCredentials(value).slice(0, 200) : value)}`
 }
 
 const hideCredentials = (url: string): string => url.replace(/^(\w+:\/\/)?.*@/s, "$1…@")
