@@ -90,9 +90,10 @@ export const ruleOut =
   <Tag extends Reason["_tag"]>(...tags: ReadonlyArray<Tag>) =>
   <A, E extends KvError.KvError, R>(call: Effect.Effect<A, E, R>) => {
     type Rest = Without<E["reason"], Tag>
-    const remains = (error: E): error is E & Rest => !tags.some((tag) => tag === error.reason._tag)
     return Effect.catch(call, (error): Effect.Effect<never, Rest> =>
-      remains(error) ? Effect.fail(error) : Effect.die(error)
+      tags.some((tag) => tag === error.reason._tag)
+        ? Effect.die(error)
+        : Effect.fail(error as unknown as Rest)
     )
   }
 
