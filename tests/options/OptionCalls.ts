@@ -33,6 +33,7 @@ import * as HttpApi from "effect/http-api/HttpApi"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
 import { ListEngine } from "../support/fixtures/ListEngine.ts"
+import { storeCalls } from "./StoreCalls.ts"
 
 class Counter extends StateMachine.Service<Counter>()("Counter", {
   state: Schema.Int,
@@ -85,6 +86,7 @@ const { flatMap } = Effect
 export type Calls = Readonly<Record<string, (more: object) => unknown>>
 
 export const calls: Calls = {
+  ...storeCalls,
   "archive/Archive.make": (more) => Archive.make({ url: "file:unused", ...more }).layer(Counter.layerMemory),
   "archive/Archive.export": (more) =>
     flatMap(ObjectStore.makeMemory, (store) => Archive.export(store, { at: "latest", ...more })),

@@ -19,7 +19,9 @@ const notOptions = [
   /^web\/MachineHttp\.group$/,
   // All machines share their methods' options, which `core/StateMachine` covers.
   /^cluster\/ClusterMachine\./,
-  /^(kv|etcd)\//
+  /^kv\/KvMachine\./,
+  // A caller, or what a client has presented.
+  /^kv\/Auth\.Auth\.(identify|kvFor|requireRoot|requireUser|checkRead)$/
 ]
 
 /** Options whose value is passed on as it is: a service, a class, a stored format, or a result of the library. */

@@ -8,14 +8,15 @@
  */
 import { RoleOf } from "@effect-raft/core/CertificateRole"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { toMillis } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as Tls from "@effect-raft/transport-tcp/Tls"
-import { checkServer, makeCredentials } from "@effect-raft/transport-tcp/unstable"
+import { checkServer, makeCredentials, tlsSchema } from "@effect-raft/transport-tcp/unstable"
 import * as NodeStream from "@effect/platform-node/NodeStream"
 import type * as Grpc from "@grpc/grpc-js"
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { isIP } from "node:net"
@@ -40,6 +41,17 @@ export interface Options {
   /** The deadline of each call that is not a stream. Default: 10 seconds. */
   readonly timeout?: Duration.Input | undefined
 }
+
+const endpointPattern = /^(?:(https?):\/\/)?([^/@\s]+:\d+)\/?$/
+
+const schema = OptionSchema.struct<Options>()({
+  endpoint: OptionSchema.string(
+    'a URL such as "http://127.0.0.1:2379", or "https://etcd-1:2379" with a certificate',
+    (text) => endpointPattern.test(text)
+  ),
+  tls: Schema.optional(tlsSchema),
+  timeoutMillis: OptionSchema.duration("10 seconds")
+})
 
 /**
  * gRPC metadata, such as `{ token }` from `Authenticate`, or `{ hasleader: "true" }`.
@@ -90,18 +102,12 @@ export interface EtcdClient {
 export const make: (
   options: Options
 ) => Effect.Effect<EtcdClient, InvalidOptions | Tls.CredentialsInvalid, Scope.Scope> = Effect.fnUntraced(
-  function* ({ endpoint, timeout = "10 seconds", tls }) {
-    const timeoutMillis = yield* toMillis("timeout", timeout)
-    const [, scheme, address] = /^(?:(https?):\/\/)?([^/@\s]+:\d+)\/?$/.exec(endpoint) ?? []
-    if (address === undefined || (scheme === "http" && tls !== undefined)) {
-      const expected =
-        tls === undefined
-          ? '"http://127.0.0.1:2379"'
-          : '"https://etcd-1:2379", because there is a certificate'
-      return yield* new InvalidOptions({
-        option: "endpoint",
-        detail: `invalid value "${endpoint}": expected a URL such as ${expected}`
-      })
+  function* (options) {
+    const { endpoint, timeoutMillis, tls } = yield* OptionSchema.decode(schema, options)
+    const [, scheme, address = ""] = endpointPattern.exec(endpoint)!
+    if (scheme === "http" && tls !== undefined) {
+      const detail = `invalid value "${endpoint}": expected a URL such as "https://etcd-1:2379", because there is a certificate`
+      return yield* new InvalidOptions({ option: "endpoint", detail })
     }
     // Loaded on demand, because a node needs this client only to forward a change of members.
     const grpc = yield* Effect.promise(() => import("@grpc/grpc-js"))

@@ -3,10 +3,12 @@
  *
  * @since 0.1.0
  */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Key from "@effect-raft/kv/Key"
 import { KvImport } from "@effect-raft/kv/unstable"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
 import type { EtcdClient, EtcdError, Metadata, Response } from "./EtcdClient.ts"
 import { codes } from "./internal/protocol/EtcdError.ts"
@@ -50,6 +52,11 @@ export interface Options {
   readonly onProgress?: ((progress: Progress) => Effect.Effect<void>) | undefined
 }
 
+const schema = OptionSchema.struct<Options>()({
+  metadata: Schema.optional(Schema.Record(Schema.String, Schema.UndefinedOr(Schema.String))),
+  onProgress: Schema.optional(OptionSchema.Callback)
+})
+
 const first = Uint8Array.of(0)
 const pageBytes = 8 * 1024 * 1024
 const maxPageKeys = 10_000
@@ -79,7 +86,9 @@ export const read: (
   options?: Options
 ) => Effect.Effect<Progress & { readonly backup: Stream.Stream<Uint8Array> }, ImportFailed> =
   Effect.fnUntraced(
-    function* (etcd: EtcdClient, { metadata, onProgress = () => Effect.void }: Options = {}) {
+    function* (etcd: EtcdClient, options: Options = {}) {
+      const { metadata } = yield* OptionSchema.decode(schema, options)
+      const { onProgress = () => Effect.void } = options
       const { count, header } = yield* etcd.call(
         "Range",
         { key: first, range_end: first, count_only: true },

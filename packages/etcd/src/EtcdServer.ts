@@ -6,24 +6,29 @@
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { toBytes, toMillis } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
 import { Auth } from "@effect-raft/kv/Auth"
 import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
-import { defaultMaxConnections, makeListener, makePortQueues } from "@effect-raft/transport-tcp/unstable"
+import {
+  defaultMaxConnections,
+  makeListener,
+  makePortQueues,
+  securityFields
+} from "@effect-raft/transport-tcp/unstable"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Inspectable from "effect/Inspectable"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
 import * as Gateway from "./internal/server/Gateway.ts"
 import * as Grpc from "./internal/server/Grpc.ts"
 import * as Connections from "./internal/server/Connections.ts"
@@ -114,7 +119,12 @@ export const layer = (
 const shutdownMillis = 2000
 
 const make = Effect.fnUntraced(function* (options: Options) {
-  const { listen, maxConnections, maxHeldBytes, progressMillis } = yield* check(options)
+  const {
+    listen,
+    maxConnections = defaultMaxConnections("clients"),
+    maxHeldBytes,
+    progressIntervalMillis
+  } = yield* check(options)
   const { tls } = options
   const backend = yield* Backend.make
   const auth = yield* Auth
@@ -129,7 +139,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
   const { idle, routes } = yield* Routes.make(
     {
       ...KvService.make(backend, access, maxHeldBytes),
-      ...WatchService.make(backend, access, progressMillis),
+      ...WatchService.make(backend, access, progressIntervalMillis),
       ...LeaseService.make(backend, access),
       ...LockService.make(backend, access),
       ...ClusterService.make(backend, access, { url, tls }),
@@ -175,43 +185,31 @@ const make = Effect.fnUntraced(function* (options: Options) {
   return { url: url(), port }
 })
 
-const names: ReadonlyArray<string> = [
-  "listen",
-  "url",
-  "tls",
-  "insecure",
-  "maxConnections",
-  "maxHeldBytes",
-  "progressInterval"
-] satisfies ReadonlyArray<keyof Options>
+const expectedUrl = 'the URL at which clients reach this node, such as "https://db-1:2379"'
 
-const check = Effect.fnUntraced(function* (options: Options) {
-  const { insecure = false, maxConnections = defaultMaxConnections("clients"), tls, url } = options
-  const invalid = (option: keyof Options, expected: string) =>
-    new InvalidOptions({
-      option,
-      detail: `invalid value "${Inspectable.toStringUnknown(options[option])}": expected ${expected}`
-    })
-  // Node runs TypeScript without checking its types, and a typo would silently leave the default.
-  const unknown = Object.keys(options).find((name) => !names.includes(name))
-  if (unknown !== undefined)
-    return yield* new InvalidOptions({
-      option: unknown,
-      detail: `unknown option; expected one of: ${names.join(", ")}`
-    })
-  const listen =
-    typeof options.listen === "string"
-      ? Result.getOrUndefined(Host.hostPortFromString(options.listen))
-      : undefined
-  if (listen === undefined) return yield* invalid("listen", 'an address such as "127.0.0.1:2379"')
-  if (tls === undefined && !insecure && !Tls.isLoopback(listen.host))
-    return yield* invalid("listen", "a loopback address. Set tls, or insecure if the network can be trusted")
-  const isEveryAddress = NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host)
-  if (url === undefined ? isEveryAddress : !/^https?:\/\/[^/]+:\d+$/.test(url))
-    return yield* invalid("url", 'the URL at which clients reach this node, such as "https://db-1:2379"')
-  if (!(Number.isInteger(maxConnections) && maxConnections > 0))
-    return yield* invalid("maxConnections", "a positive integer")
-  const maxHeldBytes = yield* toBytes("maxHeldBytes", options.maxHeldBytes, 256 * 1024 * 1024)
-  const progressMillis = yield* toMillis("progressInterval", options.progressInterval ?? "5 seconds")
-  return { listen, maxConnections, maxHeldBytes, progressMillis }
+const schema = OptionSchema.struct<Options>()({
+  listen: OptionSchema.string('an address such as "127.0.0.1:2379"', (text) =>
+    Result.isSuccess(Host.hostPortFromString(text))
+  ),
+  url: Schema.optional(OptionSchema.string(expectedUrl, (text) => /^https?:\/\/[^/]+:\d+$/.test(text))),
+  ...securityFields,
+  maxConnections: Schema.optional(OptionSchema.Count),
+  maxHeldBytes: OptionSchema.size("256 MiB"),
+  progressIntervalMillis: OptionSchema.duration("5 seconds")
+})
+
+const check = Effect.fnUntraced(function* (given: Options) {
+  const options = yield* OptionSchema.decode(schema, given)
+  const listen = Host.hostPortFromStringUnsafe(options.listen)
+  if (options.tls === undefined && options.insecure !== true && !Tls.isLoopback(listen.host)) {
+    const detail = `invalid value "${options.listen}": expected a loopback address. Set tls, or insecure if the network can be trusted`
+    return yield* new InvalidOptions({ option: "listen", detail })
+  }
+  if (
+    options.url === undefined &&
+    NetAddress.isIpAddress(listen.host) &&
+    NetAddress.isUnspecified(listen.host)
+  )
+    return yield* new InvalidOptions({ option: "url", detail: `missing; expected ${expectedUrl}` })
+  return { ...options, listen }
 })

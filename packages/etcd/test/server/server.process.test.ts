@@ -123,7 +123,7 @@ it.live("wrong options and a port in use are typed errors", () =>
     const mistakes = [
       [{ listen: "2379" }, 'listen: invalid value "2379"'],
       [{ listen: "10.0.0.1:2379" }, "Set tls, or insecure"],
-      [{ listen: "0.0.0.0:2379", insecure: true }, "url: invalid value"],
+      [{ listen: "0.0.0.0:2379", insecure: true }, "url: missing; expected the URL"],
       [{ listen: "127.0.0.1:0", progress: 1 }, "progress: unknown option"],
       [{ listen: new URL(url).host }, "the address is in use"]
     ] as const

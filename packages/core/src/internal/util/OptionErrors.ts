@@ -55,7 +55,7 @@ const toPhrase = (message: string): string =>
     .replace(" | undefined", "")
     .replaceAll(" | ", " or ")
 
-const secretNames = /^(user|password|authorization|tls|archive)$/
+const secretNames = /^(user|password|authorization|metadata|tls|archive)$/
 
 /** Messages end up in logs. So they show no object, no value of an option that may hold a secret, and no credentials in a URL. */
 const show = (value: unknown, path: ReadonlyArray<string>): string => {
