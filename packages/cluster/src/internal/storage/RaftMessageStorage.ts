@@ -10,7 +10,7 @@
  * A message that does not fit into a command of the log would be refused each time, and workflows would send it again and again. So
  * the caller gets a defect with {@link MessageTooLarge}, and in the place of a large reply that defect is saved.
  */
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
 import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
