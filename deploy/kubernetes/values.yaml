@@ -24,10 +24,10 @@ store: false
 # there. 0 if it has none.
 webPort: 0
 
-# For an application: further options of NodeRaft.layer. They are merged into RAFT_OPTIONS.
+# Further options of NodeRaft.layer, such as config or http.allowedHosts. They are merged into RAFT_OPTIONS.
 options: {}
 
-# Further arguments of the image's entry point. For the store, these are flags of `effect-raft serve`.
+# Further arguments of the image's entry point. For the store, these are flags of `effect-raft serve`, such as --quota.
 args: []
 
 # Further environment variables, as NAME: "value". Kubernetes replaces $(OTHER) in a value by that variable, and $$ by $.

@@ -9,13 +9,15 @@ import { KvServer, layer, type TryAgain, Write } from "./KvServer.ts"
 const n = Number(process.argv[2])
 const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
 
-const raft = NodeRaft.layerService({
+// The variable RAFT_OPTIONS can override these options, and add others.
+const options = NodeRaft.optionsFromEnv({
   nodeId: `n${n}`,
   // Any further node waits until it is added to the cluster.
   ...(n <= 3 ? { members } : { join: true, address: `127.0.0.1:${7000 + n}` }),
   directory: `data/n${n}`,
   http: `127.0.0.1:${7100 + n}`
 })
+const raft = NodeRaft.layerServiceConfig(options)
 
 const Retry = NodeHttp.apiError(503, "Retry", "Send the same request again, to any server.", {})
 const error = [Retry, NodeHttp.BadRequest] as const

@@ -12,7 +12,10 @@ const startProgram = Effect.fnUntraced(function* (program: string) {
   const port = yield* Effect.orDie(Ports.reserve((from) => [from, from + 1]))
   const running = yield* start([], "", {
     program: NodePath.resolve(import.meta.dirname, "../../examples", program),
-    env: { NODE_ID: "n1", MEMBERS: `n1=127.0.0.1:${port + 1}`, DATA: directory, PORT: `${port}` }
+    env: {
+      RAFT_OPTIONS: JSON.stringify({ nodeId: "n1", members: { n1: `127.0.0.1:${port + 1}` }, directory }),
+      PORT: `${port}`
+    }
   })
   return { directory, running, visit: Http.request("GET", `http://127.0.0.1:${port}/`) }
 })

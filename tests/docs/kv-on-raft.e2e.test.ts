@@ -196,8 +196,9 @@ it("a bundle of the example has no code that runs state machines, unlike one of 
   const modules = await bundle("examples/kv-on-raft/main.ts")
   assert.isTrue(modules.some((module) => module.endsWith("Election.ts")))
   assert.deepEqual(modules.filter(isAboveRaft), [])
-  // The admin API needs the Schemas of the status and of calls, but nothing that runs a machine.
-  const runsMachines = (module: string) => /^(machines.(host|replica)|service.(node|layers))\b/.test(module)
+  // The node needs the Schemas of the options, the status and calls, but nothing that runs a machine.
+  const runsMachines = (module: string) =>
+    /^(machines.(host|replica)|service.(node|layers(?!.RaftOptions)))\b/.test(module)
   assert.deepEqual((await bundle("examples/kv-on-raft/node.ts")).filter(runsMachines), [])
   assert.isNotEmpty((await bundle("docs/snippets/readme-counter.ts")).filter(runsMachines))
 })

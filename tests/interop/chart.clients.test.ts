@@ -1,5 +1,7 @@
 /** The Helm chart, as far as it can be tested without a kubelet. tests/kubernetes has the rest. */
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
+import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as Command from "../support/Command.ts"
 import * as ApiServer from "./ApiServer.ts"
@@ -12,7 +14,7 @@ const render = (values: string, release = "shop") =>
   Programs.run("helm", ["template", release, chart, "--set", required, "--set", values])
 
 const variants = [
-  "store=true,args={--quota=100,--allowed-host=db},listenHost=[::]",
+  "store=true,args={--quota=100},options.http.allowedHosts={db},listenHost=[::]",
   "webPort=3000,secret=shop,replicas=7,options.config.electionTimeout=3000,env.A=b,cpu=2",
   `maintenance=true,restore=a_b_${"0".repeat(32)}@2026-03-01T14:30:00+01:00`,
   "storage.className=ssd,tlsSecret=mine,imagePullSecrets[0].name=registry,nodeSelector.disk=ssd," +
@@ -51,6 +53,25 @@ Command.scenario("the store's quota follows from its memory, unless args has one
   })
 )
 
+Command.scenario("the store and an application get the same RAFT_OPTIONS, which a node accepts", () =>
+  Effect.gen(function* () {
+    const variableOf = (store: boolean) =>
+      Effect.map(
+        render(`store=${store},options.config.leaseReads=true,options.http.allowedHosts={db}`),
+        (text) =>
+          String(JSON.parse(/RAFT_OPTIONS, value: (".*")/.exec(text)![1]!)).replaceAll("$(POD)", "shop-0")
+      )
+    const env = { RAFT_OPTIONS: yield* variableOf(true) }
+    expect(yield* variableOf(false)).toBe(env.RAFT_OPTIONS)
+    expect(yield* NodeRaft.optionsFromEnv().parse(ConfigProvider.fromEnv({ env }))).toMatchObject({
+      members: { "shop-2": "shop-2.shop:7001" },
+      autopilot: { maxStopDelay: 270_000 },
+      config: { leaseReads: true },
+      http: { allowedHosts: ["shop-http", "shop-http.default.svc", "db"] }
+    })
+  })
+)
+
 Command.scenario("a wrong value is refused, with its name and what is expected", () =>
   Effect.gen(function* () {
     const mistakes = {
@@ -65,12 +86,13 @@ Command.scenario("a wrong value is refused, with its name and what is expected",
       "restore=latest": /the name that the waiting pods log/,
       [`restore=a_b_${"0".repeat(32)}@2026-03-01T14:30`]: /a time with its zone/,
       "webPort=80": /from 1024 on/,
-      "store=true,webPort=3000": /are for an application/,
+      "store=true,webPort=3000": /is for an application/,
       "store=true,memory=512Mi": /three times the size/,
       "options.join=true": /options.join is set by the chart/,
       "options.http=0.0.0.0:9": /options.http has an address/,
       "options.clients.listen=0.0.0.0:9": /options.clients has an address/,
       "store=true,args={--archive=s3://other}": /args has --archive, which is set by the chart/,
+      "store=true,args={--allowed-host=db}": /args has --allowed-host/,
       "maintenance=null": /missing property 'maintenance'/,
       "env.RESTORE=x": /env.RESTORE is set by the chart/
     }

@@ -160,6 +160,11 @@ export const calls: Calls = {
   "node/NodeRaft.layerService": (more) => NodeRaft.layerService({ ...node, ...more }),
   "node/NodeRaft.layerOnDisk": (more) => NodeRaft.layerOnDisk({ ...node, ...more }),
   "node/NodeRaft.layerConfig": (more) => NodeRaft.layerConfig(Counter, Config.succeed({ ...node, ...more })),
+  "node/NodeRaft.layerServiceConfig": (more) =>
+    NodeRaft.layerServiceConfig(Config.succeed({ ...node, ...more })),
+  "node/NodeRaft.layerOnDiskConfig": (more) =>
+    NodeRaft.layerOnDiskConfig(Config.succeed({ ...node, ...more })),
+  "node/NodeRaft.optionsFromEnv": (more) => NodeRaft.optionsFromEnv(node, more),
   "node/NodeRaft.layerDev": (more) => NodeRaft.layerDev(Counter, more),
   "node/NodeRaft.layerClient": (more) => NodeRaft.layerClient(Counter, { endpoints, ...more }),
   "sqlite/SqlBackup.fromFile": (more) =>

@@ -13,8 +13,8 @@
   {{- if not (regexMatch "^([\\w.-]+_[0-9a-f]{32}(~\\d+)?(@(\\d+|[\\d-]{10}T[\\d:.]{5,}(Z|[+-][\\d:]{5})))?)?$" (.restore | default "")) -}}
     {{- fail (printf "restore is %q. Expected HISTORY or HISTORY@TIME, with the name that the waiting pods log, and a time with its zone, such as 2026-03-01T14:30:00Z" .restore) -}}
   {{- end -}}
-  {{- if and .store (or .webPort .options) -}}
-    {{- fail "webPort and options are for an application. The store takes further flags in args" -}}
+  {{- if and .store .webPort -}}
+    {{- fail "webPort is for an application. Remove it" -}}
   {{- end -}}
   {{- if and .store (lt (include "effect-raft.quota" $ | int) 1) -}}
     {{- fail (printf "memory is %s. The store needs 512Mi, and three times the size of its data" .memory) -}}
@@ -39,10 +39,10 @@
     {{- end -}}
   {{- end -}}
   {{- if .store -}}
-    {{- range include "effect-raft.storeArgs" $ | fromYamlArray -}}
+    {{- range .args -}}
       {{- $flag := splitList "=" . | first -}}
-      {{- if and (ne $flag "--allowed-host") (include "effect-raft.hasArg" (list $ $flag)) -}}
-        {{- fail (printf "args has %s, which is set by the chart. Remove it" $flag) -}}
+      {{- if regexMatch "^--(node-id|member|join|(no-)?autopilot|max-stop-delay|directory|listen|http(-url)?|clients(-at)?|allowed-host|archive|restore)$" $flag -}}
+        {{- fail (printf "args has %s, which is set by the chart. Remove it, and see the values options, archive and restore" $flag) -}}
       {{- end -}}
     {{- end -}}
   {{- end -}}

@@ -5,18 +5,6 @@
 $(POD).{{ .Release.Name }}.{{ .Release.Namespace }}.svc
 {{- end -}}
 
-{{/* The first three pods create the cluster. Later ones join it. */}}
-{{- define "effect-raft.members" -}}
-{{- range until 3 }}
-{{ $.Release.Name }}-{{ . }}: {{ $.Release.Name }}-{{ . }}.{{ $.Release.Name }}:7001
-{{- end -}}
-{{- end -}}
-
-{{/* The node needs the rest of the grace period to close its files and to finish its last upload. */}}
-{{- define "effect-raft.maxStopDelayMillis" -}}
-{{ mul (sub .Values.gracePeriodSeconds 30) 1000 }}
-{{- end -}}
-
 {{/* In MiB. The store needs memory for three times its data, and 512 MiB more. */}}
 {{- define "effect-raft.quota" -}}
 {{- $mebibytes := mul (regexFind "[0-9]+" .Values.memory) (hasSuffix "Gi" .Values.memory | ternary 1024 1) -}}
@@ -28,24 +16,9 @@ $(POD).{{ .Release.Name }}.{{ .Release.Namespace }}.svc
 {{- range (first .).Values.args }}{{ if eq (splitList "=" . | first) (last $) }}yes{{ end }}{{ end -}}
 {{- end -}}
 
-{{/* The arguments of the store. It finds its certificate by the variables that the command in the pod uses too. */}}
+{{/* The arguments of the store. They set only what is not in RAFT_OPTIONS. */}}
 {{- define "effect-raft.storeArgs" -}}
 - serve
-- --node-id=$(POD)
-{{- range $id, $address := include "effect-raft.members" . | fromYaml }}
-- --member={{ $id }}={{ $address }}
-{{- end }}
-- --autopilot
-- --stateful-set={{ .Release.Name }}
-- --max-stop-delay={{ include "effect-raft.maxStopDelayMillis" . }}
-- --directory=/data/node
-- --listen={{ .Values.listenHost }}:7001
-- --http={{ .Values.listenHost }}:7101
-- --http-url=https://{{ include "effect-raft.host" . }}:7101
-- --clients={{ .Values.listenHost }}:7201
-- --clients-at={{ include "effect-raft.host" . }}:7201
-- --allowed-host={{ .Release.Name }}-http
-- --allowed-host={{ .Release.Name }}-http.{{ .Release.Namespace }}.svc
 {{- if not (include "effect-raft.hasArg" (list . "--quota")) }}
 - --quota={{ include "effect-raft.quota" . }}
 {{- end }}
@@ -57,20 +30,31 @@ $(POD).{{ .Release.Name }}.{{ .Release.Namespace }}.svc
 - --restore=$(RESTORE)
 {{- end -}}
 
-{{/* The options of an application's NodeRaft.layer. */}}
+{{/* RAFT_OPTIONS, for the store and for an application. */}}
 {{- define "effect-raft.options" -}}
 nodeId: $(POD)
-members: {{ include "effect-raft.members" . | fromYaml | toJson }}
+# The first three pods create the cluster. Later ones join it.
+members:
+  {{- range until 3 }}
+  {{ $.Release.Name }}-{{ . }}: {{ $.Release.Name }}-{{ . }}.{{ $.Release.Name }}:7001
+  {{- end }}
 directory: /data/node
 listen: "{{ .Values.listenHost }}:7001"
 http:
   listen: "{{ .Values.listenHost }}:7101"
   url: https://{{ include "effect-raft.host" . }}:7101
+  allowedHosts:
+    - {{ .Release.Name }}-http
+    - {{ .Release.Name }}-http.{{ .Release.Namespace }}.svc
+    {{- range dig "http" "allowedHosts" list (.Values.options | default dict) }}
+    - {{ quote . }}
+    {{- end }}
 clients:
   listen: "{{ .Values.listenHost }}:7201"
   address: {{ include "effect-raft.host" . }}:7201
 tls: { certificateFile: /tls/tls.crt, keyFile: /tls/tls.key, authorityFile: /tls/ca.crt }
 autopilot:
   kubernetes: { statefulSet: {{ quote .Release.Name }}, port: 7001 }
-  maxStopDelay: {{ include "effect-raft.maxStopDelayMillis" . }}
+  # The node needs the rest of the grace period to close its files and to finish its last upload.
+  maxStopDelay: {{ mul (sub .Values.gracePeriodSeconds 30) 1000 }}
 {{- end -}}

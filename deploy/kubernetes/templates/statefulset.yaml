@@ -81,10 +81,8 @@ spec:
             - { name: POD, valueFrom: { fieldRef: { apiVersion: v1, fieldPath: metadata.name } } }
             - { name: ARCHIVE, value: {{ quote .Values.archive }} }
             - { name: RESTORE, value: "file:/settings/restore" }
-            {{- if not .Values.store }}
-            {{- $options := mergeOverwrite (include "effect-raft.options" . | fromYaml) (.Values.options | default dict) }}
+            {{- $options := mergeOverwrite (.Values.options | default dict | deepCopy) (include "effect-raft.options" . | fromYaml) }}
             - { name: RAFT_OPTIONS, value: {{ toJson $options | quote }} }
-            {{- end }}
             {{- with .Values.webPort }}
             - { name: PORT, value: {{ quote . }} }
             {{- end }}

@@ -14,13 +14,17 @@ import type { Administration } from "@effect-raft/core/RaftNode"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import type { Options as KubernetesOptions } from "./internal/autopilot/Kubernetes.ts"
 import * as Pilot from "./internal/autopilot/Pilot.ts"
-import { Autopilot, MemberSource, type Options } from "./internal/autopilot/Service.ts"
+import {
+  Autopilot,
+  type KubernetesOptions,
+  MemberSource,
+  type Options
+} from "./internal/autopilot/Service.ts"
 
-export type { Options as KubernetesOptions } from "./internal/autopilot/Kubernetes.ts"
 export {
   Autopilot,
+  type KubernetesOptions,
   MemberSource,
   type Options,
   SourceUnavailable,

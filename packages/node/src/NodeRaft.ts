@@ -23,11 +23,13 @@ import * as Redacted from "effect/Redacted"
 import type * as NodeHttp from "./NodeHttp.ts"
 import * as Assembly from "./internal/Assembly.ts"
 import * as Dev from "./internal/Dev.ts"
+import * as Environment from "./internal/Environment.ts"
 import * as Launch from "./internal/Launch.ts"
 import * as OptionTypes from "./internal/Options.ts"
 import type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
 import * as V8Heap from "./internal/V8Heap.ts"
 
+export type { PartialOptions } from "./internal/Environment.ts"
 export type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
 
 /**
@@ -133,26 +135,46 @@ export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
   ) as never
 
 /**
+ * The options of a node from the variable `RAFT_OPTIONS`, which has them as JSON. Pass the result to {@link layerConfig},
+ * {@link layerServiceConfig} or {@link layerOnDiskConfig}.
+ *
+ * The variable overrides `defaults`, and `overrides`, such as your flags, override both. They are merged key by key, also within
+ * `config`, `http`, `clients`, `tls`, `autopilot` and `attributes`. `members` and lists are replaced as a whole, and `members` and
+ * `join: true` replace each other. `undefined` overrides nothing, and `null` is refused. In the variable, `autopilot.kubernetes` has
+ * the options of `Autopilot.layerKubernetes`, which then is the source of members.
+ *
+ * Fails with `ConfigError` if the JSON is malformed, or if an option is missing, unknown or invalid.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export const optionsFromEnv = Environment.read as {
+  (
+    defaults: Environment.PartialOptions & WithHttp,
+    overrides?: Environment.PartialOptions
+  ): Config.Config<Options & WithHttp>
+  (defaults?: Environment.PartialOptions, overrides?: Environment.PartialOptions): Config.Config<Options>
+}
+
+type WithHttp = { readonly http: string | NodeHttp.Options }
+
+/**
  * {@link layer} with options from Effect's `Config`, which reads environment variables by default. Takes one `Config` of all
- * options, or an object with a `Config` for each; write a constant as `Config.succeed(value)`.
+ * options, such as {@link optionsFromEnv}, or an object with a `Config` for each; write a constant as `Config.succeed(value)`.
  *
  * Fails with `ConfigError` if a value is missing or malformed, and otherwise like {@link layer}.
  *
  * @example
  * ```ts
- * import { Config, Schema } from "effect"
+ * import { Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
  * import { NodeRaft } from "@effect-raft/node"
  * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
  *
  * class Counter extends StateMachine.Service<Counter>()("app/Counter", { state: Schema.Int, initial: 0 }) {}
  *
- * // NODE_ID=n1 MEMBERS=n1=127.0.0.1:7001,n2=127.0.0.1:7002,n3=127.0.0.1:7003
- * const node = NodeRaft.layerConfig(Counter, {
- *   nodeId: Config.String("NODE_ID"),
- *   members: Config.Record(Schema.String, Schema.String, "MEMBERS"),
- *   directory: Config.succeed("data")
- * })
+ * // RAFT_OPTIONS='{ "nodeId": "n1", "members": { "n1": "127.0.0.1:7001" } }'
+ * const node = NodeRaft.layerConfig(Counter, NodeRaft.optionsFromEnv({ directory: "data" }))
  * NodeRuntime.runMain(NodeRaft.launch(node))
  * ```
  *
@@ -162,7 +184,7 @@ export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
 export const layerConfig: {
   <const M extends StateMachine.Machines>(
     machines: M,
-    options: Config.Wrap<Options & { readonly http: string | NodeHttp.Options }>
+    options: Config.Wrap<Options & WithHttp>
   ): Layer.Layer<StateMachine.Services<M> | NodeHttp.NodeHttp, RaftNode.StartError | Config.ConfigError>
   <const M extends StateMachine.Machines>(
     machines: M,
@@ -171,6 +193,33 @@ export const layerConfig: {
 } = (machines: StateMachine.Machines, options: unknown) =>
   // `layer` validates what was read.
   Layer.unwrap(Effect.map(OptionTypes.readConfig(options), (all) => layer(machines, all as Options)))
+
+/**
+ * {@link layerService} with options from a `Config`, such as {@link optionsFromEnv}.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerServiceConfig = <Given extends ServiceOptions>(
+  options: Config.Config<Given>
+): Layer.Layer<
+  Raft.Raft | (Given extends WithHttp ? NodeHttp.NodeHttp : never),
+  Raft.StartError | Config.ConfigError
+> => Layer.unwrap(Effect.map(options, layerService<WithHttp["http"]>))
+
+/**
+ * {@link layerOnDisk} with options from a `Config`, such as {@link optionsFromEnv}.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerOnDiskConfig = <Given extends Parameters<typeof layerOnDisk>[0]>(
+  options: Config.Config<Given>
+): Layer.Layer<
+  OnDiskRaft.OnDiskRaft | (Given extends WithHttp ? NodeHttp.NodeHttp : never),
+  Raft.StartError | Config.ConfigError,
+  OnDiskRaft.OnDiskStateMachine
+> => Layer.unwrap(Effect.map(options, layerOnDisk<WithHttp["http"]>))
 
 /**
  * Runs a single node for development, with HTTP, under `node --watch`. **It discards data, so never use it in production.**

@@ -49,7 +49,7 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Members from Kubernetes",
     "The options of `Autopilot.layerKubernetes`",
-    ["node/src/internal/autopilot/Kubernetes.ts", "Options"]
+    ["node/src/internal/autopilot/Service.ts", "KubernetesOptions"]
   ],
   ["HTTP server", "A node's option `http`", [http, "Options"]],
   [

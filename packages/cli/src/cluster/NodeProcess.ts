@@ -235,8 +235,8 @@ const commandOf = (
       ...flags
     ],
     {
-      // The certificate in the user's environment is for some other cluster.
-      env: { ...environmentWith(process.env), ...TlsFlags.withoutVariables },
+      // The certificate and the options in the user's environment are for some other cluster.
+      env: { ...environmentWith(process.env), ...TlsFlags.withoutVariables, RAFT_OPTIONS: undefined },
       extendEnv: true,
       stdin: Stream.encodeText(
         Stream.map(Stream.interruptWhen(cut, inputClosed), (nodes) => `${JSON.stringify(nodes)}\n`)

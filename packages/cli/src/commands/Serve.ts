@@ -1,44 +1,55 @@
 /**
  * `effect-raft serve`: runs one node in this process.
  */
+import { maxCommandBytes } from "@effect-raft/kv/Kv"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
+import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
-import * as Equal from "effect/Equal"
-import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Stdio from "effect/Stdio"
 import * as Stream from "effect/Stream"
-import * as CliError from "effect/cli/CliError"
+import * as Struct from "effect/Struct"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as Host from "effect/net/Host"
 import * as Signals from "../Signals.ts"
 import * as StandardOutput from "../StandardOutput.ts"
-import { untilStopped } from "../ExitCode.ts"
+import { misuse, untilStopped } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import * as TlsFlags from "../flags/TlsFlags.ts"
-import * as Ports from "../cluster/Ports.ts"
 import * as Node from "../node/Node.ts"
+
+/** A flag for an option of the node has no default, which would override RAFT_OPTIONS. */
+const optional = Flag.withDefault(undefined)
+
+const addressFlag = (name: string) =>
+  Flag.map(Flags.hostPort(name), (address) => Host.formatHostPort(address))
 
 const flags = {
   nodeId: Flags.name("node-id").pipe(
     Flag.withDescription(
       "This node's name. No other node of the cluster may have it, and a new machine gets a new name. --member must list it, " +
-        "unless --join or --stateful-set is given"
-    )
+        "unless --join is given"
+    ),
+    optional
   ),
   directory: Flags.directory.pipe(
     Flag.withDescription(
       "The directory for this node's data; created if it does not exist. Only one process can use it"
-    )
+    ),
+    optional
   ),
-  listen: Flags.hostPort("listen").pipe(Flag.withDescription("The address to listen at for the other nodes")),
-  http: Flags.hostPort("http").pipe(Flag.withDescription("The address to listen at for HTTP clients")),
+  listen: addressFlag("listen").pipe(
+    Flag.withDescription("The address to listen at for the other nodes"),
+    optional
+  ),
+  http: addressFlag("http").pipe(Flag.withDescription("The address to listen at for HTTP clients"), optional),
   httpUrl: Flags.httpUrl("http-url").pipe(
     Flag.withDescription(
       "The URL at which other nodes and clients reach --http; by default http://HOST:PORT, or https://HOST:PORT with certificates"
     ),
-    Flag.optional
+    optional
   ),
   allowedHosts: Flags.hostName("allowed-host").pipe(
     Flag.withDescription(
@@ -47,36 +58,29 @@ const flags = {
     ),
     Flag.atLeast(0)
   ),
-  keepAliveTimeoutMillis: Flags.millisAtLeast("keep-alive-timeout", 1).pipe(
-    Flag.withDescription(
-      "How long an idle HTTP connection stays open. Use more than the load balancer's timeout, or requests can be lost. " +
-        "75000 by default"
-    ),
-    Flag.withDefault(75_000)
-  ),
-  clients: Flags.hostPort("clients").pipe(
+  clients: addressFlag("clients").pipe(
     Flag.withDescription(
       "The address to listen at for native clients (docs/guides/machines/remote-clients.md), which include `put`, `get`, `delete`, `watch` and `lock`. " +
         "By default any free port on the host of --http"
     ),
-    Flag.optional
+    optional
   ),
   clientsAt: Flags.place("clients-at").pipe(
     Flag.withDescription("The address at which clients reach this node, if it differs from --clients"),
     Flag.map((address) => Host.formatHostPort(address)),
-    Flag.optional
+    optional
   ),
-  etcd: Flags.hostPort("etcd").pipe(
+  etcd: addressFlag("etcd").pipe(
     Flag.withDescription(
       "The address to listen at for etcd's clients, with gRPC and JSON (docs/guides/store/etcd-api.md); none by default"
     ),
-    Flag.optional
+    optional
   ),
   etcdUrl: Flags.httpUrl("etcd-url").pipe(
     Flag.withDescription(
       "The URL at which clients and other nodes reach the etcd API, if it differs from --etcd"
     ),
-    Flag.optional
+    optional
   ),
   historyMebibytes: Flags.intBetween("history", 1, 1024).pipe(
     Flag.withMetavar("MIB"),
@@ -91,7 +95,7 @@ const flags = {
       "The size of all keys and values above which the store refuses new and larger ones; at most 2,048. The cluster has one quota, " +
         "which the leader sets, so give all nodes the same value. Without the flag it stays as it is: 2,048 in a new cluster"
     ),
-    Flag.optional
+    optional
   ),
   archive: Flag.String("archive").pipe(
     Flag.withMetavar("URL"),
@@ -99,12 +103,12 @@ const flags = {
       "Archive every write, so that any point in time can be restored (docs/guides/operate/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
         "nodes share. Empty nodes then create no cluster while the archive has a history of one. Give all nodes the same URL; none by default"
     ),
-    Flag.optional
+    optional
   ),
   archiveRetentionDays: Flags.intBetween("archive-retention", 1, 3650).pipe(
     Flag.withMetavar("DAYS"),
     Flag.withDescription("How far back --archive can restore; 7 by default"),
-    Flag.optional
+    optional
   ),
   restore: Flag.String("restore").pipe(
     Flag.withMetavar("HISTORY[@TIME]"),
@@ -113,7 +117,7 @@ const flags = {
         "2026-03-01T14:30:00Z or at an index. The waiting nodes log the name. A history is restored only once, so the flag can stay. file:PATH names a file with the value, which they read again while they wait " +
         "(docs/guides/operate/restore.md)"
     ),
-    Flag.optional
+    optional
   ),
   members: Flags.membersIfAny.pipe(
     Flag.withDescription(
@@ -125,50 +129,46 @@ const flags = {
     Flag.withDescription(
       "Instead of --member: wait until `effect-raft member add` adds this node to a cluster"
     ),
-    Flag.withDefault(false)
+    optional
   ),
   autopilot: Flag.Boolean("autopilot").pipe(
     Flag.withDescription(
       "Make a node that comes back with an empty or an old directory a voter again (docs/guides/operate/autopilot.md). Give it to all nodes"
     ),
-    Flag.withDefault(false)
-  ),
-  statefulSet: Flags.name("stateful-set").pipe(
-    Flag.withDescription(
-      "With --autopilot, in Kubernetes: add and remove members as the replicas of this StatefulSet change. Each pod must be " +
-        "reachable at POD.NAME and the port of --listen. A node that --member does not list then joins"
-    ),
-    Flag.optional
+    optional
   ),
   maxStopDelayMillis: Flags.millisAtLeast("max-stop-delay", 1).pipe(
     Flag.withDescription(
       "With --autopilot: how long after SIGTERM the node keeps running while the majority needs it. A second signal ends the wait. None by default"
     ),
-    Flag.optional
+    optional
   ),
   preferredLeader: Flags.name("preferred-leader").pipe(
     Flag.withDescription(
       "The voter that should lead, and that takes leadership back when it has caught up; give all nodes the same value. None by default"
     ),
-    Flag.optional
+    optional
   ),
-  clusterName: Flags.clusterName,
+  clusterName: Flags.name("cluster-name").pipe(
+    Flag.withDescription("The cluster's name, the same on every node; effect-raft by default"),
+    optional
+  ),
   tls: TlsFlags.flags("This node's"),
   insecure: Flag.Boolean("insecure").pipe(
     Flag.withDescription(
       "Allow plain text to other machines, where it can be read and changed on the way. Without certificates and this flag, " +
         "--listen, --http, --clients, --etcd and --member must be addresses of this machine"
     ),
-    Flag.withDefault(false)
+    optional
   ),
-  ...Flags.timing,
+  ...Flags.timing({ electionTimeout: undefined, heartbeatInterval: undefined, requestTimeout: undefined }),
   rootPassword: Flag.FileText("reset-root-password").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(
       "Set the password of the user root to the line in FILE (docs/guides/store/etcd-api.md)"
     ),
     Flag.map((text) => Redacted.make(text.replace(/\r?\n$/, ""))),
-    Flag.optional
+    optional
   ),
   stopWithStdin: Flag.Boolean("stop-with-stdin").pipe(
     Flag.withDescription(
@@ -186,21 +186,17 @@ const flags = {
   )
 }
 
+type Input = Command.Command.Config.Infer<typeof flags>
+
 export const serve = Command.make(
   "serve",
   flags,
   Effect.fnUntraced(
     function* (input) {
+      const node = yield* readOptions(input)
       yield* ignoreSignals
-      const gate = input.linkFaults ? yield* loadGate(input) : undefined
-      return yield* Node.run({
-        ...input,
-        gate,
-        tls: TlsFlags.filesOf(input.tls),
-        httpUrl: Option.getOrElse(input.httpUrl, () =>
-          Ports.urlOf(input.http, TlsFlags.filesOf(input.tls) === undefined ? "http" : "https")
-        )
-      }).pipe(
+      const gate = input.linkFaults ? yield* loadGate(node) : undefined
+      return yield* Node.run(node, { ...input, gate }).pipe(
         Effect.raceFirst(gate?.follow ?? Effect.never),
         Effect.raceFirst(input.stopWithStdin && gate === undefined ? stdinEnded : Effect.never)
       )
@@ -210,23 +206,10 @@ export const serve = Command.make(
     StandardOutput.optional
   )
 ).pipe(
-  Command.validate((input) => {
-    const mistake =
-      Flags.validateTiming(input) ??
-      validateJoin(input) ??
-      validateAutopilot(input) ??
-      (input.join || isDeclaredLater(input) ? undefined : Flags.validateMembers(input)) ??
-      validateArchive(input) ??
-      validatePorts(input) ??
-      validateWildcardAddress(input) ??
-      TlsFlags.mistake(input.tls) ??
-      validatePlainText(input)
-    return mistake === undefined
-      ? Effect.void
-      : Effect.fail(new CliError.ValidationError({ message: mistake }))
-  }),
   Command.withDescription(
-    "Run one node of a cluster. It prints a line when it is ready, logs to standard error, and stops on Ctrl-C or " +
+    "Run one node of a cluster. It needs --node-id, --directory, --listen, --http, and --member or --join. The variable RAFT_OPTIONS " +
+      "can hold these and all other options of a node as JSON, and flags override it (docs/guides/operate/run-a-cluster.md). " +
+      "The node prints a line when it is ready, logs to standard error, and stops on Ctrl-C or " +
       "SIGTERM. SIGHUP reloads the certificates; SIGUSR1, SIGUSR2 and SIGALRM are ignored. Exit codes: 0 stopped; 1 failed, and a restart " +
       "may help; 2 wrong usage or a wrong setting, so a restart does not help; 5 its state differs from that of a majority, so do not " +
       "start it again with the same data."
@@ -249,109 +232,152 @@ const ignoreSignals = Signals.on(
 )
 
 /** Other nodes do not even load the module. */
-const loadGate = ({ http, listen }: Parameters<typeof validatePorts>[0]) =>
+const loadGate = ({ http, listen }: Node.NodeOptions) =>
   Effect.flatMap(
     Effect.promise(() => import("../faults/LinkGate.ts")),
-    (gate) => gate.make([http, listen])
+    (gate) => gate.make([http.listen, listen].map((address) => Host.hostPortFromStringUnsafe(address)))
   )
 
 const stdinEnded = Stdio.Stdio.use(({ stdin }) => Effect.ignore(Stream.runDrain(stdin)))
 
-const validateJoin = (input: {
-  readonly join: boolean
-  readonly members: Readonly<Record<string, string>>
-}): string | undefined => {
-  const count = Object.keys(input.members).length
-  if (input.join && count > 0)
+// An HTTP request is a single call, which its client does not repeat through this node's session.
+const defaults = { config: { maxCommandBytes }, exactlyOnce: false }
+
+const toOverrides = (input: Input): NodeRaft.PartialOptions => ({
+  ...Struct.pick(input, [
+    "autopilot",
+    "clusterName",
+    "directory",
+    "insecure",
+    "join",
+    "listen",
+    "nodeId",
+    "preferredLeader"
+  ]),
+  members: hasMembers(input) ? input.members : undefined,
+  http: {
+    listen: input.http,
+    url: input.httpUrl,
+    allowedHosts: input.allowedHosts.length > 0 ? input.allowedHosts : undefined
+  },
+  clients:
+    (input.clients ?? input.clientsAt) === undefined
+      ? undefined
+      : { listen: input.clients, address: input.clientsAt },
+  tls: TlsFlags.filesOf(input.tls),
+  config: {
+    electionTimeout: input.electionTimeoutMillis,
+    heartbeatInterval: input.heartbeatIntervalMillis,
+    requestTimeout: input.requestTimeoutMillis
+  }
+})
+
+/** The node checks its options itself. The checks here are for the flags, so that a message names what the user has typed. */
+const readOptions = Effect.fnUntraced(
+  function* (input: Input) {
+    const hasVariable = (yield* Config.withDefault(Config.String("RAFT_OPTIONS"), "")) !== ""
+    yield* refuse(
+      (hasVariable ? undefined : validateFlagsAlone(input)) ??
+        validateArchive(input) ??
+        validatePorts(input) ??
+        TlsFlags.mistake(input.tls)
+    )
+    const options = yield* NodeRaft.optionsFromEnv(defaults, toOverrides(input))
+    const listen = options.listen ?? options.address ?? options.members?.[options.nodeId]
+    if (listen === undefined)
+      return yield* misuse(`${options.nodeId} has no address: give --listen, or listen in RAFT_OPTIONS`)
+    // The merge has turned the short forms into objects.
+    const node = { ...options, listen } as Node.NodeOptions
+    yield* refuse(
+      validateJoin(input, node) ?? validateWildcardAddress(input, node) ?? validatePlainText(input, node)
+    )
+    if (input.maxStopDelayMillis === undefined) return node
+    if (typeof node.autopilot !== "object") return yield* misuse("--max-stop-delay needs --autopilot")
+    return { ...node, autopilot: { ...node.autopilot, maxStopDelay: input.maxStopDelayMillis } }
+  },
+  Effect.catchTag("ConfigError", ({ cause }) => misuse(cause.message))
+)
+
+const refuse = (mistake: string | undefined) =>
+  mistake === undefined ? Effect.void : Effect.fail(misuse(mistake))
+
+const hasMembers = ({ members = {} }: Pick<NodeRaft.Options, "members">) => Object.keys(members).length > 0
+
+/** The mistakes that RAFT_OPTIONS could make up for. */
+const validateFlagsAlone = (input: Input) => {
+  const { directory, http, listen, members, nodeId } = input
+  const missing = Object.entries({ "node-id": nodeId, directory, listen, http }).flatMap(([flag, value]) =>
+    value === undefined ? [`--${flag}`] : []
+  )
+  if (missing.length > 0)
+    return `Missing ${missing.join(", ")}. Give the node's options as flags, or as JSON in RAFT_OPTIONS (see \`effect-raft serve --help\`)`
+  if (input.clients === undefined && input.clientsAt !== undefined)
+    return "--clients-at needs --clients, the address to listen at"
+  return (
+    Flags.validateTiming({
+      electionTimeoutMillis: input.electionTimeoutMillis ?? Flags.defaultTiming.electionTimeout,
+      heartbeatIntervalMillis: input.heartbeatIntervalMillis ?? Flags.defaultTiming.heartbeatInterval
+    }) ??
+    (hasMembers(input) && input.join !== true
+      ? Flags.validateMembers({ nodeId: nodeId!, members })
+      : undefined)
+  )
+}
+
+const validateJoin = (input: Input, node: Node.NodeOptions) => {
+  if (input.join === true && hasMembers(input))
     return "--join and --member cannot be used together: a node that joins gets the members from the leader"
-  return input.join || count > 0
+  return node.join === true || hasMembers(node)
     ? undefined
     : "Give --member for each bootstrap member of a new cluster, including this node, or --join to add this node to an existing cluster"
 }
 
-const validateAutopilot = (
-  input: Pick<Node.NodeOptions, "autopilot" | "maxStopDelayMillis" | "statefulSet">
-) => {
-  if (input.autopilot) return undefined
-  if (Option.isSome(input.statefulSet)) return "--stateful-set needs --autopilot"
-  return Option.isSome(input.maxStopDelayMillis) ? "--max-stop-delay needs --autopilot" : undefined
+const validateArchive = (input: Input) => {
+  if (input.archive !== undefined) return undefined
+  if (input.restore !== undefined) return "--restore needs --archive, the URL of the archive"
+  return input.archiveRetentionDays === undefined
+    ? undefined
+    : "--archive-retention needs --archive, the URL of the archive"
 }
 
-const isDeclaredLater = (input: Pick<Node.NodeOptions, "members" | "nodeId" | "statefulSet">): boolean =>
-  Option.isSome(input.statefulSet) && !Object.hasOwn(input.members, input.nodeId)
+const listenersOf = (input: Input) =>
+  (["listen", "http", "clients", "etcd"] as const).flatMap((name) =>
+    input[name] === undefined ? [] : [[`--${name}`, input[name]] as const]
+  )
 
-const validateArchive = (input: Pick<Node.NodeOptions, "archive" | "archiveRetentionDays" | "restore">) => {
-  if (Option.isSome(input.archive)) return undefined
-  if (Option.isSome(input.restore)) return "--restore needs --archive, the URL of the archive"
-  return Option.isSome(input.archiveRetentionDays)
-    ? "--archive-retention needs --archive, the URL of the archive"
-    : undefined
-}
-
-const validatePorts = (input: {
-  readonly http: Host.HostPort
-  readonly listen: Host.HostPort
-  readonly clients: Option.Option<Host.HostPort>
-  readonly etcd: Option.Option<Host.HostPort>
-}) => {
-  const listeners = [
-    ["--listen", input.listen],
-    ["--http", input.http],
-    ...Option.toArray(input.clients).map((address) => ["--clients", address] as const),
-    ...Option.toArray(input.etcd).map((address) => ["--etcd", address] as const)
-  ] as const
+const validatePorts = (input: Input) => {
+  const listeners = listenersOf(input)
   for (const [place, [flag, address]] of listeners.entries()) {
-    const twin = listeners.slice(0, place).find(([, other]) => Equal.equals(other, address))
+    const twin = listeners.slice(0, place).find(([, other]) => other === address)
     if (twin !== undefined)
-      return `${twin[0]} and ${flag} are both ${Host.formatHostPort(address)}, but each needs a port of its own`
+      return `${twin[0]} and ${flag} are both ${address}, but each needs a port of its own`
   }
-  return undefined
+  return input.etcd === undefined && input.etcdUrl !== undefined
+    ? "--etcd-url needs --etcd, the address to listen at"
+    : undefined
 }
 
 /** A node tells others its address, so that must be one that they can connect to. */
-const validateWildcardAddress = (input: {
-  readonly http: Host.HostPort
-  readonly httpUrl: Option.Option<string>
-  readonly clients: Option.Option<Host.HostPort>
-  readonly etcd: Option.Option<Host.HostPort>
-  readonly clientsAt: Option.Option<string>
-  readonly etcdUrl: Option.Option<string>
-}): string | undefined => {
-  const words = (flag: string, address: Host.HostPort, other: string) =>
-    `${flag} ${Host.formatHostPort(address)} stands for all addresses of this machine, but other nodes and clients need one that they can reach: give it with ${other}`
-  if (Flags.isEveryAddress(input.http) && Option.isNone(input.httpUrl))
-    return words("--http", input.http, `--http-url http://HOST:${input.http.port}`)
-  if (Option.isSome(input.etcd) && Flags.isEveryAddress(input.etcd.value) && Option.isNone(input.etcdUrl))
-    return words("--etcd", input.etcd.value, `--etcd-url http://HOST:${input.etcd.value.port}`)
-  if (Option.isNone(input.clients) && Option.isSome(input.clientsAt))
-    return "--clients-at needs --clients, the address to listen at"
-  if (Option.isNone(input.etcd) && Option.isSome(input.etcdUrl))
-    return "--etcd-url needs --etcd, the address to listen at"
-  return Option.isSome(input.clients) &&
-    Flags.isEveryAddress(input.clients.value) &&
-    Option.isNone(input.clientsAt)
-    ? words("--clients", input.clients.value, `--clients-at HOST:${input.clients.value.port}`)
-    : undefined
+const validateWildcardAddress = (input: Input, node: Node.NodeOptions) => {
+  const check = (name: "clients" | "etcd" | "http", advertised: string | undefined, cure: string) =>
+    input[name] !== undefined && advertised === undefined && Node.isWildcard(input[name])
+      ? `--${name} ${input[name]} stands for all addresses of this machine, but other nodes and clients need one that they can reach: ` +
+        `give it with ${cure}:${Host.hostPortFromStringUnsafe(input[name]).port}`
+      : undefined
+  return (
+    check("http", node.http.url, "--http-url http://HOST") ??
+    check("etcd", input.etcdUrl, "--etcd-url http://HOST") ??
+    check("clients", node.clients?.address, "--clients-at HOST")
+  )
 }
 
 /** Checks the rule for plain text before anything is started. */
-const validatePlainText = (input: {
-  readonly tls: TlsFlags.Flags
-  readonly insecure: boolean
-  readonly http: Host.HostPort
-  readonly listen: Host.HostPort
-  readonly clients: Option.Option<Host.HostPort>
-  readonly etcd: Option.Option<Host.HostPort>
-  readonly members: Readonly<Record<string, string>>
-}) => {
-  if (input.insecure || TlsFlags.filesOf(input.tls) !== undefined) return undefined
+const validatePlainText = (input: Input, node: Node.NodeOptions) => {
+  if (node.insecure === true || node.tls !== undefined) return undefined
   const places = [
-    ["--listen ", Host.formatHostPort(input.listen)],
-    ["--http ", Host.formatHostPort(input.http)],
-    ...Option.toArray(input.clients).map((address) => ["--clients ", Host.formatHostPort(address)] as const),
-    ...Option.toArray(input.etcd).map((address) => ["--etcd ", Host.formatHostPort(address)] as const),
+    ...listenersOf(input).map(([flag, address]) => [`${flag} `, address] as const),
     ...Object.entries(input.members).map(([id, address]) => [`--member ${id}=`, address] as const)
-  ] as const
+  ]
   const outside = places.find(([, address]) => !isOnThisMachine(address))
   return outside === undefined
     ? undefined

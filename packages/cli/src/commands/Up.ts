@@ -48,7 +48,7 @@ const flags = {
     Flag.withDescription("Restart a node that has exited, after 1 s, then 2 s, 4 s … up to 30 s"),
     Flag.withDefault(false)
   ),
-  ...Flags.timing
+  ...Flags.timing(Flags.defaultTiming)
 }
 
 /** The values of these flags. */

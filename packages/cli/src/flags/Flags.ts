@@ -163,12 +163,6 @@ const leaseId = (text: string): Lease.Id => {
 /** `--lease ID` */
 export const lease = Flag.String("lease").pipe(Flag.withMetavar("ID"), Flag.mapTryCatch(leaseId, messageOf))
 
-/** The cluster's name. Nodes refuse those of a cluster with another name. */
-export const clusterName = name("cluster-name").pipe(
-  Flag.withDescription("The cluster's name, the same on every node; effect-raft by default"),
-  Flag.withDefault("effect-raft")
-)
-
 /** `--member NAME=HOST:PORT`, once for every node of the cluster, or not at all. */
 export const membersIfAny = Flag.String("member").pipe(
   Flag.withMetavar("NAME=HOST:PORT"),
@@ -219,26 +213,30 @@ export const nodeIdFlag = (flag: string) =>
 export const argument = <A>(name: string, read: (text: string) => A) =>
   Argument.String(name).pipe(Argument.mapTryCatch(read, messageOf))
 
+export const defaultTiming = { electionTimeout: 500, heartbeatInterval: 100, requestTimeout: 3_000 }
+
 /** A node's timeouts and its heartbeat interval, in milliseconds. */
-export const timing = {
+export const timing = <A extends number | undefined>(
+  defaults: Readonly<Record<keyof typeof defaultTiming, A>>
+) => ({
   electionTimeoutMillis: millisAtLeast("election-timeout", 20).pipe(
     Flag.withDescription(
       "How long a follower waits for its leader before it starts an election: at least this time, and less than twice as long; 500 by default"
     ),
-    Flag.withDefault(500)
+    Flag.withDefault(defaults.electionTimeout)
   ),
   heartbeatIntervalMillis: millisAtLeast("heartbeat", 1).pipe(
     Flag.withDescription("The interval of heartbeats, at most half of --election-timeout; 100 by default"),
-    Flag.withDefault(100)
+    Flag.withDefault(defaults.heartbeatInterval)
   ),
   requestTimeoutMillis: millisAtLeast("request-timeout", 1).pipe(
     Flag.withDescription(
       "How long a request waits for a leader, and then for its result; 3000 by default. Keep it above twice --election-timeout, " +
         "so that requests outlast an election"
     ),
-    Flag.withDefault(3_000)
+    Flag.withDefault(defaults.requestTimeout)
   )
-}
+})
 
 /** Why the timing flags do not fit together; `undefined` if they do. */
 export const validateTiming = (flags: {

@@ -3,18 +3,16 @@
  */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { Auth } from "@effect-raft/kv/Auth"
-import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
+import { Kv } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as Autopilot from "@effect-raft/node/Autopilot"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Console from "effect/Console"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Option from "effect/Option"
 import type * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
 import * as Runtime from "effect/Runtime"
 import * as Schedule from "effect/Schedule"
 import * as Host from "effect/net/Host"
@@ -25,84 +23,58 @@ import * as Ports from "../cluster/Ports.ts"
 import type { LinkGate } from "../faults/LinkGate.ts"
 import * as StopWatchdog from "./StopWatchdog.ts"
 
-export interface NodeOptions {
-  readonly clusterName: string
-  readonly nodeId: string
-  readonly directory: string
-  /** The address to listen at for other nodes. */
-  readonly listen: Host.HostPort
-  /** The address to listen at for HTTP clients. */
-  readonly http: Host.HostPort
-  /** The address to listen at for native clients. */
-  readonly clients: Option.Option<Host.HostPort>
-  /** The address of `clients` for clients, if it is another one. */
-  readonly clientsAt: Option.Option<string>
+/** The options from RAFT_OPTIONS and the flags. */
+export interface NodeOptions extends NodeRaft.Options {
+  readonly listen: string
+  readonly http: Extract<NodeRaft.Options["http"], object>
+  readonly clients?: Exclude<NodeRaft.Options["clients"], string>
+}
+
+/** The settings that only flags give. */
+interface StoreOptions {
   /** The address to listen at for etcd's clients. */
-  readonly etcd: Option.Option<Host.HostPort>
+  readonly etcd: string | undefined
   /** The URL of `etcd` for clients, if it is another one. */
-  readonly etcdUrl: Option.Option<string>
-  /** The URL of `http` for other nodes and clients. */
-  readonly httpUrl: string
-  /** Host names that HTTP clients use for this node, besides that of `httpUrl`. */
-  readonly allowedHosts: ReadonlyArray<string>
-  /** How long an idle HTTP connection stays open. */
-  readonly keepAliveTimeoutMillis: number
+  readonly etcdUrl: string | undefined
   /** The memory for recent changes. */
   readonly historyMebibytes: number
   /** The quota of the store, which this node sets while it is the leader. */
-  readonly quotaMebibytes: Option.Option<number>
+  readonly quotaMebibytes: number | undefined
   /** The URL of the archive. */
-  readonly archive: Option.Option<string>
-  readonly archiveRetentionDays: Option.Option<number>
+  readonly archive: string | undefined
+  readonly archiveRetentionDays: number | undefined
   /** The history of the archive to restore if all bootstrap members are empty. */
-  readonly restore: Option.Option<string>
-  /** The node waits to be added to a cluster, and `members` is empty. */
-  readonly join: boolean
-  /** The first members of the cluster, with their addresses for each other. */
-  readonly members: Readonly<Record<string, string>>
-  readonly autopilot: boolean
-  /** The StatefulSet whose pods the autopilot makes the members. */
-  readonly statefulSet: Option.Option<string>
-  readonly maxStopDelayMillis: Option.Option<number>
-  /** The member that should lead. */
-  readonly preferredLeader: Option.Option<string>
-  readonly electionTimeoutMillis: number
-  readonly heartbeatIntervalMillis: number
-  readonly requestTimeoutMillis: number
-  /** This node's certificate; without it, connections are in plain text. */
-  readonly tls: TlsFiles | undefined
-  /** Allows plain text to other machines. */
-  readonly insecure: boolean
+  readonly restore: string | undefined
   /** The password to give to the user root. */
-  readonly rootPassword: Option.Option<Redacted.Redacted>
+  readonly rootPassword: Redacted.Redacted | undefined
   /** Between this node and its transport; only for nodes of `effect-raft up`. */
   readonly gate?: LinkGate | undefined
 }
 
 /** Runs the node until it fails or is interrupted. Prints a line when it is ready. */
-export const run = (options: NodeOptions) =>
+export const run = (node: NodeOptions, store: StoreOptions) =>
   StopWatchdog.guard((onStopping) => {
     // Built last, and so released first.
-    const ready = Layer.effectDiscard(Effect.acquireRelease(announce(options), () => onStopping))
-    return NodeRaft.launch(Layer.provideMerge(ready, makeLayer(options)))
+    const ready = Layer.effectDiscard(Effect.acquireRelease(announce(node, store), () => onStopping))
+    return NodeRaft.launch(Layer.provideMerge(ready, makeLayer(node, store)))
   }).pipe(Effect.mapError(failureOf))
 
-const announce = (options: NodeOptions) =>
+const announce = (node: NodeOptions, store: StoreOptions) =>
   Console.log(
     [
-      `${readyPrefix(options.nodeId)} ${options.httpUrl}`,
-      `peers at ${Host.formatHostPort(options.listen)}`,
-      ...Option.toArray(clientsOf(options)).map(({ address }) => `clients at ${address}`),
-      ...Option.toArray(etcdOf(options)).map(({ url }) => `etcd at ${url}`)
+      `${readyPrefix(node.nodeId)} ${httpUrlOf(node)}`,
+      `peers at ${node.listen}`,
+      ...(node.clients === undefined ? [] : [`clients at ${node.clients.address ?? node.clients.listen}`]),
+      ...(store.etcd === undefined ? [] : [`etcd at ${etcdOf(node, store)!.url}`])
     ].join(", ")
-  ).pipe(Effect.andThen(warnOfBlockedPort(options)))
+  ).pipe(Effect.andThen(warnOfBlockedPort(httpUrlOf(node))))
 
 /** `launch` has chosen the exit code. */
 const failureOf = (error: { readonly message: string }): CommandFailed =>
   new CommandFailed({ message: error.message, exitCode: Runtime.getErrorExitCode(error) })
 
 /** Only a warning, because `curl` and the library's clients work. */
-const warnOfBlockedPort = ({ httpUrl }: NodeOptions): Effect.Effect<void> => {
+const warnOfBlockedPort = (httpUrl: string): Effect.Effect<void> => {
   const port = Number(new URL(httpUrl).port)
   return Ports.isBlocked(port)
     ? Effect.logWarning(`HTTP is at ${httpUrl}, but ${Ports.consequence}. Use another port`)
@@ -111,100 +83,56 @@ const warnOfBlockedPort = ({ httpUrl }: NodeOptions): Effect.Effect<void> => {
 
 const mebibyte = 1024 * 1024
 
-const makeLayer = (options: NodeOptions) => {
-  const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
-  const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: resetRootPassword })
-  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), reset).pipe(
-    Layer.provide([Kv.layerWith({ quotaBytes }), options.gate?.counts ?? Layer.empty]),
-    Layer.provideMerge(Layer.unwrap(Effect.map(loadArchive(options), (archive) => nodeOf(options, archive))))
+const makeLayer = (node: NodeOptions, store: StoreOptions) => {
+  const quotaBytes = store.quotaMebibytes === undefined ? undefined : store.quotaMebibytes * mebibyte
+  const reset = store.rootPassword === undefined ? Layer.empty : resetRootPassword(store.rootPassword)
+  const etcd = etcdOf(node, store)
+  const layerNode = (archive: NodeRaft.Options["archive"]) =>
+    NodeRaft.layer(KvMachine.withHistory(store.historyMebibytes * mebibyte), {
+      ...node,
+      // Without `members`, a node advertises the address at which it listens, if that is a single one.
+      address: node.address ?? (node.join === true && !isWildcard(node.listen) ? node.listen : undefined),
+      archive,
+      clients: node.clients ?? defaultClients(node),
+      attributes: { ...node.attributes, ...(etcd && { etcd: etcd.url }) },
+      mapTransport: store.gate?.mapTransport
+    })
+  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(etcd), reset).pipe(
+    Layer.provide([Kv.layerWith({ quotaBytes }), store.gate?.counts ?? Layer.empty]),
+    Layer.provideMerge(Layer.unwrap(Effect.map(loadArchive(store), layerNode)))
   )
 }
 
-const nodeOf = (options: NodeOptions, archive: NodeRaft.Options["archive"]) =>
-  NodeRaft.layer(KvMachine.withHistory(options.historyMebibytes * mebibyte), {
-    clusterName: options.clusterName,
-    nodeId: options.nodeId,
-    ...(options.join ? joining(options) : { members: options.members }),
-    preferredLeader: Option.getOrUndefined(options.preferredLeader),
-    autopilot: options.autopilot && toAutopilot(options),
-    directory: options.directory,
-    archive,
-    listen: Host.formatHostPort(options.listen),
-    clients: Option.getOrElse(clientsOf(options), () => defaultClients(options)),
-    http: {
-      listen: Host.formatHostPort(options.http),
-      url: options.httpUrl,
-      allowedHosts: options.allowedHosts,
-      keepAliveTimeout: options.keepAliveTimeoutMillis
-    },
-    attributes: Option.getOrUndefined(Option.map(etcdOf(options), ({ url }) => ({ etcd: url }))),
-    tls: options.tls,
-    insecure: options.insecure,
-    config: {
-      electionTimeout: options.electionTimeoutMillis,
-      heartbeatInterval: options.heartbeatIntervalMillis,
-      requestTimeout: options.requestTimeoutMillis,
-      maxCommandBytes
-    },
-    // An HTTP request is a single call, which its client does not repeat through this node's session.
-    exactlyOnce: false,
-    mapTransport: options.gate?.mapTransport
-  })
+/** False for a malformed address, which the node reports when it starts. */
+export const isWildcard = (address: string): boolean =>
+  Result.match(Host.hostPortFromString(address), { onSuccess: Flags.isEveryAddress, onFailure: () => false })
 
-const toAutopilot = ({
-  listen: { port },
-  maxStopDelayMillis,
-  statefulSet
-}: NodeOptions): Autopilot.Options => ({
-  source: Option.isSome(statefulSet)
-    ? Autopilot.layerKubernetes({ statefulSet: statefulSet.value, port })
-    : undefined,
-  maxStopDelay: Option.getOrUndefined(maxStopDelayMillis)
-})
+const toUrl = (address: string, tls: NodeOptions["tls"]) =>
+  Ports.urlOf(Host.hostPortFromStringUnsafe(address), tls === undefined ? "http" : "https")
 
-/** Where the node listens for native clients, and the address that other nodes give to them. */
-const clientsOf = ({ clients, clientsAt }: NodeOptions) =>
-  Option.map(
-    Option.map(clients, (at) => Host.formatHostPort(at)),
-    (listen) => ({ listen, address: Option.getOrElse(clientsAt, () => listen) })
-  )
+const httpUrlOf = ({ http, tls }: NodeOptions) => http.url ?? toUrl(http.listen, tls)
 
 /** The commands use the native protocol, so a node always listens for it. They find the port in `/status`. */
-const defaultClients = ({ http, httpUrl }: NodeOptions) => ({
-  listen: Host.formatHostPort(Host.hostPortUnsafe(http.host, 0)),
-  address: Flags.isEveryAddress(http) ? `${new URL(httpUrl).hostname}:0` : undefined
+const defaultClients = (node: NodeOptions) => ({
+  listen: node.http.listen.replace(/\d+$/, "0"),
+  address: isWildcard(node.http.listen) ? `${new URL(httpUrlOf(node)).hostname}:0` : undefined
 })
 
-const etcdOf = ({ etcd, etcdUrl, insecure, tls }: NodeOptions) =>
-  Option.map(etcd, (at) => ({
-    listen: Host.formatHostPort(at),
-    url: Option.getOrElse(etcdUrl, () => Ports.urlOf(at, tls === undefined ? "http" : "https")),
-    insecure,
-    tls
-  }))
+const etcdOf = ({ insecure, tls }: NodeOptions, { etcd, etcdUrl }: StoreOptions) =>
+  etcd === undefined ? undefined : { listen: etcd, url: etcdUrl ?? toUrl(etcd, tls), insecure, tls }
 
 /** A node without this API does not load gRPC. */
-const layerEtcd = (options: NodeOptions) =>
-  Option.match(etcdOf(options), {
-    onNone: () => Layer.empty,
-    onSome: (etcd) =>
-      Layer.unwrap(Effect.promise(async () => (await import("@effect-raft/etcd/EtcdServer")).layer(etcd)))
-  })
+const layerEtcd = (etcd: ReturnType<typeof etcdOf>) =>
+  etcd === undefined
+    ? Layer.empty
+    : Layer.unwrap(Effect.promise(async () => (await import("@effect-raft/etcd/EtcdServer")).layer(etcd)))
 
 /** A node without an archive does not load its code. */
-const loadArchive = ({ archive, archiveRetentionDays, restore }: NodeOptions) => {
-  if (Option.isNone(archive)) return Effect.undefined
-  const options = {
-    url: archive.value,
-    retention: Option.getOrUndefined(Option.map(archiveRetentionDays, Duration.days)),
-    restore: Option.getOrUndefined(restore)
-  }
-  return Effect.promise(async () => (await import("./NodeArchive.ts")).make(options))
+const loadArchive = ({ archive: url, archiveRetentionDays: days, restore }: StoreOptions) => {
+  if (url === undefined) return Effect.undefined
+  const retention = days === undefined ? undefined : Duration.days(days)
+  return Effect.promise(async () => (await import("./NodeArchive.ts")).make({ url, retention, restore }))
 }
-
-/** Without `members`, a node advertises the address at which it listens, if that is a single one. */
-const joining = ({ listen }: NodeOptions) =>
-  Flags.isEveryAddress(listen) ? { join: true } : { join: true, address: Host.formatHostPort(listen) }
 
 /**
  * `serve --reset-root-password FILE`: sets the password as soon as the cluster has a leader. The node serves meanwhile,

@@ -81,7 +81,7 @@ export const service = OptionSchema.struct<ServiceOptions>()({
   ...NodeOptions.schema.fields,
   directory: OptionSchema.string("the path of the node's data"),
   autopilot: Schema.optional(Schema.Union([Schema.Boolean, autopilot])),
-  listen: Schema.optional(Schema.String),
+  listen: Schema.optional(HttpSettings.schema.fields.listen),
   http: Schema.optional(Schema.Union([Schema.String, HttpSettings.schema])),
   ...securityFields,
   mapTransport: Schema.optional(OptionSchema.Callback)

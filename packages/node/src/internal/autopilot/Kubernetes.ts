@@ -10,34 +10,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientResponse from "effect/http/HttpClientResponse"
-import { MemberSource, SourceUnavailable } from "./Service.ts"
-
-/**
- * The StatefulSet whose pods are the members. It is in the namespace of this pod, and its ordinals begin with 0.
- *
- * @category options
- * @since 0.1.0
- */
-export interface Options {
-  /** Its name. */
-  readonly statefulSet: string
-  /** The port at which each pod listens for its peers. */
-  readonly port: number
-  /** The headless Service that gives the pods their names, so that a peer is at `POD.SERVICE:PORT`. Default: the name of the StatefulSet. */
-  readonly service?: string | undefined
-}
-
-const Name = Schema.String.check(
-  Schema.isPattern(/^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/, {
-    expected: "a name of lowercase letters, digits, dashes and dots"
-  })
-)
-
-const schema = OptionSchema.struct<Options>()({
-  statefulSet: Name,
-  port: OptionSchema.integer(1, 65_535),
-  service: Schema.optional(Name)
-})
+import { type KubernetesOptions, kubernetesSchema, MemberSource, SourceUnavailable } from "./Service.ts"
 
 /** Where the files `token`, `ca.crt` and `namespace` are. Tests have their own. */
 export const AccountDirectory = Context.Reference("@effect-raft/node/AccountDirectory", {
@@ -56,8 +29,12 @@ const serverUrl = Config.map(
   ([host, port]) => `https://${host.includes(":") ? `[${host}]` : host}:${port}`
 )
 
-export const make = Effect.fnUntraced(function* (options: Options) {
-  const { port, service, statefulSet } = yield* OptionSchema.decode(schema, options, "autopilot.kubernetes")
+export const make = Effect.fnUntraced(function* (options: KubernetesOptions) {
+  const { port, service, statefulSet } = yield* OptionSchema.decode(
+    kubernetesSchema,
+    options,
+    "autopilot.kubernetes"
+  )
   const accountDirectory = yield* AccountDirectory
   const invalid = (detail: string) => new InvalidOptions({ option: "autopilot.kubernetes", detail })
   const readAccount = (name: string) =>

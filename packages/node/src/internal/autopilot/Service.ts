@@ -66,6 +66,33 @@ export const optionsSchema = OptionSchema.struct<Options>()({
 })
 
 /**
+ * The StatefulSet whose pods are the members. It is in the namespace of this pod, and its ordinals begin with 0.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface KubernetesOptions {
+  /** Its name. */
+  readonly statefulSet: string
+  /** The port at which each pod listens for its peers. */
+  readonly port: number
+  /** The headless Service that gives the pods their names, so that a peer is at `POD.SERVICE:PORT`. Default: the name of the StatefulSet. */
+  readonly service?: string | undefined
+}
+
+const Name = Schema.String.check(
+  Schema.isPattern(/^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/, {
+    expected: "a name of lowercase letters, digits, dashes and dots"
+  })
+)
+
+export const kubernetesSchema = OptionSchema.struct<KubernetesOptions>()({
+  statefulSet: Name,
+  port: OptionSchema.integer(1, 65_535),
+  service: Schema.optional(Name)
+})
+
+/**
  * What the autopilot of a node is doing.
  *
  * @category models
