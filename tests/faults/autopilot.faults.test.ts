@@ -60,7 +60,7 @@ describe("with the autopilot", () => {
       yield* Effect.andThen(writesGoOn, Fiber.interrupt(writer))
       yield* Acknowledged.expectAll(third.url, acknowledged)
       const { outputLines } = yield* InProcess.run(["status", "--endpoint", stays.url])
-      expect(outputLines.join("\n")).toContain("Autopilot: nothing to do")
+      expect(outputLines.join("\n")).toContain(`Autopilot: waiting for ${leading.id}, which it cannot start`)
     })
   )
 

@@ -69,8 +69,9 @@ export const Migration = ({ nodes }: Nodes) =>
     </section>
   )
 
-const describeLag = (lagMillis: number | undefined): string => {
+const describeLag = (lagMillis: number | undefined, isEstimated = false): string => {
   if (lagMillis === undefined) return "No leader reports on it."
+  if (isEstimated) return "The new leader has not read it yet, so recent writes may be missing."
   return lagMillis === 0
     ? "All writes are archived."
     : `The oldest write that is not archived is ${(lagMillis / 1000).toFixed(1)} s old.`
@@ -83,7 +84,7 @@ const Archive = ({ nodes }: Nodes) => {
     <section class="archive">
       <h2>Archive</h2>
       <ul>
-        <li>{describeLag(leader?.archive?.lagMillis ?? undefined)}</li>
+        <li>{describeLag(leader?.archive?.lagMillis ?? undefined, leader?.archive?.isLagEstimated)}</li>
         {running.map(
           ({ archive, id }) =>
             archive?.problem !== null && (

@@ -108,6 +108,24 @@ describe("the archiver", () => {
     })
   )
 
+  it.effect("does not understate the lag under a new leader that cannot read the archive", () =>
+    Effect.gen(function* () {
+      const { cluster, faults, leader, write } = yield* start()
+      faults.now = unavailable
+      yield* write()
+      yield* cluster.advance("20 seconds")
+      yield* cluster.kill(leader)
+      const { status } = cluster.node(yield* cluster.awaitLeader())
+      yield* cluster.advance("1 second")
+      const { archive } = yield* status
+      expect(archive!.lagMillis).toBeGreaterThan(20_000)
+      expect(archive!.isLagEstimated).toBe(true)
+      faults.now = undefined
+      yield* cluster.advance("15 seconds")
+      expect((yield* status).archive).toEqual({ lagMillis: 0, problem: null })
+    })
+  )
+
   it.effect("flushes when the node stops", () =>
     Effect.gen(function* () {
       const { cluster, ends, leader, write } = yield* start({ interval: "1 minute" }, {}, 1)

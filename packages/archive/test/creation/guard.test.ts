@@ -74,7 +74,8 @@ describe("empty nodes", () => {
       yield* TestClock.adjust("1 minute")
       expect(yield* status).toMatchObject({
         clusterId: null,
-        creationObstacle: "it cannot use the archive; the node's log has the cause"
+        creationObstacle:
+          "it has no data, and creates no cluster, because it cannot use the archive; the node's log has the cause"
       })
       expect(log).toContainEqual(expect.stringMatching(/creates no cluster.*injected/))
       isDown = false
@@ -144,7 +145,7 @@ describe("the setting restore", () => {
     let restores = 0
     const run = () => Effect.sync(() => void (restores += 1))
     const seen = yield* observe(yield* makeStore(...keys), {
-      read: Effect.succeed({ history, at: "latest" }),
+      setting: { history, at: "latest" },
       run
     })
     expect(seen.mayCreate).toBe(false)
@@ -182,7 +183,7 @@ describe("the setting restore", () => {
         ++requests > 3 && isDown ? unavailable : request
       )
       const seen = yield* observe(store, {
-        read: Effect.succeed({ history: first, at: "latest" }),
+        setting: { history: first, at: "latest" },
         run: () => Effect.void
       })
       isDown = false
@@ -211,7 +212,7 @@ describe("the setting restore", () => {
     Effect.gen(function* () {
       expect(
         yield* observe(yield* makeStore(toBackupKey(first)), {
-          read: Effect.succeed({ history: first, at: "latest" })
+          setting: { history: first, at: "latest" }
         })
       ).toMatchObject({
         mayCreate: false,
@@ -226,7 +227,7 @@ describe("the setting restore", () => {
       const at = { millis: 5000 }
       const error = toUnreachable((yield* listHistories(store))[0]!, at)
       expect(
-        yield* observe(store, { read: Effect.succeed({ history: first, at }), run: () => Effect.fail(error) })
+        yield* observe(store, { setting: { history: first, at }, run: () => Effect.fail(error) })
       ).toMatchObject({
         mayCreate: false,
         reason: expect.stringContaining("The nearest time that works is 1970-01-01T00:00:01.000Z") as string

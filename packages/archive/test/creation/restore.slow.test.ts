@@ -116,20 +116,6 @@ test("the setting is spent before the restored node starts, and a restart does n
     expect(given.log.filter((line) => line.includes("has not restored"))).toEqual([])
   }))
 
-test("a node that waits takes the setting from its file, and says if that is wrong", (given) =>
-  Effect.gen(function* () {
-    const file = `${given.root}/restore`
-    const hasLogged = (text: string) =>
-      until(Effect.sync(() => given.log.some((line) => line.includes(text))))
-    writeFileSync(file, "")
-    const starting = yield* Effect.forkChild(given.start("new", { restore: `file:${file}` }))
-    yield* hasLogged("the archive has a history")
-    writeFileSync(file, "latest")
-    yield* hasLogged('invalid value "latest"')
-    writeFileSync(file, `${given.history}\n`)
-    expect(yield* (yield* Fiber.join(starting)).chain.state()).toEqual(given.states[1])
-  }))
-
 test("a node that dies before it has written the marker finishes its restore, even without the setting", (given) =>
   Effect.gen(function* () {
     yield* stopAtMarker(given)

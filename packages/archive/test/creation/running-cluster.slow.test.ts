@@ -31,7 +31,7 @@ const start = Effect.gen(function* () {
       seen.restoredIndex = lastIndex
       return store.put(marker, Stream.succeed(Buffer.from(String(lastIndex))))
     }
-    const guard = Guard.make(store, { read: Effect.succeed({ history, at: "latest" }), run })
+    const guard = Guard.make(store, { setting: { history, at: "latest" }, run })
     yield* Effect.forkScoped(logTo([])(guard(owner, (reason) => void (seen.reason = reason))), {
       startImmediately: true
     })

@@ -114,7 +114,7 @@ const flags = {
     Flag.withMetavar("HISTORY[@TIME]"),
     Flag.withDescription(
       "If all bootstrap members are empty, restore this history of --archive: its latest state, or that at a time such as " +
-        "2026-03-01T14:30:00Z or at an index. The waiting nodes log the name. A history is restored only once, so the flag can stay. file:PATH names a file with the value, which they read again while they wait " +
+        "2026-03-01T14:30:00Z or at an index. The waiting nodes log the name. A history is restored only once, so the flag can stay " +
         "(docs/guides/operate/restore.md)"
     ),
     optional

@@ -48,13 +48,17 @@ export const status = Command.make(
       const others = yield* Effect.forEach(otherMembers(named), askMember(timeoutMillis), { concurrency: 16 })
       return yield* Effect.forEach([...named, ...others], addJobDetails(timeoutMillis, user))
     }).pipe(Effect.provide(ClientEndpoint.layerHttp(tls)))
+    // An empty node waits for the operator, so its advice comes before the tables.
+    for (const { status } of answers)
+      if (status !== null && isWaitingEmpty(status))
+        yield* Console.error(`effect-raft: ${status.nodeId}: ${status.creationObstacle}`)
     yield* Console.log(
       json ? JSON.stringify(answers, undefined, 2) : formatAll(answers, yield* Colours.forOutput)
     )
     for (const { endpoint, member, problem, status } of answers) {
       const node = [member?.id, endpoint].filter((name) => typeof name === "string").join(" at ")
       if (problem !== undefined) yield* Console.error(`effect-raft: ${node} does not answer: ${problem}`)
-      if (status !== null && status.health.state !== "Healthy") {
+      if (status !== null && status.health.state !== "Healthy" && !isWaitingEmpty(status)) {
         const verdict = status.health.state === "Migrating" ? "is migrating" : "is unhealthy"
         yield* Console.error(`effect-raft: ${status.nodeId} ${verdict}: ${describeProblem(status)}`)
       }
@@ -209,9 +213,14 @@ const formatAutopilot = (statuses: ReadonlyArray<Admin.Status>): ReadonlyArray<s
     typeof autopilot?.activity === "string" ? [`Autopilot on ${nodeId}: ${autopilot.activity}`] : []
   )
   if (lines.length > 0) return [lines.join("\n")]
-  const { autopilot, role } = statuses[0]!
+  const { autopilot, peers, role } = statuses[0]!
   if (autopilot === undefined) return []
   if (role !== "Leader") return ["Autopilot: it acts only on a leader, and none has answered"]
+  const missing = peers.filter(({ isReachable }) => !isReachable).map(({ nodeId }) => nodeId)
+  if (missing.length > 0)
+    return [
+      `Autopilot: waiting for ${missing.join(", ")}, which it cannot start. If a machine is gone for good, start its node elsewhere with an empty directory. Until then, do not release or restart other nodes`
+    ]
   return [
     `Autopilot: nothing to do${autopilot.declared === null ? "" : `; declared are ${autopilot.declared.join(", ")}`}`
   ]
@@ -221,7 +230,10 @@ const formatArchive = ({ archive }: Admin.Status): ReadonlyArray<string> => {
   if (archive === undefined) return []
   if (archive.lagMillis === null) return ["Archive: no leader reports on it"]
   if (archive.lagMillis === 0) return ["Archive: all writes are archived"]
-  return [`Archive: the oldest write that is not archived is ${(archive.lagMillis / 1000).toFixed(1)} s old`]
+  const age = `${(archive.lagMillis / 1000).toFixed(1)} s`
+  return archive.isLagEstimated === true
+    ? [`Archive: the new leader has not read it yet, so the writes of the last ${age} or more may be missing`]
+    : [`Archive: the oldest write that is not archived is ${age} old`]
 }
 
 const heading = [
@@ -279,10 +291,11 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
   ]
 }
 
+const isWaitingEmpty = ({ creationObstacle, members }: Admin.Status): boolean =>
+  creationObstacle !== null && members.length > 0
+
 /** No leader contacts a node that is not a member, which would look like a fault of the network. */
-const describeProblem = ({ autopilot, creationObstacle, health, members, nodeId }: Admin.Status): string => {
-  if (creationObstacle !== null && members.length > 0)
-    return `it has no data, and creates no cluster, because ${creationObstacle}`
+const describeProblem = ({ autopilot, health, members, nodeId }: Admin.Status): string => {
   if (health.state !== "NoLeader" || members.some(({ id }) => id === nodeId)) return describeHealth(health)
   if (autopilot?.declared?.includes(nodeId) === true)
     return "it waits for the autopilot of the leader to add it"

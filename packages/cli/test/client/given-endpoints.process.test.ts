@@ -94,6 +94,20 @@ it.live("status says if another cluster has restored the history, and how to rel
   })
 )
 
+it.live.each([
+  [{ creationObstacle: "restart all nodes" }, /^effect-raft: n\d: restart all nodes/],
+  [{ archive: { lagMillis: 9000, isLagEstimated: true, problem: null } }, /last 9.0 s or more may be missing/]
+] as const)("status explains %j", ([changed, expected]) =>
+  Effect.gen(function* () {
+    const { errorLines, outputLines } = yield* Effect.provideService(
+      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
+      FetchHttpClient.Fetch,
+      async (input) => Response.json({ ...((await (await published(input)).json()) as object), ...changed })
+    )
+    expect([...errorLines, ...outputLines].join("\n")).toMatch(expected)
+  })
+)
+
 it.live.each(["member list", "transfer"])(
   "behind published ports, `%s` reaches the leader, also if the endpoint of another node is first",
   (command) =>

@@ -60,7 +60,7 @@ export const schema = OptionSchema.struct<Settings>()({
 export interface Origin {
   /** Whether this node has created the cluster, beside an archive without a history. */
   readonly isNewCluster: () => boolean
-  readonly readRestore?: RestoreSetting.Read | undefined
+  readonly restore?: RestoreSetting.RestoreSetting | undefined
 }
 
 export const start = Effect.fnUntraced(function* (store: Service, given: Settings, origin: Origin) {
@@ -76,12 +76,12 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   const problems = Problems.make()
   const tail = new Tail(settings.bufferBytes, source)
   /** This node's latest term as the leader. It has an uploader when the end of the archive is known. */
-  let term: { readonly beganMillis: number; endedMillis?: number; uploader?: Uploader.Uploader } | undefined
+  let term: { readonly oldestMillis: number; endedMillis?: number; uploader?: Uploader.Uploader } | undefined
   let continuedMarker: string | undefined
 
   const findLagMillis = (): ArchiveStatus["lagMillis"] => {
     if (term === undefined || term.endedMillis !== undefined) return null
-    const oldestMillis = term.uploader === undefined ? term.beganMillis : term.uploader.findOldestMillis()
+    const oldestMillis = term.uploader === undefined ? term.oldestMillis : term.uploader.findOldestMillis()
     return oldestMillis === undefined ? 0 : Math.max(1, Math.round(source.logMillis() - oldestMillis))
   }
   yield* source.attach({
@@ -90,6 +90,9 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     onOutvoted: tail.onOutvoted,
     status: () => ({
       lagMillis: findLagMillis(),
+      ...(term !== undefined &&
+        term.endedMillis === undefined &&
+        term.uploader === undefined && { isLagEstimated: true }),
       problem: problems.describe(),
       ...(continuedMarker !== undefined && { continuedMarker })
     })
@@ -116,7 +119,8 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   )
 
   const lead = Effect.gen(function* () {
-    const current: typeof term = { beganMillis: source.logMillis() }
+    // Until this node has read the archive, any write may be missing there: the previous leader may have been unable to upload too.
+    const current: typeof term = { oldestMillis: tail.findWriteMillis(0) ?? source.logMillis() }
     term = current
     yield* Effect.addFinalizer(() => Effect.sync(() => (current.endedMillis = source.logMillis())))
     current.uploader = yield* problems.retry("read where the archive ends", resume, Uploader.maxBackoffMillis)
@@ -140,10 +144,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
       requests.put(toKey(node.nodeId), new Uint8Array(1)),
       Uploader.maxBackoffMillis
     )
-    const setting = yield* Effect.catch(origin.readRestore ?? Effect.undefined, ({ message }) =>
-      Effect.as(Effect.logWarning(message), undefined)
-    )
-    if (setting !== undefined) yield* warnUnlessSpent(setting)
+    if (origin.restore !== undefined) yield* warnUnlessSpent(origin.restore)
     if (leader === node.nodeId) return
     yield* Effect.sleep(markerDelayMillis)
     const message = `The archive ${store.url} lacks ${toKey(leader)}. Give all nodes the same archive; a directory must be one that they share`

@@ -24,8 +24,7 @@ export interface Options extends Archiver.Settings {
   /**
    * The history to restore if all bootstrap members are empty: `HISTORY` for its latest state, `HISTORY@TIME` or `HISTORY@INDEX`.
    * The restore waits while the history still grows. A history is restored only once, so the setting can stay.
-   * With `file:PATH`, the value is in that file, which may be empty, and which
-   * nodes read again while they wait. Default: none.
+   * Default: none.
    */
   readonly restore?: string | undefined
 }
@@ -107,10 +106,10 @@ export const makeOn = (
   /** Validates the options before the node starts, which may wait for long. */
   const prepare = Effect.gen(function* () {
     const { intervalMillis } = yield* OptionSchema.decode(Archiver.schema, options)
-    const read = text === undefined ? undefined : yield* RestoreSetting.open(text)
+    const setting = text === undefined ? undefined : yield* RestoreSetting.parse(text)
     let isNewCluster = false
     return {
-      read,
+      setting,
       build: <A, E, R>(node: Layer.Layer<A, E, R>, restore?: Guard.Restore) =>
         Effect.provideService(Layer.build(Layer.fresh(node)), CreationGuard, (owner, report) =>
           Effect.map(
@@ -120,7 +119,7 @@ export const makeOn = (
         ),
       startArchiver: Archiver.start(store, options, {
         isNewCluster: () => isNewCluster,
-        readRestore: read
+        restore: setting
       })
     }
   })
@@ -128,8 +127,8 @@ export const makeOn = (
     layer: (node) =>
       Layer.effectContext(
         Effect.gen(function* () {
-          const { build, read, startArchiver } = yield* prepare
-          if (read !== undefined) {
+          const { build, setting, startArchiver } = yield* prepare
+          if (setting !== undefined) {
             const detail = "a restore needs the node's directory; pass the archive to NodeRaft.layer"
             return yield* new InvalidOptions({ option: "restore", detail })
           }
@@ -140,8 +139,8 @@ export const makeOn = (
     "~layerOnFiles": (makeNode, place) =>
       Layer.effectContext(
         Effect.gen(function* () {
-          const { build, read, startArchiver } = yield* prepare
-          const context = yield* Start.start({ build, makeNode, place, read, store })
+          const { build, setting, startArchiver } = yield* prepare
+          const context = yield* Start.start({ build, makeNode, place, setting, store })
           return yield* Effect.as(Effect.provideContext(startArchiver, context), context)
         })
       )

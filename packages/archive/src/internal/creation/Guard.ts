@@ -7,7 +7,6 @@
  * cluster uploads nothing, and so looks like a lost one. It finds the restore's marker instead (see Archiver).
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { BackupError } from "@effect-raft/core/Backup"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Duration from "effect/Duration"
@@ -25,7 +24,7 @@ import type * as RestoreSetting from "./RestoreSetting.ts"
 export type RestoreError = ArchiveError | BackupError | ObjectStoreError | StorageError
 
 export interface Restore {
-  readonly read: RestoreSetting.Read
+  readonly setting: RestoreSetting.RestoreSetting
   /** Only the lowest bootstrap member has it. When it has succeeded, the node is about to be closed. */
   readonly run?:
     | ((
@@ -61,11 +60,7 @@ const attemptsPerWarning = 100
 export const toQuietMillis = (intervalMillis: number): number => intervalMillis + 10_000
 
 /** The value of `CreationGuard` for the nodes of this archive. */
-export const make = (
-  store: Service,
-  restore: Restore = { read: Effect.undefined },
-  quietMillis = toQuietMillis(0)
-) =>
+export const make = (store: Service, restore?: Restore, quietMillis = toQuietMillis(0)) =>
   Effect.fnUntraced(
     function* (owner: StoreOwner, report: (reason: string) => void) {
       const parts = { ...restore, store, quietMillis, owner, report }
@@ -89,7 +84,7 @@ export const make = (
     Effect.annotateLogs({ fiber: "archive" })
   )
 
-interface Parts extends Restore {
+interface Parts extends Partial<Restore> {
   readonly store: Service
   readonly quietMillis: number
   readonly owner: StoreOwner
@@ -112,10 +107,9 @@ const listGroup = Effect.fnUntraced(function* (store: Service, owner: StoreOwner
 
 const findObstacle = Effect.fnUntraced(
   function* (
-    { owner, quietMillis, read, report, run, store }: Parts,
+    { owner, quietMillis, report, run, setting: restore, store }: Parts,
     previous: Watch | undefined
-  ): Effect.fn.Return<Obstacle | undefined, InvalidOptions | RestoreError> {
-    const restore = yield* read
+  ): Effect.fn.Return<Obstacle | undefined, RestoreError> {
     const askedMillis = yield* Monotonic.currentMillis
     const objects = yield* listGroup(store, owner)
     if (objects.length === 0 && restore === undefined) return undefined
@@ -155,11 +149,9 @@ const findObstacle = Effect.fnUntraced(
   Effect.catch((error) => Effect.succeed(toObstacle(error)))
 )
 
-const toObstacle = (error: InvalidOptions | RestoreError): Obstacle => {
+const toObstacle = (error: RestoreError): Obstacle => {
   const cause = error.message
   if (error._tag === "ObjectStoreError") return { reason: "it cannot use the archive", cause }
-  if (error._tag === "InvalidOptions")
-    return { reason: "the file of the setting restore is not usable", cause }
   return error._tag === "ArchiveError" && error.nearest !== undefined
     ? { reason: `restore asks for a state that the archive does not have: ${cause}` }
     : { reason: "the restore has failed, and will be tried again", cause }

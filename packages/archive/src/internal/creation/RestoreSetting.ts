@@ -1,9 +1,7 @@
 /**
  * The setting `restore`.
  */
-import * as Fs from "node:fs/promises"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { messageOf } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import { formatTime } from "../reading/ArchiveError.ts"
 import type { ReadOptions } from "../reading/Reader.ts"
@@ -30,21 +28,3 @@ export const parse = (text: string): Effect.Effect<RestoreSetting, InvalidOption
     "`effect-raft archive list`, and a time with its zone, such as 2026-03-01T14:30:00Z"
   return Effect.fail(new InvalidOptions({ option: "restore", detail }))
 }
-
-/** Returns the current value of the setting, which is `undefined` while its file is empty. */
-export type Read = Effect.Effect<RestoreSetting | undefined, InvalidOptions>
-
-/**
- * A value in a file can be given to nodes that run. Kubernetes needs that, because it restarts no further pod of a StatefulSet while
- * one is not ready, and nodes that wait for a restore never are.
- */
-export const open = (text: string): Effect.Effect<Read, InvalidOptions> =>
-  text.startsWith("file:")
-    ? Effect.succeed(readFile(text.slice("file:".length)))
-    : Effect.map(parse(text), Effect.succeed)
-
-const readFile = (path: string): Read =>
-  Effect.tryPromise({
-    try: () => Fs.readFile(path, "utf8"),
-    catch: (error) => new InvalidOptions({ option: "restore", detail: messageOf(error) })
-  }).pipe(Effect.flatMap((text) => (text.trim() === "" ? Effect.undefined : parse(text.trim()))))

@@ -22,7 +22,7 @@ export type MakeNode<E> = (
 
 export interface Options<E> {
   readonly store: Service
-  readonly read: RestoreSetting.Read | undefined
+  readonly setting: RestoreSetting.RestoreSetting | undefined
   readonly place: Restorer.Place
   readonly makeNode: MakeNode<E>
   /** Builds a node with its guard. */
@@ -43,7 +43,7 @@ const awaitStatus = (node: RaftNode["Service"], holds: (status: RaftStatus) => b
 const hasAllVoters = ({ membership }: RaftStatus): boolean =>
   membership.learners.every(({ autoPromote }) => autoPromote !== true)
 
-export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, read, store }: Options<E>) {
+export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, setting, store }: Options<E>) {
   const restorer = Restorer.make(store, place)
   while (true) {
     let lacksVoters = yield* restorer.finish
@@ -57,12 +57,12 @@ export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, r
     }))
     const staged = yield* Deferred.make<true>()
     const run: Guard.Restore["run"] =
-      read !== undefined && Restorer.isRestorer(place)
+      setting !== undefined && Restorer.isRestorer(place)
         ? (...given) =>
             Effect.asVoid(Effect.andThen(restorer.stage(...given), Deferred.succeed(staged, true)))
         : undefined
     const scope = yield* Scope.fork(yield* Effect.scope)
-    const context = yield* Scope.provide(build(layer, read && { read, run }), scope)
+    const context = yield* Scope.provide(build(layer, setting && { setting, run }), scope)
     const node = Context.get(context, RaftNode)
 
     // The application keeps the services that it is built with, so it gets no node that a restore may still replace.

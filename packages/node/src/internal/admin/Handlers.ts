@@ -116,7 +116,7 @@ const serving = ({
   refusals
 }: AnyStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
   creationObstacle !== null
-    ? unhealthy(null, `the node has no data, and creates no cluster, because ${creationObstacle}`)
+    ? unhealthy(null, creationObstacle)
     : missingBootstrapMembers.length > 0
       ? unhealthy(
           leader,

@@ -117,10 +117,11 @@ export type MachineStatus = typeof MachineStatus.Type
 export const ArchiveStatus = Schema.Struct({
   /**
    * The age of the oldest write that cannot be restored from the archive yet; 0 if there is none. `null` unless this node
-   * leads. A new leader counts from its election until it has read where the archive ends. A migration or another change of
-   * the machines counts until a backup has it.
+   * leads. A migration or another change of the machines counts until a backup has it.
    */
   lagMillis: Schema.NullOr(Schema.Natural),
+  /** Set until a new leader has read where the archive ends. `lagMillis` is then the age of the oldest write in its log. */
+  isLagEstimated: Schema.optionalKey(Schema.Boolean),
   /** Why this node cannot use the archive at the moment. */
   problem: Schema.NullOr(Schema.String),
   /** Present if another cluster has restored this cluster's history: the key of the object that records it. Checked once a minute. */

@@ -143,8 +143,9 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
     return isLeader
       ? undefined
       : refuseForNow(
-          `node ${nodeId} can only join through the leader of cluster ${id}. ` +
-            "If a majority of the members has lost its data, there will be none: recover a member that has it (docs/guides/operate/repair.md). If all have lost it since, restart this node"
+          "start the members that have data, and wait for a leader. If a majority has lost its data, recover a member that has it (docs/guides/operate/repair.md). " +
+            "If all have lost it, restart all nodes together. " +
+            `Until it restarts, the empty node ${nodeId} remembers cluster ${id}, and can only join through the leader`
         )
   return introduction.bootstrapMembers.length === 0
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)

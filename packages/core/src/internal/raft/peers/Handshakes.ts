@@ -237,7 +237,9 @@ export const make = (options: Options) => {
         identity.cluster === null &&
         !ClusterIdentity.hasJoined({ ...identity, cluster })
       ) {
-        const guarded = guard((reason) => void (creationObstacle = reason))
+        const guarded = guard(
+          (reason) => void (creationObstacle = `it has no data, and creates no cluster, because ${reason}`)
+        )
         yield* Effect.raceFirst(guarded, metCluster.await)
         guard = undefined
         continue
