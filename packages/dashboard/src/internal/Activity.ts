@@ -32,7 +32,7 @@ const measure = Effect.fnUntraced(function* ({ machine, node, replica }: Machine
   const tables = new Map<string, Measured["tables"][number]>()
   let size: Measured["size"] = null
   if (machine.usedBytes !== undefined) {
-    const quotaBytes = node.quotaOf(replica)?.quotaBytes ?? Infinity
+    const quotaBytes = node.quotaOf(replica)?.quotaBytes() ?? Infinity
     const bytes = machine.usedBytes(replica.view().state)
     size = { bytes, isPartial: false, quotaBytes: Number.isFinite(quotaBytes) ? quotaBytes : null }
   } else if (machine.onDisk === undefined) {

@@ -79,6 +79,15 @@ export const space = (directory: string) =>
     (stats) => ({ freeBytes: freeBytesOf(stats), capacityBytes: stats.blocks * stats.bsize })
   )
 
+/** Follows the size of a disk, because a volume can be enlarged while it is in use. Some network file systems report no size. */
+export const watchCapacity = Effect.fnUntraced(function* (directory: string) {
+  let bytes: number | undefined
+  const measure = Effect.map(space(directory), ({ capacityBytes }) => (bytes = capacityBytes || undefined))
+  yield* measure
+  yield* orWarn(measure).pipe(Effect.delay("5 seconds"), Effect.forever, Effect.forkScoped)
+  return () => bytes
+})
+
 /** Removes the name at once, and then frees the blocks in steps. */
 export const remove = Effect.fnUntraced(function* (path: string) {
   if (!exists(path)) return

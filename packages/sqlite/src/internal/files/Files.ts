@@ -144,7 +144,7 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
     state: database,
     recovered: recovered?.position,
     sizeBytes: () => sizeBytes,
-    capacityBytes: (yield* Disk.space(directory)).capacityBytes || undefined,
+    capacityBytes: yield* Disk.watchCapacity(directory),
     failure: Deferred.await(failure),
     commit: (position) => {
       // A restart would choose the installed generation, and lose this commit.

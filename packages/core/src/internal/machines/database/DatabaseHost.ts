@@ -55,8 +55,8 @@ const makeQuota = (node: Host, disk: DiskState | undefined, calls: MachineCalls.
   const replica = node.replicas.all.find(({ machine }) => machine.usedBytes !== undefined)
   if (replica === undefined) return []
   const { keys, machine, view } = replica
-  const quotaBytes =
-    node.config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes ?? Infinity))
+  const quotaBytes = () =>
+    node.config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes?.() ?? Infinity))
   // The idempotency keys have an allowance of their own. No command could delete them to make room.
   const measure = () => Math.max(0, machine.usedBytes!(view().state) - keys.diskBytes)
   const { name } = machine

@@ -223,8 +223,8 @@ export interface Files<State> {
   readonly recovered: Uint8Array | undefined
   /** The approximate size of a copy. Must be fast. */
   readonly sizeBytes: () => number
-  /** The size of the disk, from which the default quota follows. */
-  readonly capacityBytes?: number | undefined
+  /** The current size of the disk, from which the default quota follows. Must be fast. */
+  readonly capacityBytes?: (() => number | undefined) | undefined
   /** Fails when a query or a copy has found the files damaged or unreadable. The node then stops. */
   readonly failure?: Effect.Effect<never, StorageError> | undefined
   /**

@@ -21,7 +21,8 @@ type QuotaNode = Pick<RaftHandle<unknown>, "applier" | "state"> & { readonly con
 /** What a quota limits. */
 interface Resource {
   readonly replicas: ReadonlyArray<Replica>
-  readonly quotaBytes: number
+  /** The default for a disk changes when its volume is enlarged. */
+  readonly quotaBytes: () => number
   /** The subject of log lines. */
   readonly name: string
   readonly setting: "diskQuotaBytes" | "memoryQuotaBytes"
@@ -57,7 +58,8 @@ export const findMemory = (
     replicas,
     name: `The heap with ${replicas.map(({ machine }) => machine.name).join(", ")}`,
     setting: "memoryQuotaBytes",
-    quotaBytes: config.memoryQuotaBytes ?? Math.floor(defaultShareOfHeap * (heap?.limitBytes ?? Infinity)),
+    quotaBytes: () =>
+      config.memoryQuotaBytes ?? Math.floor(defaultShareOfHeap * (heap?.limitBytes ?? Infinity)),
     measure: () => heap?.usedBytes() ?? 0,
     // A node without a `Heap` only clears alarms that came with its data, for example from a backup.
     ...(heap === undefined
@@ -73,7 +75,8 @@ export const findMemory = (
 
 export const make = (resource: Resource, node: QuotaNode, calls: Pick<ProposingNode, "propose">) => {
   const { applier } = node
-  const { name, quotaBytes, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
+  const { name, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
+  let quotaBytes = resource.quotaBytes()
   let usedBytes = 0
   let isNearQuota = false
   let wasFull = false
@@ -102,6 +105,7 @@ export const make = (resource: Resource, node: QuotaNode, calls: Pick<ProposingN
       isNearQuota = false
       return
     }
+    quotaBytes = resource.quotaBytes()
     usedBytes = resource.measure()
     yield* report
     // The last collection of a new leader may be older than its state, so that size alone must not clear an alarm.
@@ -122,6 +126,9 @@ export const make = (resource: Resource, node: QuotaNode, calls: Pick<ProposingN
       // An idle process does not collect, so it would never find that there is room again.
       yield* requestCollection
       yield* Effect.sleep(measureMillis)
+    } else if (isRaised()) {
+      // A larger volume adds no entry to the log.
+      yield* Effect.timeoutOption(applier.appliedBeyond(index), "1 second")
     } else {
       yield* applier.appliedBeyond(index)
       if (!isRaised()) yield* Effect.sleep(measureMillis)
@@ -130,7 +137,7 @@ export const make = (resource: Resource, node: QuotaNode, calls: Pick<ProposingN
 
   return {
     replicas,
-    quotaBytes,
+    quotaBytes: resource.quotaBytes,
     /** The size at the last measurement. */
     usedBytes: () => usedBytes,
     run: Effect.andThen(untilNeeded, Effect.forever(checkAndWait))

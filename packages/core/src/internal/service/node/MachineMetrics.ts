@@ -20,9 +20,9 @@ export const register = Effect.fnUntraced(function* (node: RunningNode) {
       gauge(Metric.withAttributes(metric, { machine: machine.name }), read)
 
     machineGauge(MachineMetrics.machineVersion, replica.version)
-    if (quota !== undefined && Number.isFinite(quota.quotaBytes)) {
+    if (quota !== undefined && Number.isFinite(quota.quotaBytes())) {
       machineGauge(MachineMetrics.quotaUsedBytes, quota.usedBytes)
-      machineGauge(MachineMetrics.quotaBytes, () => quota.quotaBytes)
+      machineGauge(MachineMetrics.quotaBytes, quota.quotaBytes)
     }
     for (const [query, { durations, outcomes }] of replica.view().monitor?.queries ?? []) {
       const labels = { machine: machine.name, query }

@@ -1,0 +1,33 @@
+import * as NodeFs from "node:fs"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { expect, it, vi } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
+import { FileSystem } from "effect/FileSystem"
+import * as SqlMachine from "../../src/SqlMachine.ts"
+import * as Patient from "../../../../tools/vitest/Patient.ts"
+
+class Files extends SqlMachine.Service<Files>()("test/Files", {
+  migrations: ["CREATE TABLE files (bytes BLOB)"],
+  commands: { Add: { apply: (sql) => void sql.run`INSERT INTO files VALUES (zeroblob(100000))` } }
+}) {}
+
+const polling = Schedule.spaced("100 millis").pipe(Schedule.upTo({ duration: "1 minute" }))
+
+it.live("a database at its default quota takes writes again when its disk has grown", () =>
+  Effect.gen(function* () {
+    const directory = yield* FileSystem.use((fs) => fs.makeTempDirectoryScoped())
+    const stats = Object.assign(NodeFs.statfsSync(directory), { bsize: 4096, blocks: 250 })
+    const statfs = vi.spyOn(NodeFs.promises, "statfs").mockResolvedValue(stats)
+    yield* Effect.addFinalizer(() => Effect.sync(() => statfs.mockRestore()))
+    const options = { nodeId: "n1", members: { n1: "127.0.0.1:0" }, directory, config: Patient.soleConfig }
+    yield* Effect.gen(function* () {
+      const files = yield* Files
+      const error = yield* Effect.flip(Effect.repeat(files.Add(), polling))
+      expect(error.message).toContain("over its quota")
+      stats.blocks *= 100
+      expect(yield* Effect.isSuccess(Effect.retry(files.Add(), polling))).toBe(true)
+    }).pipe(Effect.provide(NodeRaft.layer(Files, options)))
+  }).pipe(Effect.provide(NodeFileSystem.layer))
+)
