@@ -35,8 +35,7 @@ const lease = Schema.optional(
   Schema.BigInt.check(Schema.makeFilter(LeaseId.isValid, { expected, identifier: expected }))
 )
 
-/** With a misspelled name or an `undefined` prefix, a range would cover all keys. */
-export const keyRange = Schema.Union([
+const keyOrBounds = Schema.Union([
   Schema.String,
   Schema.Struct({
     prefix: Schema.optionalKey(Schema.String),
@@ -49,6 +48,12 @@ export const keyRange = Schema.Union([
     )
   )
 ])
+
+/** With a misspelled name or an `undefined` prefix, a range would cover all keys. So would a RegExp or a Promise, which has no fields. */
+export const keyRange = OptionSchema.opaque(
+  "a key, { prefix } or { from, to }",
+  (range) => typeof range === "string" || Object.prototype.toString.call(range) === "[object Object]"
+).pipe(Schema.decodeTo(keyOrBounds))
 
 /** Checks the shape of a range, and then its keys. */
 export const checkRange = (method: string, range: KeyRange.KeyRange) =>
