@@ -20,6 +20,9 @@ const mistakes: Record<string, (kv: Kv["Service"]) => Effect.Effect<unknown, KvE
   "range.prefx: unknown option; did you mean prefix?": (kv) => kv.deleteAll({ prefx: "b" } as never),
   "range.prefix: invalid value undefined": (kv) => kv.deleteAll({ prefix: undefined } as never),
   "range: invalid value": (kv) => kv.deleteAll([] as never),
+  "range: invalid value: expected a key, { prefix } or { from, to }": (kv) => kv.deleteAll(/^b/ as never),
+  "options.value: invalid value: expected Uint8Array": (kv) =>
+    kv.compareAndSet("a", { expected: null, value: "secret" as never }),
   "give either prefix, or from and to": (kv) => kv.deleteAll({ prefix: "a", from: "ab" }),
   "txn.iff: unknown option; did you mean if?": (kv) =>
     kv.txn({ iff: [Txn.isMissing("a")], then: [Txn.delete("a")] } as {}),

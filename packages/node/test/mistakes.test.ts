@@ -57,3 +57,10 @@ it.effect("an invalid payload is named with its command and field, and is a bad 
     assert.strictEqual(NodeHttp.toFailure(error).error, "BadRequest")
   }).pipe(Effect.provide(Total.layerMemory))
 )
+
+it.effect("a client does not print the password in an endpoint", () =>
+  Effect.gen(function* () {
+    const layer = NodeRaft.layerClient(Total, { endpoints: ["ann:classified@127.0.0.1:7201"] })
+    assert.include((yield* Effect.flip(Layer.build(layer))).message, 'invalid address "…@127.0.0.1:7201"')
+  })
+)

@@ -54,6 +54,7 @@ it.each([
   [{ timeout: null }, `timeout: invalid value null: ${duration}`],
   [{ timeout: { minutes: 1, secnds: 30 } }, `timeout: invalid value: ${duration}`],
   [{ mode: "s3://key:secret@host" }, 'mode: invalid value "s3://…@host": expected "fast" or "safe"'],
+  [{ mode: "https://host?token=secret" }, 'mode: invalid value "https://host?…": expected "fast" or "safe"'],
   [{ user: "ann:secret" }, "user: invalid value: expected an object with { password }"],
   [{ user: { password: 1234 } }, "user.password: invalid value: expected string"]
 ])("%j is refused", (given, message) => {

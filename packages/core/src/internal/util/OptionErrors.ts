@@ -55,16 +55,18 @@ const toPhrase = (message: string): string =>
     .replace(" | undefined", "")
     .replaceAll(" | ", " or ")
 
-const secretNames = /^(user|password|authorization|metadata|tls|archive)$/
+const secretNames =
+  /^(user|password|authorization|metadata|tls|archive|idempotencyKey|value|command|snapshot)$/
 
 /** Messages end up in logs. So they show no object, no value of an option that may hold a secret, and no credentials in a URL. */
 const show = (value: unknown, path: ReadonlyArray<string>): string => {
-  const mayBeSecret = path.length === 0 || path.some((name) => secretNames.test(name))
+  const mayBeSecret = (path.at(-1) ?? "options") === "options" || path.some((name) => secretNames.test(name))
   if (Predicate.isObjectKeyword(value) || (mayBeSecret && Predicate.isNotNullish(value))) return ""
   return ` ${Formatter.format(Predicate.isString(value) ? hideCredentials(value).slice(0, 200) : value)}`
 }
 
-const hideCredentials = (url: string): string => url.replace(/^(\w+:\/\/)?.*@/s, "$1…@")
+export const hideCredentials = (url: string): string =>
+  url.replace(/^(\w+:\/\/)?.*@/s, "$1…@").replace(/\?.+/s, "?…")
 
 /** What to write instead of the unknown name: the nearest valid one, if any is near, and all of them. */
 export const suggest = (unknown: string, names: ReadonlyArray<string>): string => {

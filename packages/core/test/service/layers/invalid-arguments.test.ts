@@ -5,7 +5,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { type AnyRaftError, specificOf } from "../../../src/RaftError.ts"
-import type * as RaftNode from "../../../src/RaftNode.ts"
+import * as RaftNode from "../../../src/RaftNode.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
@@ -44,6 +44,16 @@ const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]>
     /committed: .*from: invalid value/
   ],
   [
+    "an invalid idempotency key, which is not shown,",
+    (_, counter) => counter.Add({}, { idempotencyKey: "secret\n" }),
+    /idempotencyKey: invalid value: expected/
+  ],
+  [
+    "a key instead of options",
+    (_, counter) => counter.Add({}, "secret" as never),
+    /options: invalid value: /
+  ],
+  [
     "an unknown consistency",
     (_, counter) => counter.state({ consistency: "old" as never }),
     /state: .*"stale"/
@@ -77,4 +87,20 @@ it.effect("a change that its caller modifies after the call is applied as it was
     change.nodeId = ""
     assert.deepStrictEqual((yield* cluster.drive(changed)).learners, [{ id: "n4", address: "n4" }])
   })
+)
+
+it.effect.each([{ idempotencyKey: "a" }, { token: 1 }])("%j in place of the payload is refused", (options) =>
+  Effect.gen(function* () {
+    const counter = yield* Counter
+    assert.include((yield* Effect.flip(counter.Add(options))).message, "Add({}, options)")
+    assert.strictEqual(yield* counter.state(), 0)
+  }).pipe(Effect.provide(Counter.layerMemory))
+)
+
+it.effect("a caller may have more fields than its type", () =>
+  Effect.gen(function* () {
+    const caller = { kind: "client", id: "ann", team: "sales" } as const
+    const node = yield* RaftNode.RaftNode
+    assert.isUndefined(yield* node.requireOperator(caller))
+  }).pipe(Effect.provide(Counter.layerMemory))
 )

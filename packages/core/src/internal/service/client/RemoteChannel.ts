@@ -12,6 +12,7 @@ import * as Effect from "effect/Effect"
 import * as MutableRef from "effect/MutableRef"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import { hideCredentials } from "../../util/OptionErrors.ts"
 import * as OptionSchema from "../../util/OptionSchema.ts"
 import { RaftClientTransport } from "../ports/RaftClientTransport.ts"
 import { type ClientOptions, InvalidOptions } from "../../../RaftConfig.ts"
@@ -55,7 +56,7 @@ export const make = Effect.fnUntraced(function* (
     if (problem !== undefined)
       return yield* new InvalidOptions({
         option: "endpoints",
-        detail: `invalid address "${endpoint}": ${problem}`
+        detail: `invalid address "${hideCredentials(endpoint)}": ${problem}`
       })
   }
   const settings = {

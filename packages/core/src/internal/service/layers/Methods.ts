@@ -79,16 +79,21 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
       () => Envelope.encode({ key: { key, digest: digestCall(machine.name, tag, payload) }, body: command }),
       invalidCommand
     )
+  const encode = (payload: CommandOptions | undefined, options: CommandOptions | undefined) => {
+    const fields = makePayload(payload)
+    // The type of an empty payload accepts any object, so the command would silently lose its protection.
+    const mayBeOptions = options === undefined && (payload?.idempotencyKey ?? payload?.token) !== undefined
+    if (mayBeOptions && Object.keys(fields).length === 0)
+      throw new Error(`options are the second argument; write ${tag}({}, options)`)
+    return machine.command.encode({ _tag: tag, ...fields })
+  }
   return (payload?: object, options?: CommandOptions) =>
     Effect.withFiber((fiber) => {
       const send = fiber.getRef(Caller.Current) === undefined ? withoutCaller : withCaller
       const propose: Channel["propose"] = isRenewal
         ? (command, given) => send(command, { ...given, isRenewal })
         : send
-      const encoded = tryEager(
-        () => machine.command.encode({ _tag: tag, ...makePayload(payload) }),
-        invalidCommand
-      )
+      const encoded = tryEager(() => encode(payload, options), invalidCommand)
       const sent = Effect.flatMapEager(encoded, (command) =>
         // Most calls have no options, and do not pay for their validation.
         options === undefined

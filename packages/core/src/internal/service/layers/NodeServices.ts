@@ -116,7 +116,9 @@ export const toRaftNode = (
       discard: true
     }),
     requireOperator: Effect.fnUntraced(function* (given, givenOptions) {
-      const { caller, options } = yield* validate("requireOperator", { caller: given, options: givenOptions })
+      // Unlike options, a caller may have more fields.
+      const known = { kind: given?.kind, id: given?.id, role: given?.role }
+      const { caller, options } = yield* validate("requireOperator", { caller: known, options: givenOptions })
       if (caller.kind !== "client") return yield* fromReason(notAnOperator(caller))
       if (!Sender.isChecked(caller)) return
       // A database that is being added has no tables yet, neither to protect nor for its rule to read.
