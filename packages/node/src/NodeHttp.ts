@@ -18,7 +18,7 @@ import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import type { HttpClient } from "effect/http/HttpClient"
 import type { RefuseBadRequests } from "./internal/http/ApiError.ts"
 import { Server } from "./internal/http/Service.ts"
-import type { Options, Security } from "./internal/http/Settings.ts"
+import { type Options, resolve, type Security } from "./internal/http/Settings.ts"
 
 export {
   apiError,
@@ -88,10 +88,7 @@ export const layerApi = <Id extends string, Groups extends HttpApiGroup.Constrai
 /** Node's modules are loaded on demand, so that a client that only imports an API does not need them. */
 const load = (options: Options & Security) =>
   Effect.all({
-    settings: Effect.flatMap(
-      Effect.promise(() => import("./internal/http/Settings.ts")),
-      ({ resolve }) => resolve(options)
-    ),
+    settings: resolve(options),
     serve: Effect.promise(() => import("./internal/http/Serve.ts"))
   })
 

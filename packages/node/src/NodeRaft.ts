@@ -159,8 +159,7 @@ export const optionsFromEnv = Environment.read as {
 type WithHttp = { readonly http: string | NodeHttp.Options }
 
 /**
- * {@link layer} with options from Effect's `Config`, which reads environment variables by default. Takes one `Config` of all
- * options, such as {@link optionsFromEnv}, or an object with a `Config` for each; write a constant as `Config.succeed(value)`.
+ * {@link layer} with options from a `Config`, such as {@link optionsFromEnv}, or one that you have made with `Config.all`.
  *
  * Fails with `ConfigError` if a value is missing or malformed, and otherwise like {@link layer}.
  *
@@ -184,15 +183,14 @@ type WithHttp = { readonly http: string | NodeHttp.Options }
 export const layerConfig: {
   <const M extends StateMachine.Machines>(
     machines: M,
-    options: Config.Wrap<Options & WithHttp>
+    options: Config.Config<Options & WithHttp>
   ): Layer.Layer<StateMachine.Services<M> | NodeHttp.NodeHttp, RaftNode.StartError | Config.ConfigError>
   <const M extends StateMachine.Machines>(
     machines: M,
-    options: Config.Wrap<Options>
+    options: Config.Config<Options>
   ): Layer.Layer<StateMachine.Services<M>, RaftNode.StartError | Config.ConfigError>
-} = (machines: StateMachine.Machines, options: unknown) =>
-  // `layer` validates what was read.
-  Layer.unwrap(Effect.map(OptionTypes.readConfig(options), (all) => layer(machines, all as Options)))
+} = (machines: StateMachine.Machines, options: Config.Config<Options>) =>
+  Layer.unwrap(Effect.map(options, (all) => layer(machines, all)))
 
 /**
  * {@link layerService} with options from a `Config`, such as {@link optionsFromEnv}.

@@ -29,12 +29,17 @@ const environment = Effect.gen(function* () {
 
 it.live("a node starts with a Config for each option, also for nested ones, and provides its server", () =>
   Effect.gen(function* () {
-    const layer = NodeRaft.layerConfig(Total, {
-      ...place,
-      http: Config.succeed("127.0.0.1:0"),
-      config: { electionTimeout: Config.succeed("7 seconds"), requestTimeout: Config.Duration("TIMEOUT") },
-      tls: undefined
-    })
+    const layer = NodeRaft.layerConfig(
+      Total,
+      Config.all({
+        ...place,
+        http: Config.succeed("127.0.0.1:0"),
+        config: Config.all({
+          electionTimeout: Config.succeed(7000),
+          requestTimeout: Config.Duration("TIMEOUT")
+        })
+      })
+    )
     const context = yield* buildWith({ ...(yield* environment), TIMEOUT: "1 minute" }, layer)
     const { config, nodeId } = Context.get(context, RaftNode)
     assert.deepStrictEqual(
@@ -55,7 +60,7 @@ it.live("a node starts with one Config of all options, and without http its type
 
 it.effect("launch reports a missing variable without a stack", () =>
   Effect.gen(function* () {
-    const layer = NodeRaft.layerConfig(Total, { ...place, nodeId: Config.String("MISSING") })
+    const layer = NodeRaft.layerConfig(Total, Config.all({ ...place, nodeId: Config.String("MISSING") }))
     const error = yield* Effect.flip(NodeRaft.launch(layer))
     assert.notMatch(Cause.pretty(Cause.fail(error)), /\.[jt]s:\d/)
   })
@@ -63,12 +68,10 @@ it.effect("launch reports a missing variable without a stack", () =>
 
 it.effect.each([
   ["a missing variable", { nodeId: Config.String("MISSING") }, "ConfigError", /MISSING/],
-  ["a plain string", { directory: "data" }, "InvalidOptions", /^directory: expected a Config; .*succeed/],
-  ["a nested constant", { config: { electionTimeout: 1 } }, "InvalidOptions", /^config\.electionTimeout: /],
   ["a misspelled option", { htpp: Config.succeed("") }, "InvalidOptions", /^htpp: unknown option/]
 ] as const)("%s fails the layer with an error that names it", ([, options, tag, message]) =>
   Effect.gen(function* () {
-    const layer = NodeRaft.layerConfig(Total, { ...place, ...options } as never)
+    const layer = NodeRaft.layerConfig(Total, Config.all({ ...place, ...options }))
     const error = yield* Effect.flip(buildWith(yield* environment, layer))
     assert.strictEqual(error._tag, tag)
     assert.match(error.message, message)

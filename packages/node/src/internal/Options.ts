@@ -3,7 +3,7 @@
  * before any of these starts, and is reported with its whole path.
  */
 import type * as Raft from "@effect-raft/core/Raft"
-import { type ClientOptions as MachineClientOptions, InvalidOptions } from "@effect-raft/core/RaftConfig"
+import type { ClientOptions as MachineClientOptions } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import {
@@ -15,10 +15,7 @@ import {
 } from "@effect-raft/core/unstable"
 import type * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import { ClientServerOptions, securityFields } from "@effect-raft/transport-tcp/unstable"
-import * as Config from "effect/Config"
-import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
-import * as Record from "effect/Record"
 import type * as Redacted from "effect/Redacted"
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
@@ -143,21 +140,3 @@ export const client = OptionSchema.struct<ClientOptions>()({
     })
   )
 })
-
-/**
- * Reads a `Config.Wrap`, like `Config.unwrap`. That function throws at an option that is `undefined`, although the type
- * allows it, and overflows the stack at a plain string.
- */
-export const readConfig = (
-  wrapped: unknown,
-  path: ReadonlyArray<string> = []
-): Effect.Effect<unknown, Config.ConfigError | InvalidOptions> => {
-  if (Config.isConfig(wrapped)) return wrapped
-  if (wrapped === undefined && path.length > 0) return Effect.undefined
-  if (Predicate.isObject(wrapped) && Object.getPrototypeOf(wrapped) === Object.prototype)
-    return Effect.all(
-      Record.map(wrapped as Record<string, unknown>, (each, key) => readConfig(each, [...path, key]))
-    )
-  const detail = "expected a Config; write a constant as Config.succeed(value), or use NodeRaft.layer"
-  return Effect.fail(new InvalidOptions({ option: path.join(".") || "options", detail }))
-}
