@@ -24,7 +24,7 @@ quietly() { "$@" 2>"$work/log" || { cat "$work/log" >&2 && exit 1; }; }
 trusted=$(kubectl get secret "$release-tls" --ignore-not-found --output 'go-template={{ index .data "ca.crt" | base64decode }}')
 if [ -n "$trusted" ] && { [ ! -e authority.key ] || [ "$trusted" != "$(cat authority.crt)" ]; }; then
   echo "The Secret $release-tls exists, but its authority is not in this directory. Nothing was changed." >&2
-  echo "Run this where authority.crt and authority.key are." >&2
+  echo "Run this where authority.crt and authority.key are. If they are lost, replace the authority as the runbook describes." >&2
   exit 1
 fi
 [ -e authority.key ] || quietly openssl req -x509 "${new_key[@]}" -days 3650 -subj "/CN=$release authority" \

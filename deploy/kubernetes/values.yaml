@@ -33,7 +33,7 @@ args: []
 # Further environment variables, as NAME: "value". Kubernetes replaces $(OTHER) in a value by that variable, and $$ by $.
 env: {}
 
-# After the loss of all volumes: the history to restore, which the waiting pods log. It restarts no pod, and can stay once it is used.
+# After the loss of all volumes: the history to restore. The runbook has the steps. The value can stay once it is used.
 restore: ""
 
 # Keeps the pods up with their volumes, but without a node, so that `effect-raft recover` can work on the data.
@@ -45,7 +45,8 @@ memory: 2Gi
 # The CPU that each pod reserves. There is no limit, because a throttled node pauses, and can lose its leadership.
 cpu: 500m
 
-# The volume of each pod. Kubernetes doesn't let you change this after the installation. Default class: that of the cluster.
+# The volume of each pod. A SQL database may use a quarter of it, so 10Gi hold 2.5 GiB. To enlarge it later, follow the runbook.
+# Default class: that of the cluster.
 storage:
   size: 10Gi
   className: ""
@@ -53,11 +54,16 @@ storage:
 # How long a pod may take to stop. It needs that only while another node is down, and gives up 30 seconds before the end.
 gracePeriodSeconds: 300
 
-# Where a node listens. Set "[::]" if the pods use IPv6.
+# Where a node and its web server (LISTEN_HOST) listen. Set "[::]" if the pods use IPv6.
 listenHost: 0.0.0.0
 
-# These are passed on to the pods and to their service account, which can name a role of your cloud in place of AWS_ keys.
-imagePullSecrets: []
-nodeSelector: {}
-tolerations: []
+# Merged into the pod template: annotations, labels, priorityClassName, imagePullSecrets, nodeSelector, tolerations, volumes and so on.
+# Lists are appended to those of the chart. A container named `node` is merged into the chart's container, and any other is added.
+# "" removes a field that the chart sets, such as runAsUser, runAsGroup and fsGroup of spec.securityContext, which are 12345.
+podTemplate: {}
+
+# The service account's annotations, which can name a role of your cloud in place of AWS_ keys.
 serviceAccountAnnotations: {}
+
+# Replaces the release's name in all names, for example if this chart is a dependency of another. Never change it after the installation.
+fullnameOverride: ""

@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. Each cluster is a scrape job of its own, and its name begins with `effect-raft`.
-# docs/guides/operate/monitoring.md says what to do. Their tests: promtool test rules alerts.test.yaml
+# docs/guides/operate/monitoring.md says what to do, and the annotation `runbook` leads to the commands for Kubernetes.
+# Their tests: promtool test rules alerts.test.yaml
 groups:
   - name: effect-raft
     rules:
@@ -9,6 +10,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No node of {{ $labels.job }} knows a leader. The cluster answers neither reads nor writes
+          runbook: docs/guides/operate/runbook.md
 
       - alert: ClusterDown
         # Where Prometheus finds the nodes by DNS, those without an address have no series. A cluster without any for a day counts as removed.
@@ -19,6 +21,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No node of {{ $labels.job }} answers
+          runbook: docs/guides/operate/runbook.md
 
       - alert: WritesWait
         # What was in the leader's log a minute ago is still not committed. The calls themselves end earlier, with an error.
@@ -43,6 +46,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Another member of {{ $labels.job }} has a different state than {{ $labels.node }}
+          runbook: docs/guides/operate/runbook.md#one-volume-is-lost
 
       - alert: CommittedWritesLost
         expr: raft_contradicted == 1
@@ -57,6 +61,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A command of {{ $labels.job }} wrote different rows on {{ $labels.node }} than on the leader
+          runbook: docs/guides/operate/runbook.md#one-volume-is-lost
 
       - alert: NodeDown
         expr: up{job=~"effect-raft.*"} == 0
@@ -64,6 +69,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The node at {{ $labels.instance }} of {{ $labels.job }} does not answer
+          runbook: docs/guides/operate/runbook.md
 
       - alert: NodeWithoutLeader
         expr: raft_has_leader == 0
@@ -78,6 +84,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is not connected to all other members"
+          runbook: docs/guides/operate/runbook.md
 
       - alert: NodeBehind
         # The node measures its own lag, so the limit does not depend on the number of writes.
@@ -168,12 +175,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota
+          runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: StoreFull
         expr: max by (job) (kv_size_bytes / kv_quota_bytes) > 0.95
         labels: { severity: critical }
         annotations:
           summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses new keys and locks
+          runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: MachineAlmostFull
         expr: max by (job, machine) (raft_quota_used_bytes / raft_quota_bytes) > 0.8
@@ -181,12 +190,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.machine }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota"
+          runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: MachineFull
         expr: max by (job, machine) (raft_quota_used_bytes / raft_quota_bytes) > 0.95
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.machine }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses commands that need space"
+          runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: MessagesAlmostFull
         expr: max by (job) (cluster_messages_bytes / cluster_messages_limit_bytes) > 0.8
@@ -278,6 +289,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} cannot write snapshots. Its log grows until the disk is full"
+          runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: CommandsFail
         expr: raft_command_failures_total > (raft_command_failures_total offset 1h or raft_command_failures_total * 0)

@@ -1,4 +1,5 @@
 /** The Helm chart, as far as it can be tested without a kubelet. tests/kubernetes has the rest. */
+import { cpSync, readFileSync, writeFileSync } from "node:fs"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as ConfigProvider from "effect/ConfigProvider"
@@ -13,12 +14,44 @@ const required = "image=registry.example/shop:1,archive=s3://backups/shop"
 const render = (values: string, release = "shop") =>
   Programs.run("helm", ["template", release, chart, "--set", required, "--set", values])
 
+/** kubectl turns YAML into JSON, and needs no server for that. */
+const parse = Effect.fnUntraced(function* (manifests: string) {
+  const file = `${yield* Command.temporaryDirectory}/manifests.yaml`
+  writeFileSync(file, manifests)
+  const output = '--output=jsonpath={@}{"\\n"}'
+  const lines = yield* Programs.run("kubectl", ["annotate", "--local", "--filename", file, "none-", output])
+  return lines
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line) as Manifest)
+})
+
+interface Manifest {
+  readonly kind: string
+  readonly metadata: { readonly name: string; readonly labels: Record<string, string> }
+  readonly spec: any
+}
+
+const findPod = (objects: ReadonlyArray<Manifest>) =>
+  objects.find(({ kind }) => kind === "StatefulSet")!.spec.template
+
+const renderEnv = Effect.fnUntraced(function* (values: string) {
+  const env: Array<{ name: string; value?: string }> = findPod(yield* parse(yield* render(values))).spec
+    .containers[0].env
+  return Object.fromEntries(env.map(({ name, value = "" }) => [name, value.replaceAll("$(POD)", "shop-0")]))
+})
+
+const findExample = (text: string) =>
+  readFileSync(`${Command.root}/docs/guides/operate/kubernetes.md`, "utf8")
+    .match(/(?<=```yaml\n)[^`]*/g)!
+    .find((block) => block.includes(text))!
+
 const variants = [
   "store=true,args={--quota=100},options.http.allowedHosts={db},listenHost=[::]",
   "webPort=3000,secret=shop,replicas=7,options.config.electionTimeout=3000,env.A=b,cpu=2",
   `maintenance=true,restore=a_b_${"0".repeat(32)}@2026-03-01T14:30:00+01:00`,
-  "storage.className=ssd,tlsSecret=mine,imagePullSecrets[0].name=registry,nodeSelector.disk=ssd," +
-    "tolerations[0].operator=Exists,serviceAccountAnnotations.role=archiver,gracePeriodSeconds=3600000"
+  "storage.className=ssd,tlsSecret=mine,fullnameOverride=shop3,podTemplate.spec.nodeSelector.disk=ssd," +
+    "podTemplate.spec.securityContext.runAsUser=,serviceAccountAnnotations.role=archiver,gracePeriodSeconds=3600000"
 ]
 
 Command.scenario("it passes helm lint and strict validation, and applying it again changes nothing", () =>
@@ -36,10 +69,10 @@ Command.scenario("it passes helm lint and strict validation, and applying it aga
   })
 )
 
-Command.scenario("neither scaling nor a restore changes the pods", () =>
+Command.scenario("scaling does not change the pods", () =>
   Effect.gen(function* () {
     const podsOf = (manifests: string) => /^ {2}template:[^]*volumeClaimTemplates/m.exec(manifests)![0]
-    const changed = yield* render(`store=true,replicas=5,restore=a_b_${"0".repeat(32)}`)
+    const changed = yield* render("store=true,replicas=5")
     expect(podsOf(changed)).toBe(podsOf(yield* render("store=true")))
   })
 )
@@ -53,22 +86,87 @@ Command.scenario("the store's quota follows from its memory, unless args has one
   })
 )
 
-Command.scenario("the store and an application get the same RAFT_OPTIONS, which a node accepts", () =>
+Command.scenario("a node accepts RAFT_OPTIONS, in which only the store gets timeouts from the chart", () =>
   Effect.gen(function* () {
-    const variableOf = (store: boolean) =>
-      Effect.map(
-        render(`store=${store},options.config.leaseReads=true,options.http.allowedHosts={db}`),
-        (text) =>
-          String(JSON.parse(/RAFT_OPTIONS, value: (".*")/.exec(text)![1]!)).replaceAll("$(POD)", "shop-0")
+    for (const store of [true, false]) {
+      const env = yield* renderEnv(
+        `store=${store},options.config.requestTimeout=9000,options.http.allowedHosts={db}`
       )
-    const env = { RAFT_OPTIONS: yield* variableOf(true) }
-    expect(yield* variableOf(false)).toBe(env.RAFT_OPTIONS)
-    expect(yield* NodeRaft.optionsFromEnv().parse(ConfigProvider.fromEnv({ env }))).toMatchObject({
-      members: { "shop-2": "shop-2.shop:7001" },
-      autopilot: { maxStopDelay: 270_000 },
-      config: { leaseReads: true },
-      http: { allowedHosts: ["shop-http", "shop-http.default.svc", "db"] }
-    })
+      const options = yield* NodeRaft.optionsFromEnv().parse(ConfigProvider.fromEnv({ env }))
+      expect(options).toMatchObject({
+        members: { "shop-2": "shop-2.shop:7001" },
+        autopilot: { maxStopDelay: 270_000 },
+        http: { allowedHosts: ["shop-http", "shop-http.default.svc", "db"] }
+      })
+      expect(options.config).toEqual({ requestTimeout: 9000, ...(store && { electionTimeout: "2 seconds" }) })
+    }
+  })
+)
+
+Command.scenario("the pods get restore only if it is set", () =>
+  Effect.gen(function* () {
+    const history = `a_b_${"0".repeat(32)}`
+    expect(yield* render("store=true")).not.toMatch(/restore/i)
+    expect(yield* render(`store=true,restore=${history}`)).toContain("--restore=$(RESTORE)")
+    expect(yield* renderEnv(`restore=${history}`)).toMatchObject({ RESTORE: history })
+  })
+)
+
+Command.scenario("one value moves the node and its web server to IPv6", () =>
+  Effect.gen(function* () {
+    const env = yield* renderEnv("webPort=3000,listenHost=[::]")
+    expect(env["LISTEN_HOST"]).toBe("::")
+    expect(env["RAFT_OPTIONS"]!.match(/"\[::\]:7\d01"/g)).toHaveLength(3)
+  })
+)
+
+Command.scenario("the guide's podTemplate adds to the pod and removes its user, also in a dependency", () =>
+  Effect.gen(function* () {
+    const parent = yield* Command.temporaryDirectory
+    const values = `${findExample("podTemplate:")}      - { name: sidecar, image: "sidecar:1" }
+image: shop:1\narchive: s3://backups/shop\nwebPort: 3000\nenabled: true\nfullnameOverride: db`
+    const dependencies = [{ name: "effect-raft", version: "*", condition: "effect-raft.enabled" }]
+    cpSync(chart, `${parent}/charts/effect-raft`, { recursive: true })
+    writeFileSync(
+      `${parent}/Chart.yaml`,
+      JSON.stringify({ apiVersion: "v2", name: "parent", version: "1.0.0", dependencies })
+    )
+    writeFileSync(`${parent}/values.yaml`, `effect-raft:\n${values.replaceAll(/^/gm, "  ")}`)
+    writeFileSync(`${parent}/own.yaml`, values)
+    for (const source of [[chart, "--values", `${parent}/own.yaml`], [parent]]) {
+      const manifests = yield* Programs.run("helm", ["template", "platform", ...source])
+      expect(manifests).not.toMatch(/runAsUser|runAsGroup|fsGroup:|(?<!instance: "?)platform/)
+      const objects = yield* parse(manifests)
+      for (const { metadata } of [...objects, findPod(objects)])
+        expect(metadata.labels).toMatchObject({
+          raft: "db",
+          "app.kubernetes.io/name": "effect-raft",
+          "app.kubernetes.io/instance": "platform"
+        })
+      const volumes = [{ name: "tls" }, { name: "tmp" }, { name: "prices" }]
+      expect(findPod(objects)).toMatchObject({
+        metadata: { labels: { team: "sales" }, annotations: { "example.com/owner": "sales" } },
+        spec: {
+          priorityClassName: "databases",
+          securityContext: { runAsNonRoot: true },
+          volumes,
+          containers: [{ image: "shop:1", volumeMounts: [{ name: "data" }, ...volumes] }, { name: "sidecar" }]
+        }
+      })
+    }
+  })
+)
+
+Command.scenario("the guide's ServiceMonitor selects the admin port of one Service", () =>
+  Effect.gen(function* () {
+    const [monitor] = yield* parse(findExample("ServiceMonitor"))
+    const wanted = Object.entries(monitor!.spec.selector.matchLabels)
+    const services = (yield* parse(yield* render("store=true"))).filter(
+      ({ kind, metadata }) =>
+        kind === "Service" && wanted.every(([key, value]) => metadata.labels[key] === value)
+    )
+    expect(services).toMatchObject([{ spec: { publishNotReadyAddresses: true } }])
+    expect(services[0]!.spec.ports).toContainEqual({ name: monitor!.spec.endpoints[0].port, port: 7101 })
   })
 )
 
@@ -83,7 +181,7 @@ Command.scenario("a wrong value is refused, with its name and what is expected",
       "image=registry.example:5000/shop": /Expected NAME:TAG/,
       "image=shop:latest": /a tag that never changes/,
       "archive=s3://BUCKET/shop": /the name of your bucket/,
-      "restore=latest": /the name that the waiting pods log/,
+      "restore=latest": /a name from `effect-raft archive list`/,
       [`restore=a_b_${"0".repeat(32)}@2026-03-01T14:30`]: /a time with its zone/,
       "webPort=80": /from 1024 on/,
       "store=true,webPort=3000": /is for an application/,
@@ -94,6 +192,9 @@ Command.scenario("a wrong value is refused, with its name and what is expected",
       "store=true,args={--archive=s3://other}": /args has --archive, which is set by the chart/,
       "store=true,args={--allowed-host=db}": /args has --allowed-host/,
       "maintenance=null": /missing property 'maintenance'/,
+      "podTemplate.tolerations[0].operator=Exists": /'tolerations' not allowed/,
+      "podTemplate.spec.containers[0].tty=true": /missing property 'name'/,
+      "fullnameOverride=my.shop": /lowercase letters, digits and dashes/,
       "env.RESTORE=x": /env.RESTORE is set by the chart/
     }
     for (const [values, message] of Object.entries(mistakes))

@@ -1,7 +1,8 @@
 {{/* The mistakes for which the schema has no words: it could only print a regular expression. */}}
 {{- define "effect-raft.checks" -}}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" .Release.Name) -}}
-  {{- fail (printf "The release is called %q. Expected at most 52 lowercase letters, digits and dashes, beginning with a letter" .Release.Name) -}}
+{{- $name := include "effect-raft.name" . -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) -}}
+  {{- fail (printf "The name of the release, or fullnameOverride, is %q. Expected at most 52 lowercase letters, digits and dashes, beginning with a letter" $name) -}}
 {{- end -}}
 {{- with .Values -}}
   {{- if or (not (regexMatch "^\\S+:[^/:\\s]+$" .image)) (hasSuffix ":latest" .image) -}}
@@ -11,7 +12,7 @@
     {{- fail (printf "archive is %q. Expected s3://BUCKET/PREFIX, with the name of your bucket" .archive) -}}
   {{- end -}}
   {{- if not (regexMatch "^([\\w.-]+_[0-9a-f]{32}(~\\d+)?(@(\\d+|[\\d-]{10}T[\\d:.]{5,}(Z|[+-][\\d:]{5})))?)?$" (.restore | default "")) -}}
-    {{- fail (printf "restore is %q. Expected HISTORY or HISTORY@TIME, with the name that the waiting pods log, and a time with its zone, such as 2026-03-01T14:30:00Z" .restore) -}}
+    {{- fail (printf "restore is %q. Expected HISTORY or HISTORY@TIME, with a name from `effect-raft archive list`, and a time with its zone, such as 2026-03-01T14:30:00Z" .restore) -}}
   {{- end -}}
   {{- if and .store .webPort -}}
     {{- fail "webPort is for an application. Remove it" -}}
@@ -34,8 +35,8 @@
     {{- end -}}
   {{- end -}}
   {{- range keys (.env | default dict) | sortAlpha -}}
-    {{- if regexMatch "^(POD|PORT|RAFT_OPTIONS|ARCHIVE|RESTORE|EFFECT_RAFT_(ENDPOINT|TLS_.*))$" . -}}
-      {{- fail (printf "env.%s is set by the chart. Remove it, and see the values webPort, options, archive and restore" .) -}}
+    {{- if regexMatch "^(POD|PORT|LISTEN_HOST|RAFT_OPTIONS|ARCHIVE|RESTORE|EFFECT_RAFT_(ENDPOINT|TLS_.*))$" . -}}
+      {{- fail (printf "env.%s is set by the chart. Remove it, and see the values webPort, listenHost, options, archive and restore" .) -}}
     {{- end -}}
   {{- end -}}
   {{- if .store -}}

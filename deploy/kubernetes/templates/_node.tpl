@@ -2,7 +2,7 @@
 
 {{/* The name at which other nodes and clients reach this pod. */}}
 {{- define "effect-raft.host" -}}
-$(POD).{{ .Release.Name }}.{{ .Release.Namespace }}.svc
+$(POD).{{ include "effect-raft.name" . }}.{{ .Release.Namespace }}.svc
 {{- end -}}
 
 {{/* In MiB. The store needs memory for three times its data, and 512 MiB more. */}}
@@ -27,16 +27,26 @@ $(POD).{{ .Release.Name }}.{{ .Release.Namespace }}.svc
 - --history=64
 {{- end }}
 - --archive=$(ARCHIVE)
+{{- if .Values.restore }}
 - --restore=$(RESTORE)
+{{- end }}
+{{- end -}}
+
+{{/* What the value `options` can override. The store gets the template's timeouts, because 500 ms cause elections on a busy machine. */}}
+{{- define "effect-raft.defaults" -}}
+{{- if .Values.store -}}
+config: { electionTimeout: 2 seconds, requestTimeout: 6 seconds }
+{{- end -}}
 {{- end -}}
 
 {{/* RAFT_OPTIONS, for the store and for an application. */}}
 {{- define "effect-raft.options" -}}
+{{- $name := include "effect-raft.name" . -}}
 nodeId: $(POD)
 # The first three pods create the cluster. Later ones join it.
 members:
   {{- range until 3 }}
-  {{ $.Release.Name }}-{{ . }}: {{ $.Release.Name }}-{{ . }}.{{ $.Release.Name }}:7001
+  {{ $name }}-{{ . }}: {{ $name }}-{{ . }}.{{ $name }}:7001
   {{- end }}
 directory: /data/node
 listen: "{{ .Values.listenHost }}:7001"
@@ -44,8 +54,8 @@ http:
   listen: "{{ .Values.listenHost }}:7101"
   url: https://{{ include "effect-raft.host" . }}:7101
   allowedHosts:
-    - {{ .Release.Name }}-http
-    - {{ .Release.Name }}-http.{{ .Release.Namespace }}.svc
+    - {{ $name }}-http
+    - {{ $name }}-http.{{ .Release.Namespace }}.svc
     {{- range dig "http" "allowedHosts" list (.Values.options | default dict) }}
     - {{ quote . }}
     {{- end }}
@@ -54,7 +64,7 @@ clients:
   address: {{ include "effect-raft.host" . }}:7201
 tls: { certificateFile: /tls/tls.crt, keyFile: /tls/tls.key, authorityFile: /tls/ca.crt }
 autopilot:
-  kubernetes: { statefulSet: {{ quote .Release.Name }}, port: 7001 }
+  kubernetes: { statefulSet: {{ quote $name }}, port: 7001 }
   # The node needs the rest of the grace period to close its files and to finish its last upload.
   maxStopDelay: {{ mul (sub .Values.gracePeriodSeconds 30) 1000 }}
 {{- end -}}

@@ -1,8 +1,11 @@
-{{- $name := quote .Release.Name -}}
-# A name for each pod, such as {{ .Release.Name }}-0.{{ .Release.Name }}, for the other nodes and for native clients.
+{{- $name := include "effect-raft.name" . | quote -}}
+# A name for each pod, such as shop-0.shop, for the other nodes and for native clients.
 apiVersion: v1
 kind: Service
-metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: { {{ include "effect-raft.labels" . }}, app.kubernetes.io/component: nodes }
 spec:
   clusterIP: None
   # A node must find the others before it can be ready.
@@ -10,19 +13,22 @@ spec:
   selector: { raft: {{ $name }} }
   ports:
     - { name: peers, port: 7001 }
-    - { name: http, port: 7101 }
+    - { name: https, port: 7101 }
     - { name: clients, port: 7201 }
 {{- if or .Values.store .Values.webPort }}
 ---
 # One name for HTTP clients. It leads to any pod that is ready, because each of them answers all requests.
 apiVersion: v1
 kind: Service
-metadata: { name: {{ .Release.Name }}-http, namespace: {{ quote .Release.Namespace }}, labels: { raft: {{ $name }} } }
+metadata:
+  name: {{ include "effect-raft.name" . }}-http
+  namespace: {{ quote .Release.Namespace }}
+  labels: { {{ include "effect-raft.labels" . }}, app.kubernetes.io/component: http }
 spec:
   selector: { raft: {{ $name }} }
   ports:
     {{- if .Values.store }}
-    - { name: http, port: 7101 }
+    - { name: https, port: 7101 }
     {{- else }}
     - { name: web, port: 80, targetPort: web }
     {{- end }}

@@ -65,6 +65,14 @@ describe("the files in deploy", () => {
     })
   )
 
+  it("link only to sections that the runbook has", () => {
+    const runbook = readFileSync(resolve(deploy, "../docs/guides/operate/runbook.md"), "utf8")
+    const anchors = runbook.match(/(?<=^## ).*/gm)!.map((title) => title.toLowerCase().replaceAll(" ", "-"))
+    const linked = found("monitoring/alerts.yaml", /(?<=runbook\.md#).*/g)
+    expect(linked.size).toBeGreaterThan(0)
+    expect(anchors).toEqual(expect.arrayContaining([...linked]))
+  })
+
   scenario("give only flags that the command has", () =>
     Effect.gen(function* () {
       const given = found(
