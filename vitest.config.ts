@@ -50,7 +50,7 @@ const longRun = [
   // One at a time: each starts several servers.
   project("clients", ["**/*.clients.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
   // Skipped unless KUBE_CONTEXT names a cluster: tests/kubernetes/README.md.
-  project("kubernetes", ["**/*.kubernetes.test.ts"]),
+  project("kubernetes", ["**/*.kubernetes.test.ts"], { maxWorkers: 1 }),
   project("runtimes", ["**/*.runtimes.test.ts"]),
   // Tests on real files once more, on Linux.
   project(

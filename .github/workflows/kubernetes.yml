@@ -53,7 +53,7 @@ jobs:
           docker run --detach --name s3 --network kind --env AWS_ACCESS_KEY_ID --env AWS_SECRET_ACCESS_KEY chrislusf/seaweedfs server -s3
           address=$(docker inspect --format '{{ .NetworkSettings.Networks.kind.IPAddress }}' s3)
           echo "KUBE_ARCHIVE=s3://archive/tests?endpoint=http://$address:8333" >>"$GITHUB_ENV"
-      - run: npx -y pnpm@12 test:e2e chart.kubernetes
+      - run: npx -y pnpm@12 test:e2e tests/kubernetes
         env:
           KUBE_CONTEXT: kind-kind
           KUBE_SHOP_IMAGES: shop:1,shop:2

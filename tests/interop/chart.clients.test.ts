@@ -26,18 +26,24 @@ const parse = Effect.fnUntraced(function* (manifests: string) {
     .map((line) => JSON.parse(line) as Manifest)
 })
 
+/** The fields that the tests read, of whichever kind has them. */
 interface Manifest {
   readonly kind: string
   readonly metadata: { readonly name: string; readonly labels: Record<string, string> }
-  readonly spec: any
+  readonly spec: {
+    readonly template: Manifest
+    readonly containers: readonly [{ env: ReadonlyArray<{ name: string; value?: string }> }]
+    readonly selector: { matchLabels: Record<string, string> }
+    readonly endpoints: readonly [{ port: string }]
+    readonly ports: ReadonlyArray<object>
+  }
 }
 
 const findPod = (objects: ReadonlyArray<Manifest>) =>
   objects.find(({ kind }) => kind === "StatefulSet")!.spec.template
 
 const renderEnv = Effect.fnUntraced(function* (values: string) {
-  const env: Array<{ name: string; value?: string }> = findPod(yield* parse(yield* render(values))).spec
-    .containers[0].env
+  const env = findPod(yield* parse(yield* render(values))).spec.containers[0].env
   return Object.fromEntries(env.map(({ name, value = "" }) => [name, value.replaceAll("$(POD)", "shop-0")]))
 })
 

@@ -31,8 +31,11 @@ const findFewestRunning = (lines: string): number => {
 
 export const make = (name: string, kind: "shop" | "store") => {
   const pods = `pods --selector raft=${name}`
-  const ask = (path: string) =>
-    until(`kubectl get --raw /api/v1/namespaces/${Namespace.name}/pods/${name}-writer:8080/proxy/${path}`)
+  const ask = (path: string, accept?: (json: string) => boolean) =>
+    until(
+      `kubectl get --raw /api/v1/namespaces/${Namespace.name}/pods/${name}-writer:8080/proxy/${path}`,
+      accept
+    )
 
   const listMembers = Effect.map(
     until(`kubectl exec ${name}-0 -- effect-raft member list --json`),
@@ -79,16 +82,35 @@ export const make = (name: string, kind: "shop" | "store") => {
       kubectl create --filename writer.json`)
   })
 
-  const expectNoLoss = Effect.gen(function* () {
-    const report = JSON.parse(yield* ask("report")) as Report
-    expect(report.lost).toEqual([])
-    expect(report.acknowledged).toBeGreaterThan(0)
-    return report
+  const listAcknowledged = Effect.map(ask("acknowledged"), (json) => JSON.parse(json) as Array<string>)
+
+  const awaitWrites = Effect.flatMap(listAcknowledged, (before) =>
+    ask(
+      "acknowledged",
+      (json) => (JSON.parse(json) as Array<string>).filter((key) => !before.includes(key)).length >= 20
+    )
+  )
+
+  /** The writes that earlier restores have lost. */
+  const lostBefore = new Set<string>()
+
+  /** Ends the writes, and expects the cluster to have all that were acknowledged, except perhaps those at risk. */
+  const checkWrites = Effect.fnUntraced(function* (atRisk: ReadonlyArray<string> = []) {
+    yield* ask("stop")
+    const { acknowledged, failed, longestPauseMillis, ...report } = JSON.parse(yield* ask("report")) as Report
+    const lost = report.lost.filter((key) => !lostBefore.has(key))
+    for (const key of lost) lostBefore.add(key)
+    yield* Console.log(
+      `${acknowledged} writes, ${failed} failed, ${lost.length} lost, longest pause ${longestPauseMillis} ms`
+    )
+    expect(lost.filter((key) => !atRisk.includes(key))).toEqual([])
+    expect(acknowledged).toBeGreaterThan(0)
+    return lost
   })
 
   /** Makes some writes, and waits until the archive has them. */
   const writeAndArchive = Effect.gen(function* () {
-    yield* Effect.andThen(ask("start"), Effect.sleep("3 seconds"))
+    yield* Effect.andThen(ask("start"), awaitWrites)
     yield* ask("stop")
     yield* until(`kubectl exec ${name}-0 -- effect-raft status`, (text) =>
       text.includes("all writes are archived")
@@ -105,20 +127,36 @@ export const make = (name: string, kind: "shop" | "store") => {
     yield* ask("start")
     yield* event
     yield* awaitHealthy(count)
-    yield* ask("stop")
-    const { acknowledged, failed, longestPauseMillis } = yield* expectNoLoss
-    yield* Console.log(`${acknowledged} writes, ${failed} failed, longest pause ${longestPauseMillis} ms`)
+    yield* checkWrites()
     expect(findFewestRunning(watch.stdout())).toBeGreaterThanOrEqual(2)
   }, Effect.scoped)
 
+  /** Runs a disaster and its cure under writes, until writes succeed again. Returns the lost writes, which must be from that time. */
+  const throughOutage = Effect.fnUntraced(function* <E>(event: Effect.Effect<unknown, E>) {
+    const before = new Set(yield* listAcknowledged)
+    yield* Effect.andThen(ask("start"), awaitWrites)
+    yield* event
+    const atRisk = (yield* listAcknowledged).filter((key) => !before.has(key))
+    yield* Effect.andThen(awaitHealthy(), awaitWrites)
+    return yield* checkWrites(atRisk)
+  })
+
+  /** Writes the release's values to values.yaml, with these changes. */
+  const writeValues = Effect.fnUntraced(function* (changes: object = {}) {
+    const values = JSON.parse(yield* sh(`helm get values ${name} --output json`)) as object
+    writeFileSync(Namespace.pathOf("values.yaml"), JSON.stringify({ ...values, ...changes }))
+  })
+
   return {
     awaitHealthy,
-    expectNoLoss,
+    listAcknowledged,
     listMembers,
     pods,
     startWriter,
+    throughOutage,
     underWrites,
     writeAndArchive,
+    writeValues,
     /** The one command of most events. */
     upgrade: (values: string) => sh(`helm upgrade ${name} ./chart --reuse-values --set ${values}`),
     /** A field of the pod with this number. */

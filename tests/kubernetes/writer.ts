@@ -4,7 +4,7 @@
  *   node writer.ts store|shop URL
  *
  * It makes ten writes a second, without retries. The test talks to it through the API server's proxy: `/start` and `/stop` begin and end
- * the writes, and `/report` reads the data back.
+ * the writes, `/acknowledged` lists their keys, and `/report` reads the data back.
  */
 import { readFileSync } from "node:fs"
 import * as Http from "node:http"
@@ -74,6 +74,7 @@ const listKeys = async (): Promise<ReadonlyArray<string>> => {
 /** The shop frees a seat after ten minutes. */
 const keptMillis = isStore ? Infinity : 540_000
 const sentMillis = new Map<string, number>()
+const isKept = (key: string) => Date.now() - sentMillis.get(key)! < keptMillis
 let counts = { acknowledged: 0, failed: 0, longestPauseMillis: 0 }
 let lastMillis = 0
 let writes = 0
@@ -98,7 +99,8 @@ const writeNext = async () => {
   }
 }
 
-const routes: Record<string, () => Promise<Report | null>> = {
+const routes: Record<string, () => Promise<Report | ReadonlyArray<string> | null>> = {
+  "/acknowledged": () => Promise.resolve([...sentMillis.keys()].filter(isKept)),
   "/start": async () => {
     if (!isStore && cookie === undefined) await request("PUT", "/session")
     counts = { acknowledged: 0, failed: 0, longestPauseMillis: 0 }
@@ -113,9 +115,9 @@ const routes: Record<string, () => Promise<Report | null>> = {
     return Promise.resolve(null)
   },
   "/report": async () => {
-    const expected = Array.from(sentMillis).filter(([, millis]) => Date.now() - millis < keptMillis)
+    const expected = [...sentMillis.keys()].filter(isKept)
     const found = new Set(await listKeys())
-    return { ...counts, lost: expected.map(([key]) => key).filter((key) => !found.has(key)) }
+    return { ...counts, lost: expected.filter((key) => !found.has(key)) }
   }
 }
 
