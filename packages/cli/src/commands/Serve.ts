@@ -283,6 +283,10 @@ const readOptions = Effect.fnUntraced(
         TlsFlags.mistake(input.tls)
     )
     const options = yield* NodeRaft.optionsFromEnv(defaults, toOverrides(input))
+    if (options.groupId !== undefined)
+      return yield* misuse(
+        "RAFT_OPTIONS has a groupId, but the store's clients expect the default group. Remove it"
+      )
     const listen = options.listen ?? options.address ?? options.members?.[options.nodeId]
     if (listen === undefined)
       return yield* misuse(`${options.nodeId} has no address: give --listen, or listen in RAFT_OPTIONS`)

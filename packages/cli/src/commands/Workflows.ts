@@ -119,7 +119,9 @@ const retry = Command.make(
     fromStart: toggle("from-start", "Discard all steps and children, and run it again with its payload")
   },
   (flags) =>
-    use(flags.nodes, ({ retry, show }) => Effect.tap(show(flags.id), retry(flags.id, flags))).pipe(
+    use(flags.nodes, ({ retry, show }) =>
+      Effect.tap(show(flags.id), retry(flags.id, { fromStart: flags.fromStart }))
+    ).pipe(
       Effect.tap(({ parent }) =>
         parent === null
           ? Effect.void
@@ -153,7 +155,10 @@ const remove = Command.make(
       "Delete the workflow even if it, a child or its parent has not ended. No compensations run"
     )
   },
-  (flags) => use(flags.nodes, (all) => all.delete(flags.id, flags)).pipe(report("delete", "deleted", flags))
+  (flags) =>
+    use(flags.nodes, (all) => all.delete(flags.id, { force: flags.force })).pipe(
+      report("delete", "deleted", flags)
+    )
 ).pipe(
   Command.withDescription(
     `Delete a workflow that has ended, with its steps, timers and children. Its key can then run again. ${actionCodesHelp}`

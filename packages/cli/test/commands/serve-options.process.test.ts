@@ -46,6 +46,8 @@ scenario("only given flags override the variable, and a mistake is one line with
       [{ clients: { adress: "a:1" } }, [], /^effect-raft: RAFT_OPTIONS: clients.adress: .*mean address/],
       [{ http: undefined }, [], /http.listen: missing/],
       [{ listen: "nowhere" }, [], /RAFT_OPTIONS: listen: /],
+      [{ clients: "nowhere" }, [], /RAFT_OPTIONS: clients.listen: /],
+      [{ groupId: "other" }, [], /expect the default group/],
       [{}, ["--max-stop-delay=1"], /needs --autopilot/]
     ] as const) {
       const { code, errorLines } = yield* InProcess.run(["serve", ...flags]).pipe(withOptions(place, more))

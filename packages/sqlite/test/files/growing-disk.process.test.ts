@@ -10,7 +10,13 @@ import * as Patient from "../../../../tools/vitest/Patient.ts"
 
 class Files extends SqlMachine.Service<Files>()("test/Files", {
   migrations: ["CREATE TABLE files (bytes BLOB)"],
-  commands: { Add: { apply: (sql) => void sql.run`INSERT INTO files VALUES (zeroblob(100000))` } }
+  commands: {
+    Add: {
+      apply: (sql) => {
+        sql.run`INSERT INTO files VALUES (zeroblob(100000))`
+      }
+    }
+  }
 }) {}
 
 const polling = Schedule.spaced("100 millis").pipe(Schedule.upTo({ duration: "1 minute" }))

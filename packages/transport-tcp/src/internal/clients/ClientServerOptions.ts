@@ -4,7 +4,9 @@ import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
+import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Host from "effect/net/Host"
 import { fitToMemory } from "../net/MemoryBudget.ts"
 import { securityFields, type TlsFiles } from "../tls/Credentials.ts"
 
@@ -50,7 +52,9 @@ export interface Options {
 }
 
 export const schema = OptionSchema.struct<Options>()({
-  listen: OptionSchema.string('an address such as "127.0.0.1:7201"'),
+  listen: OptionSchema.string('an address such as "127.0.0.1:7201"', (text) =>
+    Result.isSuccess(Host.hostPortFromString(text))
+  ),
   address: Schema.optional(Schema.String),
   ...securityFields,
   maxAnswerBytes: OptionSchema.size("16 MiB"),
