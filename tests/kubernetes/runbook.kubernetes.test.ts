@@ -115,9 +115,16 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
 
   test("is restored from a backup file after the loss of all volumes", function* () {
     yield* Effect.andThen(writeAndArchive, takeBackup)
-    const maintain = findBlock("runbook", "effect-raft recover").split("\n").slice(0, 3).join("\n")
     const load = findBlock("runbook", "--paused").replaceAll("copy", name).replace("--paused", "")
-    yield* throughOutage(Effect.all([loseVolumes(0, 1, 2), sh(maintain), sh(load), upgradeAndDeletePods]))
+    yield* throughOutage(
+      Effect.all([
+        loseVolumes(0, 1, 2),
+        awaitLog(0, "has no data"),
+        paste("mv /data/node"),
+        sh(load),
+        upgradeAndDeletePods
+      ])
+    )
   })
 
   test("goes back in time, and loses only later writes", function* () {
