@@ -212,15 +212,15 @@ const formatAutopilot = (statuses: ReadonlyArray<Admin.Status>): ReadonlyArray<s
   const lines = statuses.flatMap(({ autopilot, nodeId }) =>
     typeof autopilot?.activity === "string" ? [`Autopilot on ${nodeId}: ${autopilot.activity}`] : []
   )
-  if (lines.length > 0) return [lines.join("\n")]
   const { autopilot, peers, role } = statuses[0]!
+  const missing = peers.filter(({ isReachable }) => !isReachable).map(({ nodeId }) => nodeId)
+  if (autopilot !== undefined && missing.length > 0)
+    lines.push(
+      `Autopilot: waiting for ${missing.join(", ")}, which it cannot start. If a machine is gone for good, start its node elsewhere with an empty directory. Until then, do not release or restart other nodes`
+    )
+  if (lines.length > 0) return [lines.join("\n")]
   if (autopilot === undefined) return []
   if (role !== "Leader") return ["Autopilot: it acts only on a leader, and none has answered"]
-  const missing = peers.filter(({ isReachable }) => !isReachable).map(({ nodeId }) => nodeId)
-  if (missing.length > 0)
-    return [
-      `Autopilot: waiting for ${missing.join(", ")}, which it cannot start. If a machine is gone for good, start its node elsewhere with an empty directory. Until then, do not release or restart other nodes`
-    ]
   return [
     `Autopilot: nothing to do${autopilot.declared === null ? "" : `; declared are ${autopilot.declared.join(", ")}`}`
   ]

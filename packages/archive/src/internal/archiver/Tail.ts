@@ -90,7 +90,7 @@ export class Tail {
 
   /** The timestamp of the first write after `index` that is still there. */
   findWriteMillis(index: number): number | undefined {
-    const log = this.logAfter(index)
+    const log = this.logAfter(Math.max(index, this.source.log().base.index))
     for (let before = Math.max(index, log.base.index); before < this.lastIndex; before++) {
       const entry = RaftLog.entryAt(log, after(before))
       if (isWrite(entry)) return entry.timestampMillis

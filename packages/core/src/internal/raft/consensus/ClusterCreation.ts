@@ -143,7 +143,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
     return isLeader
       ? undefined
       : refuseForNow(
-          "start the members that have data, and wait for a leader. If a majority has lost its data, recover a member that has it (docs/guides/operate/repair.md). " +
+          "wait for the leader, and if there is none, start the members that have data. If a majority has lost its data, recover a member that has it (docs/guides/operate/repair.md). " +
             "If all have lost it, restart all nodes together. " +
             `Until it restarts, the empty node ${nodeId} remembers cluster ${id}, and can only join through the leader`
         )
