@@ -23,7 +23,7 @@ export { AdmissionQueue, type Place } from "./internal/raft/calls/AdmissionQueue
 export { ConcurrencyLimit } from "./internal/raft/calls/ConcurrencyLimit.ts"
 export { rememberLast } from "./internal/util/RememberLast.ts"
 export { toGroup } from "./internal/raft/errors/RaftError.ts"
-export { Invalid, isStop, Permanent, Temporary } from "./internal/raft/errors/Reason.ts"
+export { Invalid, isStop, Permanent, Temporary, type Traits } from "./internal/raft/errors/Reason.ts"
 export { temporaryRejections } from "./internal/raft/errors/Administration.ts"
 export { migrationOf } from "./internal/machines/errors/Migrations.ts"
 export { isNodeFault } from "./internal/machines/errors/Reasons.ts"
