@@ -17,6 +17,7 @@ const delayed = { autopilot: { maxStopDelay: 5 } }
 
 it.effect.each<[string, object, object, object]>([
   ["members replace members", { members: { n2: "b:1" } }, { members }, { members }],
+  ["an unset address adds no server", { http: { listen: undefined } }, {}, {}],
   ["join replaces members", { members }, { join: true }, { join: true }],
   ["members replace join", { join: true }, { members }, { members }],
   ["true keeps the autopilot's options", delayed, { autopilot: true }, delayed],

@@ -240,8 +240,8 @@ const loadGate = ({ http, listen }: Node.NodeOptions) =>
 
 const stdinEnded = Stdio.Stdio.use(({ stdin }) => Effect.ignore(Stream.runDrain(stdin)))
 
-// An HTTP request is a single call, which its client does not repeat through this node's session.
-const defaults = { config: { maxCommandBytes }, exactlyOnce: false }
+// An HTTP request is a single call, which its client does not repeat through this node's session. `http` makes its address required.
+const defaults = { config: { maxCommandBytes }, exactlyOnce: false, http: {} }
 
 const toOverrides = (input: Input): NodeRaft.PartialOptions => ({
   ...Struct.pick(input, [
@@ -260,10 +260,7 @@ const toOverrides = (input: Input): NodeRaft.PartialOptions => ({
     url: input.httpUrl,
     allowedHosts: input.allowedHosts.length > 0 ? input.allowedHosts : undefined
   },
-  clients:
-    (input.clients ?? input.clientsAt) === undefined
-      ? undefined
-      : { listen: input.clients, address: input.clientsAt },
+  clients: { listen: input.clients, address: input.clientsAt },
   tls: TlsFlags.filesOf(input.tls),
   config: {
     electionTimeout: input.electionTimeoutMillis,

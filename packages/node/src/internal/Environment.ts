@@ -11,14 +11,14 @@ import { kubernetesSchema, optionsSchema } from "./autopilot/Service.ts"
 import { node, type Options } from "./Options.ts"
 
 /**
- * Some of a node's options. Within `http` and `clients`, the address may be left out too.
+ * Some of a node's options. Within `http`, `clients` and `tls`, any field may be left out too.
  *
  * @category options
  * @since 0.1.0
  */
 export type PartialOptions = {
   readonly [Key in keyof Options]?:
-    | (Key extends "clients" | "http" ? Loose<Options[Key]> : Options[Key])
+    | (Key extends "clients" | "http" | "tls" ? Loose<Options[Key]> : Options[Key])
     | undefined
 }
 
@@ -91,8 +91,14 @@ const locate = (text: string, error: unknown): string => {
   return ` at line ${lines.length}, column ${lines.at(-1)!.length + 1}`
 }
 
+/** A flag that was not given sets nothing, also in `{ http: { listen: undefined } }`. */
+const isUnset = (value: unknown): boolean => {
+  const fields = Predicate.isObject(value) ? Object.values(value) : [value]
+  return fields.length > 0 && fields.every(Predicate.isUndefined)
+}
+
 const withoutUndefined = (given: Given): Given =>
-  Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined))
+  Object.fromEntries(Object.entries(given).filter(([, value]) => !isUnset(value)))
 
 /** Other objects are single values: a duration, an archive, and `members`, where a mix of two lists would be a different cluster. */
 const groups = new Set(["attributes", "autopilot", "clients", "config", "http", "tls"])

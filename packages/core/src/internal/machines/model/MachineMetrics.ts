@@ -39,7 +39,7 @@ export const stateDifferences = Metric.counter("raft_state_differences_total", {
 
 export const archiveLagSeconds = Metric.gauge("raft_archive_lag_seconds", {
   description:
-    "With an archive: age of the oldest write that is not archived, or of an upgrade that waits for its backup; 0 on followers"
+    "With an archive: age of the oldest write that is not archived, or of an upgrade that waits for its backup; 0 on followers, and an estimate until a new leader has read the archive"
 })
 
 export const archiveFailing = Metric.gauge("raft_archive_failing", {
