@@ -58,7 +58,7 @@ gracePeriodSeconds: 300
 listenHost: 0.0.0.0
 
 # Merged into the pod template: annotations, labels, priorityClassName, imagePullSecrets, nodeSelector, tolerations, volumes and so on.
-# Lists are appended to those of the chart. A container named `node` is merged into the chart's container, and any other is added.
+# Lists are appended to the chart's. But the container `node`, the volumes `tls` and `tmp`, and the spread over zones are merged.
 # "" removes a field that the chart sets, such as runAsUser, runAsGroup and fsGroup of spec.securityContext, which are 12345.
 podTemplate: {}
 

@@ -308,3 +308,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The certificate {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          runbook: docs/guides/operate/runbook.md#the-certificate-expires

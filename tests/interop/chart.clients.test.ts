@@ -163,6 +163,29 @@ image: shop:1\narchive: s3://backups/shop\nwebPort: 3000\nenabled: true\nfullnam
   })
 )
 
+Command.scenario(
+  "podTemplate changes a volume of the chart, but an empty key drops nothing, and maintenance wins",
+  () =>
+    Effect.gen(function* () {
+      const tmp = { name: "tmp", emptyDir: { sizeLimit: "1Gi" } }
+      const node = {
+        name: "node",
+        command: ["wrapper"],
+        startupProbe: { failureThreshold: 500 },
+        volumeMounts: null
+      }
+      const spec = JSON.stringify({ volumes: [tmp], containers: [node] })
+      const flags = [`--set=${required},maintenance=true`, `--set-json=podTemplate.spec=${spec}`]
+      const manifests = yield* Programs.run("helm", ["template", "shop", chart, ...flags])
+      expect(manifests).not.toContain("Probe")
+      expect(manifests).toContain("mountPath: /data")
+      expect(findPod(yield* parse(manifests)).spec).toMatchObject({
+        volumes: [{ name: "tls" }, tmp],
+        containers: [{ command: ["sleep", "infinity"] }]
+      })
+    })
+)
+
 Command.scenario("the guide's ServiceMonitor selects the admin port of one Service", () =>
   Effect.gen(function* () {
     const [monitor] = yield* parse(findExample("ServiceMonitor"))
@@ -200,6 +223,8 @@ Command.scenario("a wrong value is refused, with its name and what is expected",
       "maintenance=null": /missing property 'maintenance'/,
       "podTemplate.tolerations[0].operator=Exists": /'tolerations' not allowed/,
       "podTemplate.spec.containers[0].tty=true": /missing property 'name'/,
+      "podTemplate.spec.containers[0].name=node,podTemplate.spec.containers[0].env[0].name=ARCHIVE":
+        /variable ARCHIVE, which is already set/,
       "fullnameOverride=my.shop": /lowercase letters, digits and dashes/,
       "env.RESTORE=x": /env.RESTORE is set by the chart/
     }

@@ -142,7 +142,7 @@ export const make = (name: string, kind: "shop" | "store") => {
   })
 
   /** Writes the release's values to values.yaml, with these changes. */
-  const writeValues = Effect.fnUntraced(function* (changes: object = {}) {
+  const writeValues = Effect.fnUntraced(function* (changes: object) {
     const values = JSON.parse(yield* sh(`helm get values ${name} --output json`)) as object
     writeFileSync(Namespace.pathOf("values.yaml"), JSON.stringify({ ...values, ...changes }))
   })

@@ -19,11 +19,13 @@ const findHistories = (text: string) => [...new Set(text.match(/effect-raft_\w+_
 Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => {
   const { pods, throughOutage, underWrites, writeAndArchive, writeValues } = release
   const paste = (text: string) => Effect.suspend(() => sh(findBlock("runbook", text)))
-  const upgradeAndDeletePods = paste("values.yaml\nkubectl delete pod")
+  const upgradeAndDeletePods = paste("values.yaml &&\nkubectl delete pod")
   const replaceVolume = paste("delete pod shop-1\n")
   const listHistories = Effect.map(paste("archive list"), findHistories)
   const takeBackup = Effect.suspend(() =>
-    sh(`kubectl exec ${name}-0 -- rm -f /tmp/monday.backup\n${findBlock("kubernetes", "effect-raft backup")}`)
+    sh(
+      `kubectl exec ${name}-0 -- rm -f /tmp/monday.backup\n${findBlock("kubernetes", "effect-raft backup")}mv monday.backup restore.backup`
+    )
   )
   const awaitLog = (ordinal: number, text: string) =>
     until(`kubectl logs ${name}-${ordinal}`, (log) => log.includes(text))
@@ -48,13 +50,14 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
       const [keys, histories] = [yield* release.listAcknowledged, yield* listHistories]
       const query = kind === "store" ? "get --prefix w" : `sql --json "SELECT group_concat(seat) FROM seats"`
       const drill = Effect.gen(function* () {
-        yield* sh("rm -f monday.backup")
         yield* Effect.all([
           paste("helm install copy"),
           getFile,
           paste("--paused"),
           paste("helm upgrade copy")
         ])
+        // The command connects by this name, and DNS may still remember that it did not exist.
+        yield* until(`kubectl exec copy-1 -- getent hosts copy-1.copy.${Namespace.name}.svc`)
         const copied = yield* sh(`kubectl exec copy-1 -- effect-raft ${query}`)
         expect(copied.match(/w\d+/g)).toEqual(expect.arrayContaining(keys))
         const status = yield* until("kubectl exec copy-0 -- effect-raft status", (text) =>
@@ -68,15 +71,15 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     })
 
   test("is rolled back from a release that crashes on all pods", function* () {
+    yield* sh("cp values.yaml good.yaml")
     yield* writeValues({ env: { NODE_OPTIONS: `--import=data:text/javascript;base64,${btoa(bug)}` } })
     yield* Effect.andThen(upgradeAndDeletePods, release.awaitHealthy())
     const outage = Effect.gen(function* () {
       yield* sh(`for at in 0 1 2; do kubectl exec ${name}-$at -- touch /data/poison; done`)
       yield* until(`kubectl get ${pods}`, (table) => table.match(/CrashLoopBackOff|Error/g)?.length === 3)
-      yield* paste("helm rollback")
+      yield* Effect.andThen(sh("mv good.yaml values.yaml"), upgradeAndDeletePods)
     })
     expect(yield* throughOutage(outage)).toEqual([])
-    yield* writeValues()
   })
 
   test("rebuilds a node that has lost its volume", function* () {
@@ -86,7 +89,7 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     expect(yield* readVolume).not.toBe(lost)
   })
 
-  test("is restored after the loss of two volumes, although the empty pods have met the survivor", function* () {
+  test("is restored after the loss of two volumes and then the third, although the empty pods have met the survivor", function* () {
     yield* writeAndArchive
     const outage = Effect.gen(function* () {
       yield* loseTwoVolumes
@@ -130,8 +133,12 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
   test("goes back in time, and loses only later writes", function* () {
     yield* writeAndArchive
     const time = yield* sh(`kubectl exec ${name}-0 -- date --utc +%FT%T.%3NZ`)
-    yield* writeValues({ restore: `${(yield* listHistories).at(-1)}@${time.trim()}` })
-    expect((yield* throughOutage(paste("--cascade=foreground"))).length).toBeGreaterThanOrEqual(20)
+    const restore = Effect.gen(function* () {
+      yield* paste("mv /data/node")
+      yield* writeValues({ maintenance: false, restore: `${(yield* listHistories).at(-1)}@${time.trim()}` })
+      yield* upgradeAndDeletePods
+    })
+    expect((yield* throughOutage(restore)).length).toBeGreaterThanOrEqual(20)
   })
 
   test("takes a larger size for its volumes, and restarts no pod", function* () {
@@ -143,12 +150,20 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     expect(yield* sh(`kubectl get statefulset ${name} --output yaml`)).toContain("storage: 3Gi")
   })
 
+  // A change to a pod makes its kubelet deliver the Secret at once. The writer shares the pods' Secret.
+  const deliver = until(`kubectl annotate pod --all --overwrite delivery=$RANDOM
+    for file in ca.crt tls.crt; do
+      kubectl exec ${name}-writer -- cat /tls/$file | cmp - <(kubectl exec ${name}-0 -- cat /tls/$file)
+    done`)
+
+  test("gets a new authority in one step, as after an expiry", function* () {
+    const renew = sh(
+      `rm authority.key; kubectl delete secret ${name}-tls; bash chart/make-certificate.sh ${name}`
+    )
+    expect(yield* throughOutage(Effect.all([renew, upgradeAndDeletePods, deliver]))).toEqual([])
+  })
+
   test("gets a new authority without the old key, and then refuses the old certificate", function* () {
-    // A change to a pod makes its kubelet deliver the Secret at once. The writer shares the pods' Secret.
-    const deliver = until(`kubectl annotate pod --all --overwrite delivery=$RANDOM
-      for file in ca.crt tls.crt; do
-        kubectl exec ${name}-writer -- cat /tls/$file | cmp - <(kubectl exec ${name}-0 -- cat /tls/$file)
-      done`)
     const useOld = `kubectl exec ${name}-0 -- effect-raft member list --tls-cert /tmp/old.pem --tls-key /tmp/old.pem`
     yield* sh(
       `rm authority.key authority.crt; kubectl exec ${name}-0 -- cat /tls/tls.crt /tls/tls.key >old.pem`

@@ -4,8 +4,7 @@
 metadata: { labels: { {{ include "effect-raft.labels" . }} } }
 spec:
   serviceAccountName: {{ $name }}
-  # `sleep` ignores SIGTERM.
-  terminationGracePeriodSeconds: {{ .Values.maintenance | ternary 1 (int .Values.gracePeriodSeconds) }}
+  terminationGracePeriodSeconds: {{ int .Values.gracePeriodSeconds }}
   # The variables of a Service, such as SHOP_HTTP_PORT, could collide with those of the application.
   enableServiceLinks: false
   affinity:
@@ -29,9 +28,6 @@ spec:
   containers:
     - name: node
       image: {{ quote .Values.image }}
-      {{- if .Values.maintenance }}
-      command: [sleep, infinity]
-      {{- else }}
       {{- $args := .Values.store | ternary (include "effect-raft.storeArgs" . | fromYamlArray) list }}
       {{- with concat $args (.Values.args | default list) }}
       args: {{- toYaml . | nindent 12 }}
@@ -59,7 +55,6 @@ spec:
         timeoutSeconds: 5
       # Until all machines know that the pod stops, clients are still sent there.
       lifecycle: { preStop: { sleep: { seconds: 3 } } }
-      {{- end }}
       {{- with .Values.secret }}
       envFrom: [{ secretRef: { name: {{ quote . }} } }]
       {{- end }}
@@ -113,20 +108,25 @@ spec:
 
 {{/*
 Takes two maps, and merges the second into the first. Helm's own merge would replace a list, and so drop the chart's volumes. Here
-lists are appended, except that the container `node` is merged into the chart's. An empty string removes a field.
+lists are appended, except that an item which the chart has too is merged into that one. An empty string removes a field.
 */}}
 {{- define "effect-raft.merge" -}}
 {{- $target := first . -}}
 {{- range $key, $value := last . -}}
   {{- $own := get $target $key -}}
-  {{- if and (hasKey $target $key) (eq (toString $value) "") -}}
+  {{- if kindIs "invalid" $value -}}
+    {{- /* A key whose entries are commented out changes nothing. */ -}}
+  {{- else if and (hasKey $target $key) (eq (toString $value) "") -}}
     {{- $_ := unset $target $key -}}
   {{- else if and (kindIs "map" $own) (kindIs "map" $value) -}}
     {{- include "effect-raft.merge" (list $own $value) -}}
   {{- else if and (kindIs "slice" $own) (kindIs "slice" $value) -}}
-    {{- range $value -}}
-      {{- if and (eq $key "containers") (eq .name "node") -}}
-        {{- include "effect-raft.merge" (list (first $own) .) -}}
+    {{- $id := get (dict "containers" "name" "volumes" "name" "topologySpreadConstraints" "topologyKey") $key -}}
+    {{- range $item := $value -}}
+      {{- $same := dict -}}
+      {{- range $own }}{{ if and $id (eq (get . $id) (get $item $id)) }}{{ $same = . }}{{ end }}{{ end -}}
+      {{- if $same -}}
+        {{- include "effect-raft.merge" (list $same $item) -}}
       {{- else -}}
         {{- $_ := set $target $key (append (get $target $key) .) -}}
       {{- end -}}

@@ -3,6 +3,18 @@
 {{- $pod := include "effect-raft.pod" . | fromYaml -}}
 {{- with $pod.Error }}{{ fail . }}{{ end -}}
 {{- include "effect-raft.merge" (list $pod (.Values.podTemplate | default dict)) -}}
+{{- $node := first $pod.spec.containers -}}
+{{- $variables := list -}}
+{{- range $node.env -}}
+  {{- if has .name $variables }}{{ fail (printf "podTemplate has the variable %s, which is already set. Remove it" .name) }}{{ end -}}
+  {{- $variables = append $variables .name -}}
+{{- end -}}
+{{- /* After the merge, so that no command or probe of podTemplate survives. `sleep` ignores SIGTERM. */ -}}
+{{- if .Values.maintenance -}}
+  {{- range list "args" "startupProbe" "livenessProbe" "readinessProbe" "lifecycle" }}{{ $_ := unset $node . }}{{ end -}}
+  {{- $_ := set $node "command" (list "sleep" "infinity") -}}
+  {{- $_ := set $pod.spec "terminationGracePeriodSeconds" 1 -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, labels: { {{ include "effect-raft.labels" . }} } }
