@@ -57,6 +57,13 @@ export const make = (name: string, kind: "shop" | "store") => {
     )
   })
 
+  /** kubectl's own wait can miss the deletion if the pod is replaced at once, and then never ends. */
+  const deletePods = (ordinals: ReadonlyArray<number>, flags = "") =>
+    Effect.andThen(
+      sh(`kubectl delete pod ${ordinals.map((at) => `${name}-${at}`).join(" ")} --wait=false ${flags}`),
+      until(`kubectl get ${pods} --output 'jsonpath={..deletionTimestamp}'`, (times) => times === "")
+    )
+
   const startWriter = Effect.fnUntraced(function* (image: string) {
     const url = kind === "store" ? `https://${name}-http:7101` : `http://${name}-http`
     const spec = {
@@ -149,6 +156,7 @@ export const make = (name: string, kind: "shop" | "store") => {
 
   return {
     awaitHealthy,
+    deletePods,
     listAcknowledged,
     listMembers,
     pods,

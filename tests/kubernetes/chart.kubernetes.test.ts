@@ -77,7 +77,7 @@ Suite.forEachApplication(({ imageOf, install, kind, name, release, test }) => {
 
   test("is restarted while one pod is down for a minute, and the next pod waits for it", function* () {
     const whileDown = Effect.gen(function* () {
-      yield* sh(`kubectl delete pod ${name}-0`)
+      yield* release.deletePods([0])
       yield* Effect.andThen(restart, Effect.sleep("1 minute"))
       expect(yield* read(2, ".metadata.deletionTimestamp")).not.toBe("")
       expect(yield* sh(`kubectl logs ${name}-2`)).toContain("delays its stop")
@@ -113,7 +113,7 @@ Suite.forEachApplication(({ imageOf, install, kind, name, release, test }) => {
       yield* upgrade("replicas=3")
       yield* sh(`kubectl wait --for delete pod/${name}-3 pod/${name}-4 --timeout 2m`)
       expect(yield* release.listMembers).toHaveLength(3)
-      yield* sh(`kubectl delete pod ${name}-1`)
+      yield* release.deletePods([1])
     })
     yield* underWrites(shrink)
   })

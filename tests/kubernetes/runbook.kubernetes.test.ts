@@ -20,7 +20,7 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
   const { pods, throughOutage, underWrites, writeAndArchive, writeValues } = release
   const paste = (text: string) => Effect.suspend(() => sh(findBlock("runbook", text)))
   const upgradeAndDeletePods = paste("values.yaml &&\nkubectl delete pod")
-  const replaceVolume = paste("delete pod shop-1\n")
+  const replaceVolume = paste("delete pod shop-1 --wait")
   const listHistories = Effect.map(paste("archive list"), findHistories)
   const takeBackup = Effect.suspend(() =>
     sh(
@@ -30,8 +30,9 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
   const awaitLog = (ordinal: number, text: string) =>
     until(`kubectl logs ${name}-${ordinal}`, (log) => log.includes(text))
   const loseVolumes = (...ordinals: ReadonlyArray<number>) =>
-    sh(`kubectl delete pvc ${ordinals.map((at) => `data-${name}-${at}`).join(" ")} --wait=false
-      kubectl delete pod ${ordinals.map((at) => `${name}-${at}`).join(" ")} --now`)
+    sh(`kubectl delete pvc ${ordinals.map((at) => `data-${name}-${at}`).join(" ")} --wait=false`).pipe(
+      Effect.andThen(release.deletePods(ordinals, "--now"))
+    )
   const loseTwoVolumes = Effect.andThen(
     loseVolumes(0, 2),
     Effect.forEach([0, 2], (at) => awaitLog(at, "can only join through the leader"))
@@ -56,8 +57,8 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
           paste("--paused"),
           paste("helm upgrade copy")
         ])
-        // The command connects by this name, and DNS may still remember that it did not exist.
-        yield* until(`kubectl exec copy-1 -- getent hosts copy-1.copy.${Namespace.name}.svc`)
+        // The command connects by these names, and DNS may still remember that they did not exist.
+        yield* until(`kubectl exec copy-1 -- getent hosts copy-{0,1,2}.copy.${Namespace.name}.svc`)
         const copied = yield* sh(`kubectl exec copy-1 -- effect-raft ${query}`)
         expect(copied.match(/w\d+/g)).toEqual(expect.arrayContaining(keys))
         const status = yield* until("kubectl exec copy-0 -- effect-raft status", (text) =>
