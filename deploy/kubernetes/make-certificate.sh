@@ -6,7 +6,7 @@
 # and whoever has it can get into the cluster. Releases whose certificates are made in one directory trust each other's clients.
 set -euo pipefail
 if [ $# != 1 ] || [[ ! "$1" =~ ^[a-z][a-z0-9-]*$ ]]; then
-  echo "Usage: bash $0 RELEASE, with the name that you give to helm install" >&2
+  echo "Usage: bash $0 RELEASE, with the name that you give to helm install, or with fullnameOverride if that is set" >&2
   exit 2
 fi
 release=$1
@@ -40,4 +40,4 @@ quietly openssl x509 -req -in "$work/request" -CA authority.crt -CAkey authority
 
 kubectl create secret generic "$release-tls" --type kubernetes.io/tls --from-file "$work/tls.crt" --from-file "$work/tls.key" \
   --from-file ca.crt=authority.crt --dry-run=client --output yaml | kubectl apply --server-side --filename -
-echo "The certificate of $release is valid for a year. To renew it, you need $PWD/authority.key"
+echo "The certificate of $release in the namespace $namespace is valid for a year. To renew it, you need authority.key and authority.crt from $PWD"
