@@ -102,7 +102,7 @@ export default defineConfig({
                 group: [
                   "../**",
                   "@effect-raft/*/internal/**",
-                  "@effect-raft/*/unstable",
+                  "@effect-raft/*/unstable*",
                   "@effect-raft/cli/**"
                 ]
               }

@@ -115,6 +115,8 @@ export const checkBundle = (assets: string) => {
     (name) => (JSON.parse(read(name)) as { sources: Array<string> }).sources
   )
   const allowed = [
+    // They check the options of the atoms.
+    /core\/dist\/(RaftConfig|internal\/util\/Option(Errors|Schema))\.js$/,
     /node_modules\/(effect|@effect\/atom-react|react|react-dom|scheduler)\//,
     /@effect-raft\/core\/\w+\/(Contract|internal\/machines\/model\/CronsKey)\./,
     /@effect-raft\/web\/\w+\/(ApiError|MachineAtoms|internal\/(Fragments|Patches|Rpcs|Tokens|page\/\w+))\./,

@@ -63,7 +63,8 @@ const databaseImporters = [
   "internal/machines/backup/LogReplay.ts",
   "internal/service/layers/MachineLayers.ts",
   "internal/service/layers/NodeServices.ts",
-  "unstable.ts"
+  "unstable.ts",
+  "unstable-page.ts"
 ]
 
 const notTheDatabase = {

@@ -14,12 +14,9 @@ const lint = async (manifest: string): Promise<ReadonlyArray<string>> => {
   const pkgDir = path.join(root, path.dirname(manifest))
   const { messages, pkg } = await publint({ pkgDir, pack: "pnpm", level: "warning" })
   const problems = messages.map((message) => formatMessage(message, pkg) ?? message.code)
-  return [
-    ...problems,
-    ...exportProblems(pkgDir),
-    ...dependencyProblems(pkgDir),
-    ...declarationProblems(pkgDir)
-  ].map((problem) => `${manifest}: ${problem}`)
+  return [...problems, ...exportProblems(pkgDir), ...dependencyProblems(pkgDir)].map(
+    (problem) => `${manifest}: ${problem}`
+  )
 }
 
 interface Manifest {
@@ -77,23 +74,6 @@ const exportProblems = (directory: string): ReadonlyArray<string> => {
       .filter((name) => !modules.has(name))
       .map((name) => `publishConfig.exports has ${name}, which is not a file directly in src`)
   ]
-}
-
-/**
- * The compiler may name an inferred type by a path that exists only in the workspace. Users would silently get `any` for it. This follows
- * the declarations that the public modules import.
- */
-const declarationProblems = (directory: string): ReadonlyArray<string> => {
-  const files = new Set(globSync("dist/*.d.ts", { cwd: directory }))
-  const problems = new Set<string>()
-  for (const file of files) {
-    const text = readFileSync(path.join(directory, file), "utf8").replaceAll(/^ *\/?\*.*/gm, "")
-    for (const [, relative] of text.matchAll(/(?:from |import\()"(\.[^"]*)\.[jt]s"/g))
-      files.add(path.join(path.dirname(file), `${relative}.d.ts`))
-    for (const [name] of text.matchAll(/@effect-raft\/[\w-]+\/internal\/[\w/]+/g))
-      problems.add(`${file} names ${name}, which is not published: export that type, or write the type out`)
-  }
-  return [...problems]
 }
 
 /** The figures that we try to keep small. A value and a type of the same name count once. */

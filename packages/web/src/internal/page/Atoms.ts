@@ -1,6 +1,6 @@
 /** The atoms of `MachineAtoms.make`, which has their types and their documentation. */
 import type { Contract } from "@effect-raft/core/Contract"
-import { OptionSchema } from "@effect-raft/core/unstable"
+import { OptionSchema } from "@effect-raft/core/unstable-page"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
