@@ -181,7 +181,7 @@ it("a mistake in a cron is a type error, and is named when the class is defined"
   const incomplete = () => define("a", { ...rest, crons: { a: { cron, run: "Mail" } } })
   assert.throws(misspelled, 'the cron "a" is invalid: a has no such command or job')
   assert.throws(incomplete, 'at ["to"]')
-  assert.throws(() => makeRelease("* * * * *" as never), "with a Cron such as")
+  assert.throws(() => makeRelease("* * * * *" as never), "expected a Cron such as")
   assert.throws(() => makeRelease(Cron.parseUnsafe("0 0 30 2 *")), "no date matches")
 })
 
