@@ -126,7 +126,7 @@ groups:
         expr: raft_autopilot_defect == 1
         labels: { severity: warning }
         annotations:
-          summary: "A defect has ended a part of the autopilot on {{ $labels.node }} of {{ $labels.job }}"
+          summary: "A defect has stopped part of the autopilot on {{ $labels.node }} of {{ $labels.job }}"
 
       - alert: DiskStalled
         expr: raft_oldest_unflushed_write_seconds > 5

@@ -61,7 +61,7 @@ scenario("an imported database is migrated, and Drizzle's joins and relational q
         const orm = drizzle(SqlMachine.toDrizzleClient(sql))
         expect([orm.get("SELECT 1 AS a"), orm.all("SELECT 2 AS a")]).toEqual([{ a: 1 }, [{ a: 2 }]])
         expect(() => orm.all("SELECT 1 AS a, 2 AS a")).toThrow("named a")
-        expect(() => orm.transaction(() => 1)).toThrow("a transaction already")
+        expect(() => orm.transaction(() => 1)).toThrow("already a transaction")
       })
     }).pipe(Effect.provide(NodeRaft.layer(Blog, { nodeId: "n1", members: { n1 }, directory })))
   })

@@ -86,7 +86,7 @@ const loseEverythingTwice = Effect.fnUntraced(function* ({ read, start, write }:
   yield* Effect.andThen(restartAll(first), expectRestored)
 
   yield* Effect.andThen(writeAndLoseAll, restartAll(first))
-  const second = yield* expectWaiting("restore is spent")
+  const second = yield* expectWaiting("the restore setting has already been used")
   expect(second).not.toBe(first)
   yield* Effect.andThen(restartAll(second), expectRestored)
 })

@@ -77,7 +77,7 @@ describe("with the autopilot", () => {
         leading.node.kill("SIGTERM")
         yield* logs(
           leading.node,
-          `delays its stop, because the other voters would be no majority without it; ${third.id} is not connected`
+          `is delaying its shutdown, because the other voters would not form a majority without it; ${third.id} is not connected`
         )
         yield* writesGoOn
         expect((yield* statusOf(leading)).leader).toBe(stays.id)
@@ -85,7 +85,9 @@ describe("with the autopilot", () => {
           Effect.map(Http.request("GET", leading.url + path), ({ status }) => status)
         expect(yield* Effect.forEach(["/livez", "/readyz", "/health"], probe)).toEqual([200, 503, 503])
         const { outputLines } = yield* InProcess.run(["status", "--endpoint", stays.url])
-        expect(outputLines.join("\n")).toContain(`Autopilot on ${leading.id}: it delays the node's stop`)
+        expect(outputLines.join("\n")).toContain(
+          `Autopilot on ${leading.id}: it is delaying the node's shutdown`
+        )
 
         yield* serve(third)
         expect(yield* leading.node.ended).toBe(0)
@@ -99,9 +101,9 @@ describe("with the autopilot", () => {
       const { leading, third, writer } = yield* start
       yield* Effect.andThen(Fiber.interrupt(writer), signal(third.node, "SIGKILL"))
       leading.node.kill("SIGTERM")
-      yield* logs(leading.node, "delays its stop")
+      yield* logs(leading.node, "is delaying its shutdown")
       expect(yield* signal(leading.node, "SIGINT")).toBe(0)
-      expect(leading.node.stderr()).toContain("A second signal")
+      expect(leading.node.stderr()).toContain("a second signal")
     })
   )
 

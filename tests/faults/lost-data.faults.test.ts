@@ -49,7 +49,7 @@ describe("a node whose disk fails, or is full,", () => {
       yield* Effect.forEach([first, second], Serving.serve, { concurrency: 2 })
       for (const [code, words] of [
         ["EIO", /the disk reports an error \(EIO\); check the disk. What to do: .*Start the node again/],
-        ["ENOSPC", /the disk is full \(ENOSPC\); free space. What to do: .*Start the node again/]
+        ["ENOSPC", /the disk is full \(ENOSPC\); free up space. What to do: .*Start the node again/]
       ] as const) {
         const fault = NodePath.join(yield* temporaryDirectory, "fault")
         const node = yield* Serving.serveWith(victim, [], {

@@ -80,7 +80,7 @@ Suite.forEachApplication(({ imageOf, install, kind, name, release, test }) => {
       yield* release.deletePods([0])
       yield* Effect.andThen(restart, Effect.sleep("1 minute"))
       expect(yield* read(2, ".metadata.deletionTimestamp")).not.toBe("")
-      expect(yield* sh(`kubectl logs ${name}-2`)).toContain("delays its stop")
+      expect(yield* sh(`kubectl logs ${name}-2`)).toContain("is delaying its shutdown")
       expect(yield* read(2, ".status.containerStatuses[0].ready")).toBe("false")
     })
     yield* underWrites(whileCordoned(whileDown))

@@ -93,7 +93,7 @@ describe("an HTTP client", () => {
       yield* Effect.gen(function* () {
         const { port } = yield* start({ stallTimeoutMillis: 100 })
         yield* send(port, request!)
-        assert.match(yield* Queue.take(lines), /it does not read its response/)
+        assert.match(yield* Queue.take(lines), /it is not reading its response/)
       }).pipe(Effect.provide(Logger.layer([logger])))
     })
   )

@@ -248,7 +248,9 @@ scenario("passwords and tokens work on every node, and streams that are open end
     ]
     yield* setUp(etcd)
     yield* Effect.all(anonymous)
-    expect((yield* Effect.flip(nativeKv.put("k", bytes("")))).message).toContain("give a user and a password")
+    expect((yield* Effect.flip(nativeKv.put("k", bytes("")))).message).toContain(
+      "provide a user and a password"
+    )
     // It logged in while that had no meaning, and does so again after its first denial.
     expect((yield* Effect.flip(early.get("k"))).reason._tag).toBe("Denied")
     expect(Option.isSome(yield* early.get("public/a"))).toBe(true)

@@ -146,7 +146,7 @@ describe.each(ports)("the $name", (port) => {
         Effect.andThen(write(" "), statuses)
       )
       expect(statuses).toEqual([[], [], [], [200]])
-      expect(warnings).toEqual([expect.stringContaining("body was not arriving")])
+      expect(warnings).toEqual([expect.stringContaining("body was arriving too slowly")])
     })
   )
 })

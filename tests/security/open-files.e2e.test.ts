@@ -56,9 +56,9 @@ scenario("a node that may open 256 files continues its log while 600 clients are
     expect(node.stderr()).not.toContain("too many open files")
     // An eighth of the files for each port.
     for (const limit of [
-      "limit of 32 connections is reached for HTTP",
-      "limit of 32 connections is reached for clients",
-      "limit of 32 connections is reached for peers"
+      "limit of 32 connections has been reached for HTTP",
+      "limit of 32 connections has been reached for clients",
+      "limit of 32 connections has been reached for peers"
     ])
       yield* until(Effect.sync(() => node.stderr().includes(limit)))
   })

@@ -33,7 +33,7 @@ it.effect.each([
   ["without an equals sign", "nonsense", 'is not key=value: "nonsense"'],
   ["without a key", "=1", "is not key=value"],
   ["whose key is not UTF-8", "\xff=1", "is not key=value"],
-  ["whose key is too long", `${"k".repeat(4_097)}=1`, "cannot be stored: a key takes at most 4096 bytes"],
+  ["whose key is too long", `${"k".repeat(4_097)}=1`, "cannot be stored: a key can be at most 4096 bytes"],
   [
     "whose value is too large",
     `b=${"v".repeat(defaultMaxValueBytes + 1)}`,

@@ -198,7 +198,11 @@ describe.skipIf(process.platform !== "linux")("a directory that cannot be create
     Effect.gen(function* () {
       const place = yield* alone
       const flags = place.flags.map((flag) => (flag === place.directory ? nowhere : flag))
-      expectPlain(yield* run(["serve", ...flags]), 1, /directory failed on \/proc.*allows no new directory/)
+      expectPlain(
+        yield* run(["serve", ...flags]),
+        1,
+        /directory failed on \/proc.*does not allow a new directory/
+      )
     })
   )
 
@@ -206,7 +210,11 @@ describe.skipIf(process.platform !== "linux")("a directory that cannot be create
     Effect.gen(function* () {
       const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
       const ended = yield* run(["up", "--directory", nowhere, "--base-port", String(base)])
-      expectPlain(ended, 1, /\/proc\/effect-raft cannot be used for a cluster: .*allows no new directory/)
+      expectPlain(
+        ended,
+        1,
+        /\/proc\/effect-raft cannot be used for a cluster: .*does not allow a new directory/
+      )
     })
   )
 })

@@ -66,7 +66,7 @@ export class InvalidLimit extends Invalid<InvalidLimit>()("InvalidLimit", {
   limit: Schema.Number
 }) {
   override get message() {
-    return `Invalid limit ${this.limit}: expected an integer of 0 or more. Leave it out to get as many entries as fit into one answer`
+    return `Invalid limit ${this.limit}: expected an integer of 0 or more. Omit it to get as many entries as fit in one response`
   }
 }
 
@@ -82,7 +82,7 @@ export class ValueTooLarge extends Invalid<ValueTooLarge>()("ValueTooLarge", {
   maxBytes: Schema.Natural
 }) {
   override get message() {
-    return `The value takes ${this.bytes} bytes; at most ${this.maxBytes} are allowed`
+    return `The value is ${this.bytes} bytes; at most ${this.maxBytes} are allowed`
   }
 }
 
@@ -101,8 +101,8 @@ export class Compacted extends Temporary<Compacted>()("Compacted", {
   override get message() {
     const { newest, oldest } = this
     const history =
-      newest === undefined ? `begins at revision ${oldest}` : `has the revisions ${oldest} to ${newest}`
-    return `The history ${history}. After a restore or recovery, it lacks the revisions that were lost. Read the current entries, and continue after the revision of the answer`
+      newest === undefined ? `begins at revision ${oldest}` : `covers revisions ${oldest} to ${newest}`
+    return `The history ${history}. After a restore or recovery, it lacks the revisions that were lost. Read the current entries, and continue after the revision that the read returns`
   }
 }
 
@@ -117,7 +117,7 @@ export class FutureRevision extends Permanent<FutureRevision>()("FutureRevision"
   current: Schema.Natural
 }) {
   override get message() {
-    return `Revision ${this.revision} is after the current revision ${this.current}: it comes from a different cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision of the answer`
+    return `Revision ${this.revision} is after the current revision ${this.current}: it comes from a different cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision that the read returns`
   }
 }
 
@@ -133,8 +133,8 @@ export class InvalidTtl extends Invalid<InvalidTtl>()("InvalidTtl", {
 }) {
   override get message() {
     return Number.isNaN(this.ttlMillis)
-      ? 'The ttl of a lease is not a duration: expected one such as "10 seconds", from a second to 285 years'
-      : `A lease lasts from a second to 285 years, not ${this.ttlMillis} ms`
+      ? 'The ttl of a lease is not a duration: expected one such as "10 seconds", from 1 second to 285 years'
+      : `A lease must last from 1 second to 285 years, not ${this.ttlMillis} ms`
   }
 }
 
@@ -149,7 +149,7 @@ export class InvalidLeaseId extends Invalid<InvalidLeaseId>()("InvalidLeaseId", 
   id: Schema.String
 }) {
   override get message() {
-    return `Invalid lease id ${this.id}: expected a signed bigint of 64 bits other than 0`
+    return `Invalid lease id ${this.id}: expected a signed 64-bit bigint other than 0`
   }
 }
 
@@ -161,7 +161,7 @@ export class InvalidLeaseId extends Invalid<InvalidLeaseId>()("InvalidLeaseId", 
  */
 export class LeaseExists extends Permanent<LeaseExists>()("LeaseExists", { lease: LeaseId }) {
   override get message() {
-    return `Lease ${format(this.lease)} exists already. Choose another id, or let the store generate one`
+    return `Lease ${format(this.lease)} already exists. Choose another id, or let the store generate one`
   }
 }
 
@@ -173,7 +173,7 @@ export class LeaseExists extends Permanent<LeaseExists>()("LeaseExists", { lease
  */
 export class LeaseNotFound extends Permanent<LeaseNotFound>()("LeaseNotFound", { lease: LeaseId }) {
   override get message() {
-    return `Lease ${format(this.lease)} does not exist, or has ended. Request a new one`
+    return `Lease ${format(this.lease)} does not exist; it may have expired or been revoked. Request a new one`
   }
 }
 
@@ -185,7 +185,7 @@ export class LeaseNotFound extends Permanent<LeaseNotFound>()("LeaseNotFound", {
  */
 export class LeaseFull extends Permanent<LeaseFull>()("LeaseFull", { lease: LeaseId }) {
   override get message() {
-    return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, which is the limit; a key counts once for each 512 characters. Request another lease for more keys`
+    return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, which is the limit; a key counts once per 512 characters. Request another lease for more keys`
   }
 }
 
@@ -230,7 +230,7 @@ export class LockBusy extends Permanent<LockBusy>()("LockBusy", {
 }) {
   override get message() {
     const holder = this.holder === "" ? "another process" : JSON.stringify(this.holder)
-    return `The lock ${JSON.stringify(this.lock)} is held by ${holder}, and was not free within ${this.waitedMillis} ms`
+    return `The lock ${JSON.stringify(this.lock)} is held by ${holder}, and did not become free within ${this.waitedMillis} ms`
   }
 }
 
@@ -244,7 +244,7 @@ export class TooManyOperations extends Invalid<TooManyOperations>()("TooManyOper
   detail: Schema.String
 }) {
   override get message() {
-    return `Too many operations: ${this.detail}. Divide it into several transactions`
+    return `Too many operations: ${this.detail}. Split it into several transactions`
   }
 }
 
@@ -268,7 +268,7 @@ export class DuplicateKey extends Invalid<DuplicateKey>()("DuplicateKey", { key:
  */
 export class KeyNotFound extends Permanent<KeyNotFound>()("KeyNotFound", { key: Key }) {
   override get message() {
-    return `${JSON.stringify(this.key)} has no value or lease to keep, because it does not exist. Give the value and the lease explicitly`
+    return `${JSON.stringify(this.key)} has no value or lease to keep, because it does not exist. Pass the value and the lease explicitly`
   }
 }
 
@@ -283,7 +283,7 @@ export class RangeTooLarge extends Permanent<RangeTooLarge>()("RangeTooLarge", {
   count: Schema.Natural
 }) {
   override get message() {
-    return `The request covers ${this.count} keys, but a request can remove or compare at most ${maxRemovedKeys}, and sort or filter at most ${maxScannedKeys}, where a key counts once for each 512 characters. Use smaller ranges. To remove more, use deleteAll, which does it in several steps`
+    return `The request covers ${this.count} keys, but a request can remove or compare at most ${maxRemovedKeys}, and sort or filter at most ${maxScannedKeys}, where a key counts once per 512 characters. Use smaller ranges. To remove more, use deleteAll, which works in several steps`
   }
 }
 

@@ -209,7 +209,7 @@ export class KvMachine extends define<KvMachine>(16 * mebibyte) {
   static readonly withHistory = (size: ByteSize.Input): ReturnType<typeof define<KvMachine>> => {
     const bytes = ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
     if (bytes > 1024 * mebibyte)
-      throw new RangeError(`Invalid size of the history: expected 0 to 1 GiB, got ${bytes} bytes`)
+      throw new RangeError(`Invalid history size: expected 0 to 1 GiB, got ${bytes} bytes`)
     return define<KvMachine>(bytes)
   }
 }

@@ -57,7 +57,7 @@ export interface Options {
 }
 
 const Ttl = OptionSchema.millis(
-  'a duration from a second to 285 years, such as "10 seconds"',
+  'a duration from 1 second to 285 years, such as "10 seconds"',
   (millis) => millis >= minTtlMillis && millis <= maxTtlMillis
 )
 const Wait = OptionSchema.millis('a duration such as "10 seconds", or 0', (millis) => millis >= 0)
@@ -135,7 +135,7 @@ const acquire = (
     Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
     Effect.timeoutOrElse({
       duration: ttl,
-      orElse: () => lost(lease, `the waiters of ${name} could not be read for a whole TTL`)
+      orElse: () => lost(lease, `the wait queue of ${name} could not be read for a whole TTL`)
     })
   )
   return Effect.gen(function* () {
@@ -155,7 +155,7 @@ const acquire = (
     }
   }).pipe(
     Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
-    Effect.catchReason("KvError", "LeaseNotFound", () => lost(lease, "it has ended")),
+    Effect.catchReason("KvError", "LeaseNotFound", () => lost(lease, "it expired or was revoked")),
     Effect.catchReason("KvError", "LeaseFull", () => lost(lease, "another process has filled it with keys")),
     Errors.ruleOut(
       "ConditionFailed",
@@ -187,7 +187,7 @@ const lost = (lease: Lease.Id, detail: string) =>
   Effect.fail(Errors.because(new KvError.LeaseLost({ lease, detail })))
 
 const keyLost = (lease: Lease.Id, key: string) =>
-  lost(lease, `${key} was deleted or written by another process`)
+  lost(lease, `${key} was deleted or overwritten by another process`)
 
 /** Fails when the key of a holder was deleted or written. */
 const changeOf = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>

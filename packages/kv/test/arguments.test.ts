@@ -12,9 +12,9 @@ const mistakes: Record<string, (kv: Kv["Service"]) => Effect.Effect<unknown, KvE
     kv.put("a", value, { ifabsent: true } as never),
   'options.ifAbsent: invalid value "true": expected boolean': (kv) =>
     kv.put("a", value, { ifAbsent: "true" } as never),
-  "give either ifAbsent or ifMatch": (kv) => kv.put("b", value, { ifAbsent: true, ifMatch: 2 } as never),
+  "pass either ifAbsent or ifMatch": (kv) => kv.put("b", value, { ifAbsent: true, ifMatch: 2 } as never),
   "For a key that does not exist, use ifAbsent": (kv) => kv.put("a", value, { ifMatch: 0 }),
-  "options.lease: invalid value 5: expected a signed bigint": (kv) =>
+  "options.lease: invalid value 5: expected a signed 64-bit bigint": (kv) =>
     kv.put("a", value, { lease: 5 } as never),
   "options.expected: missing": (kv) => kv.compareAndSet("a", { value } as never),
   "range.prefx: unknown option; did you mean prefix?": (kv) => kv.deleteAll({ prefx: "b" } as never),
@@ -23,10 +23,10 @@ const mistakes: Record<string, (kv: Kv["Service"]) => Effect.Effect<unknown, KvE
   "range: invalid value: expected a key, { prefix } or { from, to }": (kv) => kv.deleteAll(/^b/ as never),
   "options.value: invalid value: expected Uint8Array": (kv) =>
     kv.compareAndSet("a", { expected: null, value: "secret" as never }),
-  "give either prefix, or from and to": (kv) => kv.deleteAll({ prefix: "a", from: "ab" }),
+  "pass either prefix, or from and to": (kv) => kv.deleteAll({ prefix: "a", from: "ab" }),
   "txn.iff: unknown option; did you mean if?": (kv) =>
     kv.txn({ iff: [Txn.isMissing("a")], then: [Txn.delete("a")] } as {}),
-  "options.ttl: invalid value 10: expected a duration from a second": () =>
+  "options.ttl: invalid value 10: expected a duration from 1 second": () =>
     Lock.withLock("l", { ttl: 10 })(() => Effect.void)
 }
 

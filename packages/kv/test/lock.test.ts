@@ -173,7 +173,7 @@ describe("a lock", () => {
         assert.deepStrictEqual(events.toSorted(), ["a begins", "a is interrupted", "b begins", "b ends"])
         assert.match(
           (yield* Fiber.join(holder)).message,
-          /^Lease (\w{16}) was lost: deploy\/\1 was deleted or written/
+          /^Lease (\w{16}) was lost: deploy\/\1 was deleted or overwritten/
         )
       })
   )
@@ -209,7 +209,7 @@ describe("a lock", () => {
       yield* cluster.drive(kv().put(key, new Uint8Array(), { lease: lease! }))
       yield* advance("10 seconds")
       assert.deepStrictEqual(events, ["a begins", "a ends"])
-      assert.match((yield* Fiber.join(waiting)).message, /was deleted or written by another process/)
+      assert.match((yield* Fiber.join(waiting)).message, /was deleted or overwritten by another process/)
     })
   )
 

@@ -204,7 +204,7 @@ export const make: (
 ) => Effect.Effect<Admin, InvalidOptions | Endpoint.EndpointsInvalid, HttpClient> = Effect.fnUntraced(
   function* (options) {
     const { clusterId: expected, endpoints, timeoutMillis } = yield* OptionSchema.decode(schema, options)
-    if (endpoints.length === 0) return yield* new Endpoint.EndpointsInvalid({ detail: "there is none" })
+    if (endpoints.length === 0) return yield* new Endpoint.EndpointsInvalid({ detail: "the list is empty" })
     const context = yield* Effect.context<HttpClient>()
     const given = yield* Effect.forEach(endpoints, (text) =>
       Effect.map(Endpoint.make(api, text), (node) => ({ text, node }))

@@ -53,7 +53,7 @@ const report = <E>(cause: Cause.Cause<E>): Effect.Effect<void> => {
   const error = Cause.squash(cause)
   if (Cause.hasInterruptsOnly(cause) || !Runtime.getErrorReported(error)) return Effect.void
   if (Predicate.isObjectKeyword(error)) Reflect.defineProperty(error, Runtime.errorReported, { value: false })
-  return Effect.logError("The process ends with an error", cause)
+  return Effect.logError("The process is exiting with an error", cause)
 }
 
 /**

@@ -60,7 +60,7 @@ it.live("a new version keeps the data, and without that version the node starts 
       dev(SeatsV0)
     )
     assert.strictEqual(HashSet.size(sold), 0)
-    assert.match(resets.join(), /the data has version 1 of test\/Seats, but the code only version 0/)
+    assert.match(resets.join(), /the data has version 1 of test\/Seats, but the code supports only version 0/)
   })
 )
 

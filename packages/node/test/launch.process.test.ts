@@ -35,7 +35,7 @@ it.live("a process ends with the reason when its node can no longer write", () =
       )
     )
     const { message } = yield* Effect.flip(NodeRaft.launch(app))
-    assert.match(message, /its storage failed: .*store\.lock was removed while the node ran/)
+    assert.match(message, /its storage failed: .*store\.lock was removed while the node was running/)
   })
 )
 
@@ -110,6 +110,6 @@ it.effect.each([true, false])("only a node that joins logs that nobody has added
       startImmediately: true
     })
     yield* Effect.replicateEffect(TestClock.adjust("6 seconds"), 3)
-    assert.strictEqual(lines.join().includes("n1 has no data, and waits to be added"), isJoining)
+    assert.strictEqual(lines.join().includes("n1 has no data and is waiting to be added"), isJoining)
   })
 )

@@ -29,7 +29,7 @@ it.effect("a node that joins says at once how to add it, and warns of nothing if
     const node = yield* start(statusOf(0, "NoLeader"))
     assert.match(
       node.lines.join(),
-      /^Info: n4 has no data, and waits .*"effect-raft member add n4=HOST:PORT"/
+      /^Info: n4 has no data and is waiting .*"effect-raft member add n4=HOST:PORT"/
     )
     yield* TestClock.adjust("50 seconds")
     // The leader sends the configurations from before n4 first.

@@ -88,7 +88,7 @@ const refuseOverwriting = (path: string) =>
   Effect.suspend(() => {
     const found = [path, `${path}-wal`, `${path}-journal`].find(Disk.exists)
     if (found === undefined) return Effect.void
-    return Effect.fail(ioFailed("create", found, "it exists already; nothing was changed. Use another name"))
+    return Effect.fail(ioFailed("create", found, "it already exists; nothing was changed. Use another name"))
   })
 
 /**

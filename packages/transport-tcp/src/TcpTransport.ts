@@ -130,7 +130,7 @@ export const make: (
       const current = groups.open.get(groupId)?.identity.nodeId
       const problem =
         (current &&
-          `node ${current} of group ${groupId} is open here already; a port serves only one node of each group`) ??
+          `node ${current} of group ${groupId} is already open here; a port serves only one node per group`) ??
         validateAttributes(endpoint) ??
         (security._tag === "Tls" ? security.credentials.requireNode(endpoint.nodeId) : undefined)
       if (problem !== undefined) return yield* listenFailed(tcp.listen, problem)

@@ -156,7 +156,7 @@ it.effect(
         /retry-after: 1\r.*"_tag":"ApiError","status":503,"outcome":"none".*"isOverloaded":true/s
       )
       expect(yield* shed).toMatchObject({ attributes: { port: "web" }, state: { count: refused.length } })
-      expect(seen.warnings).toEqual([expect.stringContaining("The web port drops writes")])
+      expect(seen.warnings).toEqual([expect.stringContaining("The web port is shedding writes")])
     })
 )
 

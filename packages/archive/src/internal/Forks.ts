@@ -36,7 +36,7 @@ export const continues = (segment: Segment.Segment, end: Keys.BackupName): boole
 
 /** No export uses a damaged segment, and each checks the links between those that it does use. */
 const skipBad = ({ detail, key }: BadObject) =>
-  Effect.as(Effect.logWarning(`${key} is not checked for a fork: ${detail}`), false)
+  Effect.as(Effect.logWarning(`${key} could not be checked for a fork: ${detail}`), false)
 
 /** Reads only the segments that overlap, which are few. */
 const findInOverlaps = Effect.fnUntraced(function* ({ segments }: History, read: ReadSegment) {

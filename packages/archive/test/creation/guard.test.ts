@@ -166,11 +166,13 @@ describe("the setting restore", () => {
       expect(restores).toBe(0)
       expect(reason).toMatch(
         new RegExp(
-          `^restore is spent.* on all nodes to ${second} \\([^;)]+\\) or ${first} \\(.*; restored before`
+          `^the restore setting has already been used.* on all nodes to ${second} \\([^;)]+\\) or ${first} \\(.*; restored before`
         )
       )
       expect(reason).toContain(`archive: ${first}/continued.marker`)
-      expect((yield* restoring(`${first}~2`, ...keys)).reason).toContain("restore is spent")
+      expect((yield* restoring(`${first}~2`, ...keys)).reason).toContain(
+        "the restore setting has already been used"
+      )
     })
   )
 
@@ -216,7 +218,7 @@ describe("the setting restore", () => {
         })
       ).toMatchObject({
         mayCreate: false,
-        reason: `it waits for the first bootstrap member to restore ${first}`
+        reason: `it is waiting for the first bootstrap member to restore ${first}`
       })
     })
   )

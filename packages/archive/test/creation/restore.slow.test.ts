@@ -138,7 +138,7 @@ test("a node that dies after it has written the marker does not lose its restore
 test("a restore is discarded if its history has grown, or was restored by others, during the replay", (given) =>
   Effect.gen(function* () {
     const { finish, stage } = makeRestorer(given)
-    expect((yield* Effect.flip(stage(given.lastIndex - 1))).message).toContain("has grown")
+    expect((yield* Effect.flip(stage(given.lastIndex - 1))).message).toContain("grew")
     yield* given.store.put(Keys.toContinuedKey(given.history), Stream.empty)
     expect((yield* Effect.flip(stage())).message).toContain("Another cluster has restored")
     expect(yield* finish).toBe(false)

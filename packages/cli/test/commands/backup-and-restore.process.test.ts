@@ -144,7 +144,7 @@ describe("a restore", () => {
         [/version 7/, withSection({ version: 7 })],
         [/different Schemas/, withSection({ signatureHash: 1 })],
         [/is incomplete/, {}, edited((bytes) => bytes.writeDoubleLE(2, state))],
-        [/continues after its end/, {}, edited((bytes) => bytes.writeDoubleLE(0, state))],
+        [/has trailing data/, {}, edited((bytes) => bytes.writeDoubleLE(0, state))],
         [/invalid revision NaN/, {}, edited((bytes) => bytes.writeDoubleLE(Number.NaN, state + 8))],
         [/the key "key" is out of order/, {}, Buffer.concat([sound, sound.subarray(-5)])],
         [/the key "kez" has no record/, {}, edited((bytes) => bytes.write("z", bytes.length - 1))]
@@ -183,7 +183,7 @@ describe("a restore", () => {
         const [place] = yield* Serving.places(1)
         const args = restoreArgs(file, place!)
         expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /is not the current time/)
-        expectRefused(yield* run([...args, "--member", "n2=127.0.0.1:1"]), 2, /several members need the same/)
+        expectRefused(yield* run([...args, "--member", "n2=127.0.0.1:1"]), 2, /all members need the same/)
       })
   )
 

@@ -29,7 +29,7 @@ scenario("the backup of a state in SQLite becomes a plain SQLite file, and is re
     expect(db.prepare("SELECT text FROM notes").all()).toEqual([{ text: "before" }])
     db.close()
     const again = yield* run(["inspect", backup, "--sqlite", `${backup}.db`])
-    expect([again.code, again.errorLines]).toEqual([1, [expect.stringContaining("exists already")]])
+    expect([again.code, again.errorLines]).toEqual([1, [expect.stringContaining("already exists")]])
 
     const place = [
       "--directory",

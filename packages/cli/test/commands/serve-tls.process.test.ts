@@ -80,7 +80,7 @@ describe("a cluster with certificates", () => {
 
         const plain = yield* InProcess.run(["get", "k", "--endpoint", place!.url, "--timeout", "1000"])
         expect(plain.code).toBe(3)
-        expect(errors(plain)).toMatch(/If the node uses TLS, write https: instead of http:$/)
+        expect(errors(plain)).toMatch(/If the node uses TLS, use https: instead of http:$/)
 
         const blank = yield* InProcess.run(["get", "k", "--endpoint", node.url, "--timeout", "1000"])
         expect(blank.code).toBe(3)

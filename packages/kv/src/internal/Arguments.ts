@@ -30,7 +30,7 @@ const revision = (advice = "") =>
 const stateRevision = Schema.optional(
   OptionSchema.number("a positive integer, or 0 for the state before the first write", isStateRevision)
 )
-const expected = "a signed bigint of 64 bits other than 0"
+const expected = "a signed 64-bit bigint other than 0"
 const lease = Schema.optional(
   Schema.BigInt.check(Schema.makeFilter(LeaseId.isValid, { expected, identifier: expected }))
 )
@@ -44,7 +44,7 @@ const keyOrBounds = Schema.Union([
   }).check(
     Schema.makeFilter(
       ({ from, prefix, to }) =>
-        prefix === undefined || (from ?? to) === undefined || "give either prefix, or from and to"
+        prefix === undefined || (from ?? to) === undefined || "pass either prefix, or from and to"
     )
   )
 ])
@@ -68,7 +68,7 @@ export const put = Schema.Struct({
   ifMatch: Schema.optional(revision(". For a key that does not exist, use ifAbsent"))
 }).check(
   Schema.makeFilter(
-    ({ ifAbsent, ifMatch }) => ifAbsent !== true || ifMatch === undefined || "give either ifAbsent or ifMatch"
+    ({ ifAbsent, ifMatch }) => ifAbsent !== true || ifMatch === undefined || "pass either ifAbsent or ifMatch"
   )
 )
 export const remove = Schema.Struct({ ifMatch: Schema.optional(revision()) })

@@ -30,10 +30,10 @@ export const enforce = (node: (typeof KvMachine.Node)["Service"], bytes: number)
     // Setting a quota twice does no harm, so it needs no session.
     yield* node.methods.SetQuota({ bytes }, { exactlyOnce: false })
     yield* Effect.logInfo(
-      `Changed the quota of the store from ${inMebibytes(quotaBytes)} to ${inMebibytes(bytes)}`
+      `Changed the store's quota from ${inMebibytes(quotaBytes)} to ${inMebibytes(bytes)}`
     )
   }).pipe(
-    Effect.catch(({ message }) => Effect.logWarning(`The quota of the store is not set yet: ${message}`)),
+    Effect.catch(({ message }) => Effect.logWarning(`The store's quota has not been set yet: ${message}`)),
     Effect.repeat(everySecond)
   )
 

@@ -251,7 +251,7 @@ describe("the machine", () => {
     }
     const taken = instance.snapshot()
     assert.isNotEmpty(Array.from(taken))
-    assert.throws(() => Array.from(taken), "A snapshot is read once")
+    assert.throws(() => Array.from(taken), "A snapshot can be read only once")
   })
 
   it("a small state is encoded immediately, and a larger one chunk by chunk, so that the event loop is not blocked", () => {
@@ -308,7 +308,7 @@ describe("the machine", () => {
     it("is refused if a key is larger than a leaf of the key order", () => {
       const snapshot = Buffer.concat([whole(), new Uint8Array(20_000)])
       snapshot.writeUInt16LE(20_000, firstKey)
-      assertRefused([snapshot], /this one takes 20000/)
+      assertRefused([snapshot], /this one is 20000/)
     })
   })
 

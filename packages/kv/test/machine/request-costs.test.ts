@@ -12,7 +12,7 @@ import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 import { KvState, structure } from "../../src/internal/machine/KvState.ts"
 
 const range = { from: "\uffff".repeat(2731), to: null }
-const tooLong = /the bound of a range takes 8193 bytes/
+const tooLong = /a range bound is 8193 bytes/
 
 it("a bound that is too long is refused in a transaction, a query and a watch", () => {
   const txn = { _tag: "Txn", if: [], then: [{ _tag: "Delete", range, previous: false }], else: [] } as const

@@ -24,7 +24,7 @@ it("a transaction that is cut off, too long or nested too deeply is refused", ()
   const bytes = encode(txnWith(Uint8Array.of(1)))
   for (let end = 0; end < bytes.byteLength; end++)
     assert.throws(() => decode(bytes.subarray(0, end)), Schema.SchemaError)
-  assert.throws(() => decode(Uint8Array.of(...bytes, 0)), /continues after its end/)
+  assert.throws(() => decode(Uint8Array.of(...bytes, 0)), /has trailing data/)
   // No comparisons, and one operation, which is a transaction.
   const level = Uint8Array.of(0, 0, 0, 0, 1, 0, 0, 0, 3)
   assert.throws(() => decode(Buffer.alloc(100_000 * level.byteLength, level)), /nested too deeply/)

@@ -537,7 +537,7 @@ const cases: ReadonlyArray<Case> = [
     program: (kv) => {
       let nested: Txn.NestedTxn = Txn.txn({})
       for (let depth = 0; depth < 20_000; depth++) nested = Txn.txn({ then: [nested] })
-      return assertRefused("TooManyOperations", "can be nested 8 deep", [kv.txn(nested)])
+      return assertRefused("TooManyOperations", "can be nested at most 8 levels deep", [kv.txn(nested)])
     }
   },
   {

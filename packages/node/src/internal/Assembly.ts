@@ -66,7 +66,7 @@ const assemble = <Id, E>(
     Effect.gen(function* () {
       const address = listen ?? options.address ?? options.members?.[options.nodeId]
       if (address === undefined) {
-        const detail = `${options.nodeId} has no address: add it to the members, or set address if it joins a cluster`
+        const detail = `${options.nodeId} has no address: add it to the members, or set address if it is joining a cluster`
         return yield* new InvalidOptions({ option: "nodeId", detail })
       }
       const config: RaftConfig =

@@ -123,7 +123,7 @@ const describeEdit = (error: RaftNode.StartError): string | undefined => {
     case "MigrationChanged":
       return `${error.migration} of ${error.machine} was edited after it was applied`
     case "BinaryTooOld":
-      return `the data has version ${error.version} of ${error.machine}, but the code only version ${error.supported}`
+      return `the data has version ${error.version} of ${error.machine}, but the code supports only version ${error.supported}`
     case "MachineFailure":
       return `the code fails on the entry at index ${error.index}: ${error.detail}`
     case "InvalidOptions":

@@ -40,7 +40,7 @@ export const read = (defaults: PartialOptions = {}, overrides: PartialOptions = 
       yield* Effect.mapError(OptionSchema.decode(makeSchema(), merged), ({ message, option }) => {
         const value = valueAt(merged, option)
         if (value === undefined)
-          return toError(`${message}. Set it in RAFT_OPTIONS, which has the node's options as JSON`)
+          return toError(`${message}. Set it in RAFT_OPTIONS, which holds the node's options as JSON`)
         return toError(value === valueAt(json, option) ? `RAFT_OPTIONS: ${message}` : message)
       })
       return withSource(merged as unknown as Options)
@@ -74,7 +74,7 @@ const valueAt = (source: Given, path: string) =>
     .split(".")
     .reduce<unknown>((inner, key) => (Predicate.hasProperty(inner, key) ? inner[key] : undefined), source)
 
-const expected = 'expected an object with options of the node, such as {"nodeId":"n1"}'
+const expected = 'expected an object of node options, such as {"nodeId":"n1"}'
 
 const parse = (text: string) =>
   Effect.try({

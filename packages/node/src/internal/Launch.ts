@@ -98,7 +98,7 @@ const drainAndWait = Effect.fnUntraced(function* (
     Effect.all([
       signalled.await,
       drained.await,
-      Effect.logWarning("A second signal: this node no longer delays its stop")
+      Effect.logWarning("Received a second signal: this node is no longer delaying its shutdown")
     ])
   )
 }, Effect.scoped)

@@ -17,7 +17,7 @@ export const make = (unreadBytes = () => process.stderr.writableLength): Logger.
   return Logger.make((options) => {
     if (unreadBytes() > maxUnreadBytes) return void (dropped += 1)
     if (dropped > 0) {
-      const message = `${dropped} log lines were dropped, because standard error was not read`
+      const message = `${dropped} log lines were dropped, because standard error was not being read`
       logger.log({ ...options, logLevel: "Warn", message })
       dropped = 0
     }

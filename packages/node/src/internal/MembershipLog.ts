@@ -26,23 +26,23 @@ const standingOf = ({ health, membership, nodeId, term }: AnyStatus): Standing =
 type Declared = ReadonlyArray<string> | null
 
 const describeWaiting = ({ nodeId }: AnyStatus, declared: Declared): string => {
-  const waiting = `${nodeId} has no data, and waits to be added to a cluster`
+  const waiting = `${nodeId} has no data and is waiting to be added to a cluster`
   if (declared === null)
     return (
       `${waiting}. To add it, run "effect-raft member add ${nodeId}=HOST:PORT" ` +
-      "with its address for other nodes, and with a member as --endpoint"
+      "with its peer address, and an existing member as --endpoint"
     )
   return declared.includes(nodeId)
-    ? `${waiting}. The autopilot adds it if the cluster has a leader`
+    ? `${waiting}. The autopilot will add it once the cluster has a leader`
     : `${waiting}, but it is not among the declared members (${declared.join(", ")})`
 }
 
 const describeRemoved = ({ membership, nodeId }: AnyStatus, declared: Declared): string => {
   const members = Membership.allMembers(membership).map(({ id }) => id)
   const cure = declared?.includes(nodeId)
-    ? "It is declared, so the autopilot of the leader will add it. If that does not happen"
+    ? "It is declared, so the leader's autopilot will add it. If that does not happen"
     : "If it was removed, stop it. If it is being added"
-  return `${nodeId} is not among the members in its log (${members.join(", ")}), and no leader contacts it. ${cure}, check the leader and the network`
+  return `${nodeId} is not among the members in its log (${members.join(", ")}), and no leader is contacting it. ${cure}, check the leader and the network`
 }
 
 const logChange = (
@@ -65,7 +65,7 @@ const remind = (
   const cure =
     declared === null
       ? "If it had data, check its directory and volume. To create a cluster, start with members instead of join"
-      : "Check that the other members run and have a leader, and that it reaches this node"
+      : "Check that the other members are running and have a leader, and that the leader can reach this node"
   return Effect.logWarning(`${describeWaiting(status, declared)}. ${cure}`)
 }
 

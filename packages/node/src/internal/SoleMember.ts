@@ -33,7 +33,7 @@ export const makeGuard = (address: string) =>
     const reason = `it first listens for ${millis / 1000} seconds, in case it has lost its data and other members are running`
     report(reason)
     yield* Effect.logInfo(
-      `This node is empty and its only bootstrap member. Before it creates a cluster, ${reason}`
+      `This node is empty and is the only bootstrap member. Before it creates a cluster, ${reason}`
     )
     yield* Effect.sleep(millis)
   })
@@ -72,7 +72,7 @@ const othersOf = ({ membership, nodeId }: AnyStatus): ReadonlyArray<string> =>
 export const warnOfOthers = Effect.fnUntraced(function* (node: Administration) {
   while (yield* awaitStatus(node, (status) => othersOf(status).length > 0)) {
     yield* Effect.logWarning(
-      `The members in this node's settings name only itself, but its cluster also has ${othersOf(yield* node.status).join(", ")}. ` +
+      `This node's settings list it as the only member, but its cluster also has ${othersOf(yield* node.status).join(", ")}. ` +
         "If it lost its directory, it could create a second, empty cluster. " +
         "List all members in its settings, or replace the list with join, and restart it"
     )

@@ -69,7 +69,7 @@ it.live("has no answer, and says why, if the server refuses, answers something e
     api.body = { kind: "Status" }
     assert.include(yield* problem, "spec")
     api.status = 403
-    assert.include(yield* problem, "needs the right to get statefulsets/scale")
+    assert.include(yield* problem, "needs permission to get statefulsets/scale")
     assert.include(yield* (yield* start(false)).problem, "certificate")
   })
 )

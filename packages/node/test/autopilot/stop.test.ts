@@ -215,7 +215,7 @@ it.effect("a script is told whether a node can stop, which announces nothing", (
     yield* cluster.kill("n3")
     assert.deepStrictEqual(yield* ask("n2"), {
       isOk: false,
-      reason: "the other voters would be no majority without it; n3 is not connected"
+      reason: "the other voters would not form a majority without it; n3 is not connected"
     })
   })
 )

@@ -92,7 +92,7 @@ describe("an HTTPS server", () => {
   )
 
   const refused = [
-    { name: "no certificate", wanted: undefined, reason: /it presents no certificate/ },
+    { name: "no certificate", wanted: undefined, reason: /it presented no certificate/ },
     {
       name: "an expired certificate",
       wanted: { name: "late", fromMillis: -2 * hourMillis, toMillis: -hourMillis },
@@ -123,7 +123,7 @@ describe("an HTTPS server", () => {
     Effect.gen(function* () {
       const { logged, port, served } = yield* start
       assert.isUndefined((yield* ask(port, undefined, { request: Http.get })).status)
-      yield* logged(/^Warn: No TLS connection with .*: it uses http: on a port for https:/)
+      yield* logged(/^Warn: No TLS connection with .*: it uses http: on an https: port/)
       assert.strictEqual(served(), 0)
     })
   )

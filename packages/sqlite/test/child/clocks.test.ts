@@ -167,7 +167,9 @@ describe("on virtual time", () => {
         expect(third.pollUnsafe()).toMatchObject({
           value: { _tag: "Overloaded", bound: "slowQueryWaitMillis" }
         })
-        expect(refusals).toEqual([expect.stringMatching(/^slowQueryWaitMillis: .*has last begun Report/)])
+        expect(refusals).toEqual([
+          expect.stringMatching(/^slowQueryWaitMillis: .*most recently started Report/)
+        ])
       })
   )
 })

@@ -244,7 +244,7 @@ it.live("a disk that refuses the child's writes is a fault of the node, and no f
     )
     const script = `CREATE TABLE covers AS SELECT zeroblob(500) FROM books; ${dropPages}`
     const { message } = yield* Effect.flip((yield* deploy("n1", script)).node.failure)
-    expect(message).toMatch(/migration 2 of test\/Club.*free space.*cannot be skipped/)
+    expect(message).toMatch(/migration 2 of test\/Club.*free (up )?space.*cannot be skipped/)
     expect(yield* (yield* deploy("n1", script)).club.Look()).toBe(newBook)
   })
 )

@@ -50,7 +50,7 @@ describe("SqlBackup.toFile", () => {
     Effect.gen(function* () {
       const { convert, directory } = yield* setUp
       NodeFs.writeFileSync(NodePath.join(directory, name), "mine")
-      assert.include((yield* Effect.flip(convert(backupOf(snapshot)))).message, `${name}: it exists already`)
+      assert.include((yield* Effect.flip(convert(backupOf(snapshot)))).message, `${name}: it already exists`)
       assert.strictEqual(NodeFs.readFileSync(NodePath.join(directory, name), "utf8"), "mine")
       assert.deepStrictEqual(namesIn(directory), [name])
     })

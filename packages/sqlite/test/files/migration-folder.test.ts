@@ -109,7 +109,7 @@ it.each<readonly [string, Files]>([
   ["is a bundle, copy the folder", {}],
   ["2_b.down.sql has no up script", { "1_a.up.sql": "", "2_b.down.sql": "" }],
   ["1_a/up.sql is missing", { "1_a/down.sql": "" }],
-  ["2_b.go looks like a migration in code", { "1_a.sql": "", "2_b.go": "" }],
+  ["2_b.go looks like a migration written in code", { "1_a.sql": "", "2_b.go": "" }],
   ["schema.sql has no number", { "1_a.up.sql": "", "schema.sql": "" }],
   ["1.sql has SQL before", { "1.sql": "A;\n-- +goose Up\nB;" }],
   ["1.sql has no up part", { "1.sql": "-- migrate:down\nX;" }],

@@ -28,7 +28,7 @@ it.each([
     writes = capture(database, options, (sql) => ({ success: sql.run`UPDATE posts SET likes = 1` })).writes!
     expect(() =>
       capture(database, options, (sql) => ({ success: Result.try(() => sql.run`DELETE FROM users`) }))
-    ).toThrow("too much time")
+    ).toThrow("too long")
     expect(read()).toEqual({ likes: 2000, users: 2 })
   })
   expect(deleted).toBeLessThan(200)

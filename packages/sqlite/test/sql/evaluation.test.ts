@@ -136,7 +136,7 @@ describe("a command fails alone", () => {
     ["INSERT INTO f (rowid, a) VALUES (9223372036854775807, 'a')", "smaller ids"],
     ["SELECT recurse()", "call stack"],
     ["SELECT sum(a.i * b.i) FROM numbers a, numbers b", "read more than 5000 rows"],
-    ["INSERT INTO numbers SELECT zeroblob(700000) FROM numbers", "grow by more than"]
+    ["INSERT INTO numbers SELECT zeroblob(700000) FROM numbers", "grown the database by more than"]
   ])("although it catches the error of %s", (text, reason) =>
     expectFailure(
       reason,
@@ -183,7 +183,7 @@ describe("a command fails alone", () => {
 
   it("if it is overdue", () => {
     let checks = 0
-    expectFailure("too much time", forever("SELECT 1"), { isOverdue: () => ++checks === 9 })
+    expectFailure("too long", forever("SELECT 1"), { isOverdue: () => ++checks === 9 })
   })
 
   it.each<[string, (sql: Sql) => unknown]>([
@@ -199,7 +199,7 @@ describe("a command fails alone", () => {
       // A later loop that catches nothing must end too.
       for (; attemptsLeft > 0; attemptsLeft--) attempt(sql)
     }
-    expectFailure("too much time", retry, { isOverdue: () => ++checks === 2 })
+    expectFailure("too long", retry, { isOverdue: () => ++checks === 2 })
     expect(attemptsLeft).toBeGreaterThan(0)
   })
 

@@ -61,7 +61,7 @@ describe.each(["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])("with ON DELETE 
   it("a rebuild that loses a row to which another refers fails, and changes nothing", () => {
     const database = withRows()
     expect(() => database.migrate([rebuild("WHERE id = 2")])).toThrow(
-      "the row of posts with the rowid 7 refers to no row of users"
+      "the row of posts with rowid 7 refers to no row of users"
     )
     database.commit()
     expect(readAll(database)).toEqual(readAll(withRows()))
@@ -189,6 +189,6 @@ it.each([
   "CREATE VIRTUAL TABLE search USING fts5(body, content = ''); ALTER TABLE search RENAME TO page"
 ])("a virtual table whose name claims an ordinary table is refused: %s", (script) => {
   const database = inMemory(["CREATE TABLE page_content (body)"])
-  expect(() => database.migrate([script])).toThrow("page_content for a part of this virtual table")
+  expect(() => database.migrate([script])).toThrow("page_content for part of this virtual table")
   expect(execute(database, "INSERT INTO page_content VALUES ('a')")).toEqual({ success: [] })
 })

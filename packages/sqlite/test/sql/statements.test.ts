@@ -36,8 +36,8 @@ describe("refused with the alternative", () => {
     ["SELECT count(*) FROM DBSTAT", "table of your own"],
     ["SELECT rootpage FROM sqlite_schema", "table of your own"],
     ["SELECT * FROM f_data", "table of your own"],
-    ["SELECT f FROM f", "counter of a node's connection"],
-    ["SELECT f + 0 FROM f WHERE a MATCH 'x' ORDER BY bm25(f)", "counter of a node's connection"],
+    ["SELECT f FROM f", "counter local to a node's connection"],
+    ["SELECT f + 0 FROM f WHERE a MATCH 'x' ORDER BY bm25(f)", "counter local to a node's connection"],
     ["SELECT raft_visit()", "another name"],
     ["SELECT 1 AS a, 2 AS a", "rename one with AS"],
     ["DELETE FROM raft_position", "another name"],
@@ -45,7 +45,7 @@ describe("refused with the alternative", () => {
     ["SELECT 1; DELETE FROM t", "one call for each"],
     ["INSERT INTO f (rowid, a) VALUES (9223372036854775807, 'a')", "smaller ids"],
     ["SELECT :a", "use ?"],
-    ["SELECT ?", "takes 1 values, but has got 0"],
+    ["SELECT ?", "takes 1 values, but got 0"],
     ["SELECT datetime(0, 'unixepoch', 'LocalTime')", "use an offset"],
     ["SELECT datetime('2020-01-01', CAST('utc' || char(0) || 'x' AS BLOB))", "use an offset"],
     ["SELECT randomblob(1e9)", "payload"],
@@ -81,7 +81,7 @@ describe("refused with the alternative", () => {
     ["ALTER TABLE t RENAME rollback TO _ROWID_", /column of t|rowid alias/],
     ["ALTER TABLE t ADD _rowid_ AS (1)", /column of t|rowid alias/],
     ["CREATE VIRTUAL TABLE x USING fts5(_rowid_)", "column of x"],
-    ["BEGIN; ROLLBACK", "a transaction already"],
+    ["BEGIN; ROLLBACK", "already a transaction"],
     ["BEGIN; DELETE FROM t WHERE 0; COMMIT; SELECT mistake", "no such column"],
     ["SELEC 1", 'invalid statement "SELEC"']
   ])("in a migration, which then changes nothing: %s", (text, alternative) => {

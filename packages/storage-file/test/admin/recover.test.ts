@@ -235,7 +235,7 @@ describe("recovery is refused", () => {
         LogFileSystem.use((system) => system.openDirectory(directory)),
         files.layer
       )
-      assert.match(yield* refusal(files), /it has no data of a node/)
+      assert.match(yield* refusal(files), /it contains no node data/)
       assert.isNull(yield* logOf(files))
     })
   )
@@ -256,7 +256,7 @@ describe("recovery is refused", () => {
           store.write(append(block(1, 1, 4)))
         )
       )
-      assert.match(yield* refusal(files), /does not have the node's address; give the address/)
+      assert.match(yield* refusal(files), /does not contain the node's address; specify the address/)
       const recovery = yield* recover(files, { address: "127.0.0.1:7001" })
       assert.isUndefined(recovery.previous)
       assert.strictEqual(recovery.index, 5)

@@ -195,7 +195,7 @@ describe("a restore", () => {
       )
       assert.strictEqual(failure, "cut off")
       const refusal = yield* Effect.flip(withStore(files.layer, () => Effect.void, options))
-      assert.match(refusal.message, /a restore that was not finished/)
+      assert.match(refusal.message, /an unfinished restore/)
       const inspection = yield* Effect.flip(Effect.provide(Inspect.inspect(directory), files.layer))
       assert.strictEqual(inspection.message, refusal.message)
     })
@@ -215,7 +215,7 @@ describe("a restore", () => {
           if (files.namesOf(directory).length === 0) continue
           const opened = yield* Effect.result(withStore(files.layer, expectWhole, options))
           if (Result.isFailure(opened))
-            assert.match(opened.failure.message, /restore that was not finished/, `operation ${at}`)
+            assert.match(opened.failure.message, /unfinished restore/, `operation ${at}`)
         }
       })
     )

@@ -72,7 +72,7 @@ describe("the directory", () => {
       Effect.gen(function* () {
         const { message, reason } = yield* openFailure("/proc/effect-raft")
         assert.strictEqual(reason._tag, "IoFailed")
-        assert.include(message, "make the directory failed on /proc/effect-raft")
+        assert.include(message, "create the directory failed on /proc/effect-raft")
       })
   )
 
@@ -168,7 +168,10 @@ describe("the directory", () => {
           }),
         { directory }
       )
-      assert.match(failure.message, /fsync failed on .*\.wal: the file was removed while the node ran/)
+      assert.match(
+        failure.message,
+        /fsync failed on .*\.wal: the file was removed while the node was running/
+      )
     })
   )
 
@@ -187,7 +190,10 @@ describe("the directory", () => {
           }),
         options
       )
-      assert.match(failure.message, /write failed on .*\.wal: store\.lock was removed while the node ran/)
+      assert.match(
+        failure.message,
+        /write failed on .*\.wal: store\.lock was removed while the node was running/
+      )
     })
   )
 

@@ -38,7 +38,7 @@ describe("a store on a failing disk", () => {
       assert.strictEqual(reason._tag, "IoFailed")
       assert.strictEqual(
         message,
-        `write failed on ${join("/store", "00000001.wal")}: the disk is full (ENOSPC); free space`
+        `write failed on ${join("/store", "00000001.wal")}: the disk is full (ENOSPC); free up space`
       )
       const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
       assert.strictEqual(prefix, 1)

@@ -71,7 +71,7 @@ it.live("a client whose credentials cannot be checked now is not connected, and 
     for (const authenticate of [undefined, () => Effect.fail({ message: "no leader" })]) {
       const error = yield* Effect.flip(connect(authenticate))
       assert.deepInclude(error, { _tag: "ConnectFailed", isRefusal: false })
-      assert.match(error.message, /accepts no passwords|no leader/)
+      assert.match(error.message, /does not accept passwords|no leader/)
     }
   }).pipe(quietly)
 )

@@ -122,12 +122,12 @@ const strangers: ReadonlyArray<readonly [name: string, bytes: Uint8Array | strin
       hello,
       written((writer) => (writer.begin(101, 8), writer.raw(new Uint8Array(Float64Array.of(1).buffer))))
     ]),
-    /Closed.*checksum is wrong/
+    /Closed.*bad checksum/
   ],
   [
     "a client that sends frames of an unknown type",
     Buffer.concat([hello, written((writer) => writer.begin(200, 0))]),
-    /Closed.*a frame of type 200, which is not defined/
+    /Closed.*a frame of unknown type 200/
   ],
   [
     "a client of another version",

@@ -35,7 +35,7 @@ describe("addresses", () => {
     Effect.gen(function* () {
       const node = yield* openNode(yield* TcpTransport.make(anyPort), a, {})
       for (const address of ["0.0.0.0:7001", "[::]:7001"])
-        assert.include(node.validateAddress(address), "stands for every address of a machine")
+        assert.include(node.validateAddress(address), "is a wildcard address")
       assert.isUndefined(node.validateAddress("127.0.0.1:7001"))
       const listen = { listen: "0.0.0.0:0", insecure: true }
       assert.isNull((yield* TcpClientServer.make(listen)).listener.address)

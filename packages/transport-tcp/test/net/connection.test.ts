@@ -182,7 +182,7 @@ describe("Connection", () => {
       )
       assert.strictEqual(
         (yield* Effect.flip(Fiber.join(fiber))).message,
-        "the peer does not read what this node sends"
+        "the peer is not reading what this node sends"
       )
     })
   )

@@ -80,7 +80,7 @@ it.live("a group that stays missing at a port with other groups is refused with 
         /Warn: a of group ordrs at .* refuses this node: the group ordrs is not open on node a, which has orders/
       )
       const second = yield* Effect.flip(openNode(site, b, {}, { groupId: "orders" }))
-      assert.include(second.message, "a port serves only one node of each group")
+      assert.include(second.message, "a port serves only one node per group")
     }).pipe(Effect.provide(layer))
   })
 )

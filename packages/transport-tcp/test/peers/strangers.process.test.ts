@@ -99,7 +99,7 @@ describe("unknown processes at the port", () => {
         yield* openNode(early, b, { a: site.address })
         yield* logged(
           lines,
-          /Debug: Closed a connection .*: no node of group default is open at this address now/
+          /Debug: Closed a connection .*: no node of group default is currently open at this address/
         )
         yield* logged(lines, /Debug: No connection with a at .*closed/)
         const rest = yield* Queue.clear(lines)
@@ -168,7 +168,7 @@ describe("unknown processes at the port", () => {
         yield* silent.closed
         assert.match(
           yield* Queue.take(lines),
-          /Closed an idle connection.*the limit of 1 connections is reached/
+          /Closed an idle connection.*the limit of 1 connections has been reached/
         )
         yield* TestClock.adjust(5000)
         yield* second.closed

@@ -83,7 +83,7 @@ describe("a caller", () => {
       name: "with an expired certificate",
       issue: (directory: string) =>
         authority.issue(directory, { name: "b", fromMillis: -2 * hourMillis, toMillis: -hourMillis }),
-      reason: /its certificate \(CN=b, DNS:b.*\) or one above it has expired \(it is valid until /
+      reason: /its certificate \(CN=b, DNS:b.*\) or another in its chain has expired \(it is valid until /
     },
     {
       name: "with a certificate that is not valid yet",
@@ -125,8 +125,8 @@ describe("a caller", () => {
       const one = yield* Sites.start("a", { tls })
       const caller = yield* dialTls(one.address)
       caller.socket.write(hello())
-      assert.match((yield* caller.received).toString("latin1"), /is not trusted: it presents no certificate/)
-      yield* logged(one.lines, /Warn: Refused .*it presents no certificate/)
+      assert.match((yield* caller.received).toString("latin1"), /is not trusted: it presented no certificate/)
+      yield* logged(one.lines, /Warn: Refused .*it presented no certificate/)
     })
   )
 
@@ -147,7 +147,7 @@ describe("a caller", () => {
       const one = yield* Sites.start("a", { tls })
       const caller = yield* dialTls(one.address, authority.issue(directory, { name: "c" }))
       caller.socket.write(hello())
-      const reason = /says that it is node b, but its certificate is not for node b: it names CN=c, DNS:c/
+      const reason = /claims to be node b, but its certificate is not for node b: it names CN=c, DNS:c/
       assert.match((yield* caller.received).toString("latin1"), reason)
       assert.match(yield* logged(one.lines, /Warn: Refused/), reason)
     })

@@ -131,7 +131,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     const markers = requests.list(Keys.toContinuedKey(history))
     if ((yield* problems.retry("read the archive", markers, maxMarkerBackoffMillis)).length === 0)
       yield* Effect.logWarning(
-        `restore names ${history}, which this running cluster has not restored. Remove the setting: if all nodes ever started empty, they would restore that history without asking anybody`
+        `restore names ${history}, which this running cluster has not restored. Remove the setting: if all nodes ever started empty, they would restore that history without confirmation`
       )
   })
 
@@ -174,7 +174,7 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     )
     if (found !== undefined && continuedMarker === undefined)
       yield* Effect.logError(
-        `Another cluster has restored ${history}, the history of this one. If it replaces this cluster, stop this one. If it is a drill or a mistake, stop it, and delete ${key} from the archive`
+        `Another cluster has restored ${history}, this cluster's history. If it replaces this cluster, stop this one. If it is a drill or a mistake, stop the other cluster, and delete ${key} from the archive`
       )
     continuedMarker = found?.key
     yield* Effect.sleep(continuedCheckMillis)

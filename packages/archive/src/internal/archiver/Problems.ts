@@ -18,7 +18,7 @@ export class ForkFound extends Schema.TaggedError<ForkFound>()("ForkFound", {
       `The archive has a fork: ${this.keys.join(" or ")} is not from this cluster's log, so data directories were copied or rolled back.\n` +
       "1. If a copy of the cluster is running, stop it.\n" +
       "2. Restart the nodes of the real cluster, one at a time, with a new archive URL.\n" +
-      "3. Keep the old archive for as long as you may need its earlier times"
+      "3. Keep the old archive for as long as you may need to restore from it"
     )
   }
 }
@@ -45,7 +45,7 @@ export const make = () => {
           const cause = Cause.hasDies(exit.cause)
             ? Cause.pretty(exit.cause)
             : Cause.prettyErrors(exit.cause)[0]?.message
-          yield* Effect.logWarning(`The archiver cannot ${task}, and keeps trying: ${cause}`)
+          yield* Effect.logWarning(`The archiver cannot ${task}, and will keep retrying: ${cause}`)
         }
         yield* Effect.sleep(Math.min(maxBackoffMillis, firstBackoffMillis * 2 ** failures))
       }

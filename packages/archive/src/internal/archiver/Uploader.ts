@@ -63,7 +63,7 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const { backups, chain, last } = yield* Inspection.inspectLatest(parts)
   if (last === undefined && !parts.isNewCluster)
     yield* Effect.logWarning(
-      "The archive has no backup of this cluster, so it begins now. That is expected after a restore, a recovery or a change of the URL. Otherwise check its URL and that its share is mounted"
+      "The archive has no backup of this cluster, so its history starts now. That is expected after a restore, a recovery or a change of the URL. Otherwise check its URL and that its share is mounted"
     )
   let newest = backups.at(-1)
   /** The last entry that was uploaded or skipped. */
@@ -246,7 +246,11 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const clockDelayMillis = retentionIntervalMillis / 6
   const nextRetention = Effect.gen(function* () {
     yield* Effect.sleep(clockDelayMillis)
-    yield* problems.retry("apply the retention", deleteExpired, Math.min(60_000, retentionIntervalMillis))
+    yield* problems.retry(
+      "apply the retention policy",
+      deleteExpired,
+      Math.min(60_000, retentionIntervalMillis)
+    )
     yield* mayNeedBackup.open
     yield* Effect.sleep(retentionIntervalMillis - clockDelayMillis)
   })

@@ -119,7 +119,9 @@ const findObstacle = Effect.fnUntraced(
     if (restore === undefined) return { reason: `the archive has a history of this cluster. ${advice}` }
     const { history } = restore
     if (isContinued(history, objects))
-      return { reason: `restore is spent: the history ${history} was restored before. ${advice}` }
+      return {
+        reason: `the restore setting has already been used: the history ${history} was restored before. ${advice}`
+      }
     if (!histories.some(({ name }) => name === history))
       return {
         reason: `restore names ${history}, which the archive does not have for the cluster ${owner.clusterName} and the group ${owner.groupId}. ${advice}`
@@ -135,11 +137,11 @@ const findObstacle = Effect.fnUntraced(
       const seconds = Math.ceil(quietMillis / 1000)
       const reason = watch.hasGrown
         ? `the history ${history} is still growing, so its cluster is probably running. The restore begins when the history has not grown for ${seconds} seconds. To replace that cluster, stop all its nodes. To make a copy of it, remove restore and the archive's URL, and restore a backup file`
-        : `it is checking for ${seconds} seconds that no running cluster writes to ${history}, before the restore begins`
+        : `it is checking for ${seconds} seconds that no running cluster is writing to ${history} before the restore begins`
       return { reason, watch }
     }
     if (run === undefined)
-      return { reason: `it waits for the first bootstrap member to restore ${history}`, watch }
+      return { reason: `it is waiting for the first bootstrap member to restore ${history}`, watch }
     report(`it is restoring ${history}`)
     return yield* run(restore, owner, lastIndex).pipe(
       Effect.andThen(Effect.never),
@@ -154,7 +156,7 @@ const toObstacle = (error: RestoreError): Obstacle => {
   if (error._tag === "ObjectStoreError") return { reason: "it cannot use the archive", cause }
   return error._tag === "ArchiveError" && error.nearest !== undefined
     ? { reason: `restore asks for a state that the archive does not have: ${cause}` }
-    : { reason: "the restore has failed, and will be tried again", cause }
+    : { reason: "the restore failed and will be retried", cause }
 }
 
 const isContinued = (history: string, objects: ReadonlyArray<ObjectInfo>): boolean => {
@@ -204,7 +206,7 @@ const advise = Effect.fnUntraced(function* (
     ...(markers.size === 0
       ? []
       : [
-          `A history that was restored before is spent. To release it, stop the cluster that was restored from it, and delete its marker from the archive: ${[...markers].join(" or ")}.`
+          `A history can be restored only once. To restore it again, stop the cluster that was restored from it, and delete its marker from the archive: ${[...markers].join(" or ")}.`
         ]),
     ...Array.from(others, (name) => `The history ${name} has no backup, so it cannot be restored.`),
     "To start an empty cluster instead, give the archive a new prefix, and do not set restore"

@@ -96,7 +96,7 @@ export const make = (store: Service, place: Place) => {
       // The replay may have taken much longer than the guard has watched the history.
       const objects = yield* store.list(`${Keys.withoutBranch(history)}/`)
       if (Catalog.findLastIndex(objects, history) !== lastIndex)
-        return yield* Reader.invalid(`${history} has grown during the restore`)
+        return yield* Reader.invalid(`${history} grew during the restore`)
       if (objects.some(({ key }) => key === Keys.toContinuedKey(history)))
         return yield* Reader.invalid(`Another cluster has restored ${history} in the meantime`)
       yield* remove(restored)
@@ -119,7 +119,7 @@ export const make = (store: Service, place: Place) => {
       const mark = Requests.make(store).putAndList(key, new TextEncoder().encode(lastIndex), key)
       yield* Problems.make().retry("record the restore", mark, maxMarkerBackoffMillis)
       yield* Effect.logInfo(
-        `Restored ${history}. This node is ready when the other members have become voters`
+        `Restored ${history}. This node will be ready once the other members have become voters`
       )
     }
     return true

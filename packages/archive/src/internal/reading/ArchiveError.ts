@@ -28,7 +28,7 @@ export class ArchiveError extends Schema.TaggedError<ArchiveError>()("ArchiveErr
     if (this.nearest.length === 0)
       return `${this.detail}. This history has no usable backup, so it cannot be restored to any point in time`
     const points = this.nearest.map(({ index, millis }) => `${formatTime(millis)} (index ${index})`)
-    return `${this.detail}. The nearest ${points.length === 1 ? "time that works is" : "times that work are"} ${points.join(" and ")}`
+    return `${this.detail}. The nearest ${points.length === 1 ? "restorable time is" : "restorable times are"} ${points.join(" and ")}`
   }
 }
 

@@ -183,7 +183,7 @@ const scan = Effect.fnUntraced(function* (job: Job) {
     yield* Reader.readSegment(job.store, object).pipe(
       Effect.map(addHeader),
       Effect.catchTag("BadObject", ({ detail, key }) =>
-        Effect.logWarning(`The digests in ${key} are not checked: ${detail}`)
+        Effect.logWarning(`The digests in ${key} could not be checked: ${detail}`)
       )
     )
   return scanned
@@ -278,8 +278,8 @@ const replay = Effect.fnUntraced(
         new ArchiveError({
           reason: "ReplayFailed",
           detail:
-            `The replay from index ${backup.lastIndex} has failed at index ${index}: ${detail}. ` +
-            "Use the code and the version of Node that the cluster ran then"
+            `The replay from index ${backup.lastIndex} failed at index ${index}: ${detail}. ` +
+            "Use the code and the version of Node that the cluster was running at the time"
         })
     })
 )

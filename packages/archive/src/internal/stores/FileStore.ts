@@ -79,7 +79,7 @@ export const make = (root: string): Service => {
       return
     throw new Error(
       isCreated
-        ? "its contents have disappeared. Mount its share again, or restart the node to begin a new archive there"
+        ? "its contents have disappeared. Remount its share, or restart the node to begin a new archive there"
         : `the directory ${Path.dirname(root)} does not exist. Mount its share, or create it`
     )
   }

@@ -201,7 +201,7 @@ const toStore = (url: string, { bucket: Bucket, prefix: root }: Location, client
       if (!isPage(page)) return yield* invalidListing(url, "something other than a list of objects")
       const { Contents = [], IsTruncated, NextContinuationToken: next } = page
       if (Contents.some(({ Key }) => !Key.startsWith(query.Prefix)))
-        return yield* invalidListing(url, "objects that were not asked for")
+        return yield* invalidListing(url, "objects that were not requested")
       if (IsTruncated && (!next || next === token))
         return yield* invalidListing(url, "a truncated list that cannot be continued")
       const found = Contents.map(({ Key, Size }) => ({ key: Key.slice(root.length), sizeBytes: Size }))

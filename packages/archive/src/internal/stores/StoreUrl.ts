@@ -20,7 +20,7 @@ const parseDirectory = (text: string) =>
 export const open = Effect.fnUntraced(function* (text: string) {
   if (/^file:./.test(text)) return FileStore.make(Path.resolve(yield* parseDirectory(text)))
   if (/@|%40/.test(text))
-    return yield* invalid("must not hold credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+    return yield* invalid("must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
   const [, bucket, path, query] = /^s3:\/\/([\w.-]+)((?:\/[\w-][\w.=-]*)*)\/?(\?.*)?$/.exec(text) ?? []
   if (bucket === undefined) return yield* invalid("is not valid")
   const { endpoint, region, ...unknown } = Object.fromEntries(new URLSearchParams(query))

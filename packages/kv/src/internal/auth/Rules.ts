@@ -30,14 +30,14 @@ const userOf = ({ users }: AuthState, { id }: Caller): User | AccessDenied => {
     return new AccessDenied({
       kind: "Unauthenticated",
       detail:
-        "authentication is enabled: give a user and a password (--user), a token, or a certificate with the user's name"
+        "authentication is enabled: provide a user and a password (--user), a token, or a certificate with the user's name"
     })
   if (id === CallerId.rejected) return invalidCredentials("wrong user, password or token")
   const { epoch, name } = CallerId.parse(id)
   const user = users.get(name)
   if (epoch !== undefined && epoch !== user?.epoch)
     return invalidCredentials("the password was changed, or the user was deleted")
-  return user ?? denied(name, "of this certificate does not exist")
+  return user ?? denied(name, "named in this certificate does not exist")
 }
 
 /** As in the core, which asks no rule about a node. The caller of a command in the log has no role. */
@@ -67,7 +67,7 @@ class Checks {
 
   may(access: keyof Grants, range: KeyRange.KeyRange): string | undefined {
     if (covers(this.grants[access], KeyRange.from(range))) return undefined
-    return `may not ${access} ${typeof range === "string" ? JSON.stringify(range) : "all keys of this range"}`
+    return `may not ${access} ${typeof range === "string" ? JSON.stringify(range) : "all keys in this range"}`
   }
 
   /** A write that can also show what was there before. */

@@ -36,7 +36,7 @@ export const ValueTooLarge = apiError(413, "ValueTooLarge", "The value is too la
 })
 
 /** 410: the history does not reach back to the requested revision. */
-export const Compacted = apiError(410, "Compacted", "The node does not have this revision any more.", {
+export const Compacted = apiError(410, "Compacted", "The node no longer has this revision.", {
   /** The first revision that it has. */
   oldest: Schema.Natural
 })
@@ -61,7 +61,7 @@ const LimitReached = Schema.Struct({
   ]),
   message: Schema.String
 })
-  .annotate({ identifier: "LimitReached", description: "A limit is reached; nothing was changed." })
+  .annotate({ identifier: "LimitReached", description: "A limit has been reached; nothing was changed." })
   .pipe(HttpApiSchema.status(413))
 
 /** The errors that a route for writes declares, besides `BadRequest`. */

@@ -15,7 +15,7 @@ export const badRequest = (
 /** The body of a 413. */
 export const valueTooLarge = (sizeBytes: number, limitBytes: number): typeof ApiError.ValueTooLarge.Type => ({
   error: "ValueTooLarge",
-  message: `The value takes ${sizeBytes} bytes or more; at most ${limitBytes} are allowed`,
+  message: `The value is ${sizeBytes} bytes or more; at most ${limitBytes} are allowed`,
   sizeBytes,
   limitBytes
 })

@@ -110,12 +110,12 @@ const conditionOf = (
   const ifNoneMatch = headers["if-none-match"]
   const given = [query.ifMatch, query.ifAbsent, ifMatch, ifNoneMatch].filter((part) => part !== undefined)
   if (given.length > 1) {
-    return Effect.fail(Failures.badRequest("headers", "more than one condition; give only one"))
+    return Effect.fail(Failures.badRequest("headers", "more than one condition; send only one"))
   }
   if (ifNoneMatch !== undefined) {
     return ifNoneMatch.trim() === "*"
       ? Effect.succeed({ ifAbsent: true })
-      : Effect.fail(Failures.badRequest("headers", 'If-None-Match of a write must be "*"'))
+      : Effect.fail(Failures.badRequest("headers", 'If-None-Match on a write must be "*"'))
   }
   if (ifMatch !== undefined) {
     const revision = /^"([1-9][0-9]{0,15})"$/.exec(ifMatch.trim())?.[1]

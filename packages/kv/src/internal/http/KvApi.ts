@@ -38,7 +38,7 @@ const PutQuery = Schema.Struct({
   lease: Schema.optionalKey(
     LeaseId.pipe(
       Schema.annotateEncoded({
-        description: "The lease with which the key ends; without it, the key belongs to none from now on"
+        description: "The lease to attach the key to; if omitted, the key is detached from any lease"
       })
     )
   )
@@ -50,7 +50,7 @@ const PutQuery = Schema.Struct({
 
 const conditionHeaders = {
   "if-match": Schema.optionalKey(
-    Schema.String.annotate({ description: "As ifMatch: the ETag of the value" })
+    Schema.String.annotate({ description: "Like ifMatch: the ETag of the value" })
   ),
   "if-none-match": Schema.optionalKey(Schema.String.annotate({ description: "`*`, as ifAbsent" }))
 }

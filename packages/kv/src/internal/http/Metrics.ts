@@ -13,7 +13,7 @@ import { KvMachine, type KvState } from "../../KvMachine.ts"
 export type Operation = "get" | "put" | "delete"
 
 const operationsTotal = Metric.counter("kv_operations_total", {
-  description: "Key-value operations served over HTTP, by kind and by how they ended",
+  description: "Key-value operations served over HTTP, by kind and outcome",
   incremental: true
 })
 
@@ -23,7 +23,7 @@ const boundsSeconds: ReadonlyArray<number> = [
 ]
 
 const operationSeconds = Metric.histogram("kv_operation_duration_seconds", {
-  description: "Time from the request's headers to the answer, in seconds",
+  description: "Time from the request's headers to the response, in seconds",
   boundaries: boundsSeconds
 })
 
@@ -43,13 +43,13 @@ export const track = (node: string, operation: Operation) => {
 }
 
 const gauges = {
-  keys: Metric.gauge("kv_keys", { description: "Keys in the state machine of this node" }),
+  keys: Metric.gauge("kv_keys", { description: "Keys in this node's state machine" }),
   bytes: Metric.gauge("kv_size_bytes", { description: "Size of all records, which counts toward the quota" }),
   quotaBytes: Metric.gauge("kv_quota_bytes", {
     description: "Size of all records at which the store is full"
   }),
   leases: Metric.gauge("kv_leases", { description: "Leases in the store" }),
-  watches: Metric.gauge("kv_watches", { description: "Open watches at this node" })
+  watches: Metric.gauge("kv_watches", { description: "Open watches on this node" })
 }
 
 /** Reads the gauges of the store from the view, and returns the effect that records them. */

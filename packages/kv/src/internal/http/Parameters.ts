@@ -57,8 +57,8 @@ export const ofBounds = (bounds: { readonly from: string; readonly to?: string }
 export const range = {
   ...keys,
   prefix: text("All keys that begin with this text"),
-  from: text("The first key of the range, in the order of bytes"),
-  to: text("The end of the range, which is not part of it")
+  from: text("The first key of the range, in byte order"),
+  to: text("The end of the range (exclusive)")
 }
 
 type Range = Form & { readonly prefix?: string; readonly from?: string; readonly to?: string }
@@ -81,7 +81,7 @@ export const values = {
   values: Schema.optionalKey(
     Schema.Literals(["base64", "text"]).annotate({
       description:
-        "The form of values: `base64` (default), or `text`. An entry whose value is not UTF-8 then has `base64` instead of `value`"
+        "The encoding of values: `base64` (default), or `text`. An entry whose value is not UTF-8 then has `base64` instead of `value`"
     })
   )
 }
@@ -91,7 +91,7 @@ export const consistency = {
   consistency: Schema.optionalKey(
     Schema.Literals(["linearizable", "lease", "stale"]).annotate({
       description:
-        "`linearizable` (default) sees every write that was acknowledged before; `lease` does too, and is faster if the leader has " +
+        "`linearizable` (default) sees every previously acknowledged write; `lease` does too, and is faster if the leader has " +
         "a lease; `stale` reads the state of this node"
     })
   )

@@ -35,7 +35,7 @@ const list = HttpApiEndpoint.get("list", "/kv", {
     ...Parameters.range,
     limit: Schema.optionalKey(
       Parameters.CountFromText.annotate({
-        description: "The most entries; 10000 by default and at most"
+        description: "The maximum number of entries; 10000 is both the default and the upper limit"
       })
     ),
     revision: Schema.optionalKey(
@@ -45,7 +45,7 @@ const list = HttpApiEndpoint.get("list", "/kv", {
     ),
     maxValueBytes: Schema.optionalKey(
       Parameters.CountFromText.annotate({
-        description: "Leave out what follows the first bytes of a value; text is cut between two characters"
+        description: "Truncate each value to this many bytes; text is cut at a character boundary"
       })
     ),
     keysOnly: flag("Leave the values empty"),
@@ -56,7 +56,7 @@ const list = HttpApiEndpoint.get("list", "/kv", {
   error: [ApiError.Compacted, ApiError.Unavailable]
 }).annotate(
   OpenApi.Summary,
-  "Read a range in the order of its keys. If there are more entries, `next` has the parameters for them"
+  "Read a range in key order. If there are more entries, `next` has the parameters to fetch them"
 )
 
 const history = HttpApiEndpoint.get("history", "/history", {
@@ -70,7 +70,7 @@ const history = HttpApiEndpoint.get("history", "/history", {
   }).check(Schema.makeFilter(({ key, ...form }) => Parameters.validateForm(key, form))),
   success: HistoryResult,
   error: ApiError.Unavailable
-}).annotate(OpenApi.Summary, "The last changes of a key that this node still has, oldest first")
+}).annotate(OpenApi.Summary, "The recent changes to a key that this node still has, oldest first")
 
 /** Several entries at once. */
 export class RangeGroup extends HttpApiGroup.make("ranges")

@@ -93,7 +93,7 @@ const reserve = (entries: ReadonlyArray<Entry>) => {
 }
 
 const noMemory = Effect.fail(
-  Failures.noMemory("this node has no memory for the answer now; retry, or use a lower limit")
+  Failures.noMemory("this node has no memory for the response right now; retry, or use a lower limit")
 )
 
 const maxChanges = 8

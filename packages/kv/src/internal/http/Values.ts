@@ -47,7 +47,7 @@ const read = <A>(
 const getLarge = Effect.fnUntraced(function* (node: Node, key: string, bytes: number) {
   const reserve = yield* NodeHttp.ReserveBytes
   if (!(yield* reserve(bytes)))
-    return yield* Effect.fail(Failures.noMemory("this node has no memory for the value now"))
+    return yield* Effect.fail(Failures.noMemory("this node has no memory for the value right now"))
   const copy = (state: KvState) => Option.flatMap(Option.fromUndefinedOr(state.get(key)), copyOf)
   return yield* read(node, key, copy, { consistency: "stale" })
 })

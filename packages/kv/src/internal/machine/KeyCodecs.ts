@@ -54,7 +54,7 @@ export const put: BinaryCodec<Put> = {
     const hasLease = (bytes[0]! & withLease) > 0
     const keyStart = headerBytes + (hasLease ? numberBytes : 0)
     const keyEnd = keyStart + bytes[1]! + 256 * bytes[2]!
-    if (keyEnd > bytes.byteLength) return reject("the key is cut off")
+    if (keyEnd > bytes.byteLength) return reject("the key is truncated")
     const key = KvKey.fromBytes(bytes, keyStart, keyEnd)
     const value = bytes.subarray(keyEnd)
     const condition = decodeCondition(bytes)

@@ -164,7 +164,7 @@ export class Decoder {
   /** Adds the next chunk, which must not be changed after that. */
   add(chunk: Uint8Array): void {
     if (chunk.byteLength === 0) return
-    if (this.next === "end") return reject("the snapshot continues after its end")
+    if (this.next === "end") return reject("the snapshot has trailing data")
     const start = this.resume(chunk)
     const end = this.decode(chunk, start)
     if (end < chunk.byteLength) this.buffer(chunk.subarray(end))
@@ -175,7 +175,7 @@ export class Decoder {
     const { pendingBytes, next, store } = this
     if (next !== "end") return reject("the snapshot is incomplete")
     if (pendingBytes > 0 || store.current.keys.size > store.current.size)
-      return reject("the snapshot continues after its end")
+      return reject("the snapshot has trailing data")
     return store
   }
 
@@ -247,7 +247,7 @@ export class Decoder {
     const rest = bytes.subarray(start + headerBytes + numbersBytes, start + length)
     const authBytes = view.getUint32(start + headerBytes + 16, true)
     const leasesAt = authBytes + view.getUint32(start + headerBytes + 20, true)
-    if (leasesAt > rest.byteLength) return reject("the users and roles, or the deletions, are cut off")
+    if (leasesAt > rest.byteLength) return reject("the users and roles, or the deletions, are truncated")
     this.store.auth = AuthState.decode(rest.subarray(0, authBytes))
     this.store.deletions.restore(rest.subarray(authBytes, leasesAt))
     this.store.leases.restore(rest.subarray(leasesAt))
@@ -262,7 +262,7 @@ export class Decoder {
       if (left < headerBytes) return undefined
       const found = view.getUint32(at + 20, true)
       if (found !== format)
-        return reject(`the snapshot has the format ${found}, and this binary reads the format ${format}`)
+        return reject(`the snapshot has format ${found}, but this binary reads format ${format}`)
       return headerBytes + view.getUint32(at + 16, true)
     }
     if (next === "records")

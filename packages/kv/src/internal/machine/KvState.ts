@@ -108,7 +108,7 @@ const chunksOf = (store: KvStore, preamble: Uint8Array): Iterable<Uint8Array> =>
   let isRead = false
   return {
     [Symbol.iterator]: () => {
-      if (isRead) throw new Error("A snapshot is read once; take another one")
+      if (isRead) throw new Error("A snapshot can be read only once; take another one")
       isRead = true
       return readAndEnd(store, taken, preamble)
     }

@@ -145,7 +145,9 @@ export const validate = (txn: Txn): TxnProblem | undefined => {
   const problem = validateNested(txn, maxOperations, 1)
   if (problem !== undefined) return problem
   if (totalOf(txn) > maxTotal)
-    return tooMany(`a transaction can have ${maxTotal} comparisons and operations, with those of nested ones`)
+    return tooMany(
+      `a transaction can have at most ${maxTotal} comparisons and operations, including nested ones`
+    )
   const key = duplicateIn(txn.then) ?? duplicateIn(txn.else)
   return key === undefined
     ? undefined
@@ -153,11 +155,11 @@ export const validate = (txn: Txn): TxnProblem | undefined => {
 }
 
 const validateNested = (txn: Txn, allowed: number, depth: number): TxnProblem | undefined => {
-  if (depth > maxDepth) return tooMany(`transactions can be nested ${maxDepth} deep`)
+  if (depth > maxDepth) return tooMany(`transactions can be nested at most ${maxDepth} levels deep`)
   const left = allowed - Math.max(txn.if.length, txn.then.length, txn.else.length)
   if (left < 0)
     return tooMany(
-      `a transaction can have ${maxOperations} comparisons and ${maxOperations} operations in each branch, and a nested one what its parent leaves`
+      `a transaction can have ${maxOperations} comparisons and ${maxOperations} operations in each branch; a nested transaction gets what its parent leaves unused`
     )
   let problem: TxnProblem | undefined
   for (const comparison of txn.if) problem ??= comparisonProblem(comparison)

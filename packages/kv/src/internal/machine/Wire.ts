@@ -120,7 +120,9 @@ export class Reader {
 
   name<Name>(names: ReadonlyArray<Name>): Name {
     const position = this.buffer[this.take(1)]!
-    return names[position] ?? reject(`invalid code ${position}: expected that of ${names.join(", ")}`)
+    return (
+      names[position] ?? reject(`invalid code ${position}: expected the code for one of ${names.join(", ")}`)
+    )
   }
 
   flag(): boolean {
@@ -153,7 +155,7 @@ export class Reader {
   }
 
   finish(): void {
-    if (this.at < this.buffer.byteLength) reject("the message continues after its end")
+    if (this.at < this.buffer.byteLength) reject("the message has trailing data")
   }
 
   private count(): number {
@@ -162,7 +164,7 @@ export class Reader {
 
   private take(bytes: number): number {
     this.at += bytes
-    return this.at > this.buffer.byteLength ? reject("the message is cut off") : this.at - bytes
+    return this.at > this.buffer.byteLength ? reject("the message is truncated") : this.at - bytes
   }
 }
 

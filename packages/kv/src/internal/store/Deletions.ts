@@ -66,7 +66,7 @@ export class Deletions {
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     for (let at = 0; at < bytes.byteLength;) {
       const end = at + entryBytes + (bytes[at + 8] ?? 0)
-      if (end > bytes.byteLength) reject("a deletion in the snapshot is cut off")
+      if (end > bytes.byteLength) reject("a deletion in the snapshot is truncated")
       this.revisions.set(
         String.fromCharCode(...bytes.subarray(at + entryBytes, end)),
         view.getFloat64(at, true)

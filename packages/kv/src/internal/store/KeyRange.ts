@@ -35,7 +35,7 @@ const tooLong = (bound: string): string | undefined => {
   if (3 * bound.length <= maxBoundBytes) return undefined
   const { byteLength } = KeyText.toBytes(bound)
   return byteLength > maxBoundBytes
-    ? `the bound of a range takes ${byteLength} bytes; at most ${maxBoundBytes} are allowed`
+    ? `a range bound is ${byteLength} bytes; at most ${maxBoundBytes} are allowed`
     : undefined
 }
 

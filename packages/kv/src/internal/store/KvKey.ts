@@ -75,7 +75,7 @@ export const weigh = (key: string): number => Math.ceil(key.length / 512)
 
 /** Why a key of this size is invalid. */
 export const tooLong = (bytes: number): string =>
-  `a key takes at most ${maxKeyBytes} bytes; this one takes ${bytes}`
+  `a key can be at most ${maxKeyBytes} bytes; this one is ${bytes}`
 
 /** V8 stores integers of this size without an object. */
 export const hashBits = 31

@@ -158,7 +158,7 @@ export class Leases {
 
   /** Adds the leases of a snapshot. */
   restore(bytes: Uint8Array): void {
-    if (bytes.byteLength % leaseBytes !== 0) reject("a lease in the snapshot is cut off")
+    if (bytes.byteLength % leaseBytes !== 0) reject("a lease in the snapshot is truncated")
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     for (let at = 0; at < bytes.byteLength; at += leaseBytes)
       this.grant(view.getBigInt64(at, true), view.getFloat64(at + 8, true), view.getFloat64(at + 16, true))

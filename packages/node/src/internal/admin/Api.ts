@@ -113,7 +113,7 @@ const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, erro
   .annotate(Access, "open")
 
 const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: ProbeFailed })
-  .annotate(OpenApi.Summary, "Whether this node runs. If not, restart it")
+  .annotate(OpenApi.Summary, "Whether this node is running. If not, restart it")
   .annotate(Role, "anyone")
 
 const readyz = HttpApiEndpoint.get("readyz", "/readyz", { success: ProbeOk, error: ProbeFailed })
@@ -174,13 +174,13 @@ const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadersh
   payload: Schema.Struct({
     to: Schema.optionalKey(
       Schema.String.annotate({
-        description: "The new leader; by default the voter that has applied the most"
+        description: "The new leader; by default the voter with the highest applied index"
       })
     )
   }),
   success: Schema.Struct({ leader: Schema.String }),
   error: operationErrors
-}).annotate(OpenApi.Summary, "Transfer the leadership. Returns the new leader")
+}).annotate(OpenApi.Summary, "Transfer leadership. Returns the new leader")
 
 /** Keys and error messages come from the application, and may contain its data. */
 const operatorsOnly = Context.make(Role, "operator").pipe(Context.add(CrossSite, false))
@@ -205,7 +205,10 @@ const retryMigration = HttpApiEndpoint.post("retryMigration", "/machines/retry-m
   payload: Schema.Struct({ name: Schema.String }),
   success: Schema.Struct({ hadFailed: Schema.Boolean }),
   error: operationErrors
-}).annotate(OpenApi.Summary, "Let the failed migration of a SQL machine run again when a node with it starts")
+}).annotate(
+  OpenApi.Summary,
+  "Let the failed migration of a SQL machine run again when a node that has it starts"
+)
 
 const scheduleSelector = {
   machine: Schema.optional(Schema.String.annotate({ description: "Only the items of this state machine" })),
@@ -225,10 +228,7 @@ const scheduled = HttpApiEndpoint.get("scheduled", "/schedule", {
   success: Schema.Struct({ items: Schema.Array(RaftNode.ScheduledItem) }),
   error: operationErrors
 })
-  .annotate(
-    OpenApi.Summary,
-    "The scheduled commands, jobs and crons, the earliest first, without their payloads"
-  )
+  .annotate(OpenApi.Summary, "The scheduled commands, jobs and crons, earliest first, without their payloads")
   .annotateMerge(operatorsOnly)
 
 const scheduledItem = HttpApiEndpoint.get("scheduledItem", "/schedule/item", {
@@ -255,7 +255,7 @@ const resumeSchedule = HttpApiEndpoint.post("resumeSchedule", "/schedule/resume"
   payload: Schema.Struct(scheduleSelector),
   success: Schema.Struct({ paused: Schema.Boolean }),
   error: operationErrors
-}).annotate(OpenApi.Summary, "End a pause of the schedule; by default every pause")
+}).annotate(OpenApi.Summary, "Resume paused items; by default all of them")
 
 const cancelScheduled = HttpApiEndpoint.post("cancelScheduled", "/schedule/cancel", {
   payload: Schema.Struct({ id: Schema.String }),
@@ -271,7 +271,9 @@ const cancelScheduled = HttpApiEndpoint.post("cancelScheduled", "/schedule/cance
  */
 export const Call = Schema.Struct({
   name: Schema.String.annotate({ description: "The command or query" }),
-  machine: Schema.optional(Schema.String.annotate({ description: "Needed if several have that name" })),
+  machine: Schema.optional(
+    Schema.String.annotate({ description: "Needed if several machines have a method with that name" })
+  ),
   payload: Schema.optional(Schema.Record(Schema.String, Schema.Json))
 })
 export type Call = typeof Call.Type
@@ -295,7 +297,10 @@ const follow = HttpApiEndpoint.post("follow", "/call/changes", {
   payload: Call,
   success: HttpApiSchema.StreamSse({ data: Answer, keepAlive: "15 seconds" }),
   error: operationErrors
-}).annotate(OpenApi.Summary, "Follow a query. The events end when this node stops or is out of date")
+}).annotate(
+  OpenApi.Summary,
+  "Subscribe to a query. The event stream ends when this node stops or is out of date"
+)
 
 /**
  * `GET /status`, `/health`, `/livez`, `/readyz`, `/ok-to-stop`, `/metrics` and `/backup`. The others need the role `operator`, and only the

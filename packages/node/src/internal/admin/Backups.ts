@@ -125,7 +125,7 @@ const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow |
 
 const busy = Effect.fail<typeof ApiError.Unavailable.Type>({
   error: "Unavailable",
-  message: "this node is making another backup; wait until it has ended, or use another node",
+  message: "this node is making another backup; wait until it has finished, or use another node",
   outcome: "none",
   reason: "Overloaded"
 })

@@ -202,7 +202,7 @@ const hasCode = (error: unknown, codes: ReadonlyArray<string>): boolean => {
 
 const withTlsHint = (url: string, cause: unknown, detail: string): string => {
   if (url.startsWith("http:") && hasCode(cause, closedCodes))
-    return `${detail}. If the node uses TLS, write https: instead of http:`
+    return `${detail}. If the node uses TLS, use https: instead of http:`
   if (hasCode(cause, untrustedCodes))
     return `${detail}. Pass this cluster's certificate authority and your certificate (--tls-ca, --tls-cert, --tls-key)`
   return detail

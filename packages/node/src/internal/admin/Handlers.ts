@@ -50,7 +50,7 @@ const noMachines = Effect.fail<typeof ApiError.OperationRefused.Type>({
 const noAutopilot = Effect.fail<typeof ApiError.OperationRefused.Type>({
   error: "OperationRefused",
   message:
-    "This node runs without the autopilot, through which it would ask its peers. See docs/guides/operate/autopilot.md",
+    "This node runs without the autopilot, which it needs to ask its peers. See docs/guides/operate/autopilot.md",
   outcome: "none",
   reason: "NoAutopilot"
 })
@@ -120,7 +120,7 @@ const serving = ({
     : missingBootstrapMembers.length > 0
       ? unhealthy(
           leader,
-          `the cluster is created when all bootstrap members have answered; missing: ${missingBootstrapMembers.join(", ")}` +
+          `the cluster will be created once all bootstrap members have answered; missing: ${missingBootstrapMembers.join(", ")}` +
             reasonsOf(refusals)
         )
       : leader === null && health.state !== "DiskStalled" && health.state !== "Contradicted"

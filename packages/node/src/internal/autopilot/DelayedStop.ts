@@ -86,8 +86,9 @@ export const make = Effect.fnUntraced(function* (
         continue
       }
       const { isOk, reason } = StopRules.decide(situation)
-      if (isOk) return yield* Effect.logInfo(`This node stops now, because ${reason}`)
-      if (reason !== waitingFor) yield* Effect.logInfo(`This node delays its stop, because ${reason}`)
+      if (isOk) return yield* Effect.logInfo(`This node is stopping now, because ${reason}`)
+      if (reason !== waitingFor)
+        yield* Effect.logInfo(`This node is delaying its shutdown, because ${reason}`)
       waitingFor = reason
       yield* Effect.sleep(timeoutMillis / 2)
     }
@@ -105,7 +106,7 @@ export const make = Effect.fnUntraced(function* (
       yield* Effect.raceFirst(drain, Effect.forever(Effect.andThen(ask, Effect.sleep(timeoutMillis / 2))))
       const giveUp = Effect.flatMap(Fiber.join(deadline), () =>
         Effect.logWarning(
-          `This node stops after its maxStopDelay, although ${waitingFor ?? "it has not heard its peers"}`
+          `This node is stopping because maxStopDelay has elapsed, although ${waitingFor ?? "it has not heard from its peers"}`
         )
       )
       // The source may have changed just before the signal. A node that has failed is of no use to a majority.

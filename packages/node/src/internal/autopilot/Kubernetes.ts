@@ -42,13 +42,13 @@ export const make = Effect.fnUntraced(function* (options: KubernetesOptions) {
       try: () => Fs.readFile(`${accountDirectory}/${name}`, "utf8"),
       catch: (cause) =>
         new SourceUnavailable({
-          message: `${String(cause)}. The pod needs the token of its service account (automountServiceAccountToken)`
+          message: `${String(cause)}. The pod needs its service account token (automountServiceAccountToken)`
         })
     })
 
   const server = yield* Effect.mapError(serverUrl, () =>
     invalid(
-      "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set; expected to run in a pod of Kubernetes"
+      "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set; expected to run in a Kubernetes pod"
     )
   )
   const [namespace, ca] = yield* Effect.mapError(
@@ -74,7 +74,7 @@ export const make = Effect.fnUntraced(function* (options: KubernetesOptions) {
       // Reading the body frees the connection.
       yield* response.text
       const cure = cures[response.status] ?? ""
-      return yield* new SourceUnavailable({ message: `${url} answers with ${response.status}${cure}` })
+      return yield* new SourceUnavailable({ message: `${url} responded with ${response.status}${cure}` })
     }
     const { spec } = yield* HttpClientResponse.schemaBodyJson(Scale)(response)
     const pods = Array.from({ length: spec.replicas ?? 0 }, (_, ordinal) => `${statefulSet}-${ordinal}`)
@@ -90,7 +90,7 @@ export const make = Effect.fnUntraced(function* (options: KubernetesOptions) {
 })
 
 const cures: Readonly<Record<number, string>> = {
-  403: ". The pod's service account needs the right to get statefulsets/scale",
+  403: ". The pod's service account needs permission to get statefulsets/scale",
   404: ". Check the name of the StatefulSet"
 }
 

@@ -15,7 +15,7 @@ import { Autopilot, MemberSource, type Options, optionsSchema } from "./Service.
 import * as Source from "./Source.ts"
 import * as Steps from "./Steps.ts"
 
-const defectCure = "Restart the node. If the defect returns, report it, and change the members by hand"
+const defectCure = "Restart the node. If the defect recurs, report it, and change the members by hand"
 
 const buildSource = (layer: Layer.Layer<MemberSource, unknown>) =>
   Effect.mapBoth(Layer.build(layer), {
@@ -59,9 +59,9 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
 
   /** The node keeps serving. If it stopped, each next leader would meet the same defect and stop too. */
   const reportDefect = Effect.fnUntraced(function* (cause: unknown) {
-    defect ??= `a defect has ended a part of it: ${messageOf(cause)}. ${defectCure}`
+    defect ??= `a defect has stopped part of it: ${messageOf(cause)}. ${defectCure}`
     yield* metrics.setDefect
-    yield* Effect.logError(`A defect has ended a part of the autopilot. ${defectCure}`, cause)
+    yield* Effect.logError(`A defect has stopped part of the autopilot. ${defectCure}`, cause)
   })
   const readSource = Effect.forever(Effect.andThen(source.refresh, Effect.sleep(2 * timeoutMillis)))
   for (const run of [...(reader === Source.none ? [] : [readSource]), reconciler.run, stop.run])
@@ -74,11 +74,11 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
   /** Faults come before the reconciler's waits, which would hide them. */
   const describeActivity = (): string | undefined => {
     const [waitingFor, problem] = [stop.waitingFor(), source.problem()]
-    if (waitingFor !== undefined) return `it delays the node's stop, because ${waitingFor}`
+    if (waitingFor !== undefined) return `it is delaying the node's shutdown, because ${waitingFor}`
     if (defect !== undefined) return defect
     return problem === undefined
       ? reconciler.activity()
-      : `it adds and removes nobody, because it cannot read the declared members: ${problem}`
+      : `it is not adding or removing members, because it cannot read the declared members: ${problem}`
   }
   return Autopilot.of({
     status: Effect.sync(() => {

@@ -53,8 +53,8 @@ export const make = Effect.fnUntraced(function* (
   const attempt = Effect.fnUntraced(function* (step: Steps.Step) {
     if (Monotonic.millisOf(clock) < (backoffs.get(keyOf(step))?.untilMillis ?? -Infinity))
       return step.kind === "rebuild"
-        ? "That has happened a short while ago too. Check that the node keeps its directory across restarts"
-        : "The last transfer was a short while ago"
+        ? "The node was already rebuilt recently. Check that it keeps its directory across restarts"
+        : "The last transfer was too recent"
     const taking: Effect.Effect<unknown, { readonly message: string }> =
       step.kind === "handOver"
         ? node.transferLeadership({ to: step.nodeId })
@@ -73,7 +73,7 @@ export const make = Effect.fnUntraced(function* (
     for (const step of status.role === "Leader" ? Steps.findSteps(status, declared()) : []) {
       const obstacle = yield* attempt(step)
       if (obstacle === undefined) return true
-      waiting ??= `it waits to ${Steps.describe(step)}. ${obstacle}`
+      waiting ??= `it is waiting to ${Steps.describe(step)}. ${obstacle}`
     }
     const previous = activity
     activity = waiting ?? Steps.describeObstacle(status, declared())

@@ -76,7 +76,7 @@ export const make = Effect.fnUntraced(function* (
     yield* metrics.setDeclared(members?.size)
     if (Exit.isFailure(exit) && previous.problem === undefined)
       yield* Effect.logWarning(
-        `The autopilot adds and removes nobody while it cannot read the declared members: ${problem}`,
+        `The autopilot will not add or remove members while it cannot read the declared members: ${problem}`,
         ...(Cause.hasDies(exit.cause) ? [exit.cause] : [])
       )
     if (problem === undefined && previous.problem !== undefined)
@@ -88,7 +88,7 @@ export const make = Effect.fnUntraced(function* (
       members.size !== previous.members?.size
     )
       yield* Effect.logWarning(
-        `With ${members.size} declared, the cluster stops whenever a member does. Declare at least three`
+        `With only ${members.size} declared, the cluster stops whenever one member is down. Declare at least three`
       )
   })
 

@@ -96,10 +96,10 @@ const findRemovals = (view: View, declared: ReadonlyMap<string, string>): Readon
 
 export const describe = ({ kind, nodeId }: Step): string =>
   ({
-    rebuild: `make ${nodeId} a learner until it has caught up, because it has come with a different directory`,
+    rebuild: `make ${nodeId} a learner until it has caught up, because it came back with a different directory`,
     add: `add ${nodeId}, which is declared`,
     remove: `remove ${nodeId}, which is not declared`,
-    handOver: `transfer the leadership to ${nodeId}, because this node is not declared`
+    handOver: `transfer leadership to ${nodeId}, because this node is not declared`
   })[kind]
 
 /** Why an operator's change is refused: the autopilot would undo it. A demotion stands, because the autopilot promotes nobody. */
@@ -123,7 +123,7 @@ export const veto = (
   if (staying === undefined) return undefined
   return given?.members.has(staying)
     ? `${staying} is declared, so the autopilot would add it again. ${cure}. To rebuild the node, just empty its directory`
-    : `the source has only just left out ${staying}. Wait for the autopilot, which removes it if the next answers agree`
+    : `the source has only just dropped ${staying}. Wait for the autopilot, which will remove it if the next reads agree`
 }
 
 /** Why the members are not as declared although no step is due; `undefined` if they are. */
@@ -132,16 +132,16 @@ export const describeObstacle = (status: AnyStatus, declared: Declared): string 
   const voters = membership.voters.map(({ id }) => id)
   if (declared !== undefined && status.clusterId !== null) {
     const { members } = declared
-    if (members.size === 0) return "no member is declared, so it adds and removes nobody"
+    if (members.size === 0) return "no member is declared, so it is not adding or removing members"
     const followed = toFollow(status, declared)
     if (followed === undefined)
-      return `it adds and removes nobody, because none of the voters ${voters.join(", ")} is declared, but ${Array.from(members.keys()).join(", ")}. Check the names`
+      return `it is not adding or removing members, because none of the voters ${voters.join(", ")} is declared; the source lists ${Array.from(members.keys()).join(", ")}. Check the names`
     const left = voters.filter((id) => members.has(id)).length
     if (health.state === "NoLeader" && left < Quorum.majority(voters.length))
-      return `only ${left} of the ${voters.length} voters are declared, which cannot elect a leader to remove the others. Go back to ${voters.length} members, and shrink from there`
+      return `only ${left} of the ${voters.length} voters are declared, too few to elect a leader to remove the others. Go back to ${voters.length} members, and shrink from there`
     const omitted = Array.from(followed.keys()).filter((id) => !members.has(id))
     if (role === "Leader" && omitted.length > 0)
-      return `the source has left out ${omitted.join(", ")}, and it is waiting for more answers that agree before it removes anyone`
+      return `the source has dropped ${omitted.join(", ")}, but further reads must confirm that before any member is removed`
   }
   const awaited = membership.learners
     .filter(({ autoPromote }) => autoPromote === true)
@@ -149,5 +149,5 @@ export const describeObstacle = (status: AnyStatus, declared: Declared): string 
       ({ id }) =>
         `${id} to ${peers.some((peer) => peer.nodeId === id && peer.isReachable) ? "catch up" : "connect"}`
     )
-  return role === "Leader" && awaited.length > 0 ? `it waits for ${awaited.join(" and ")}` : undefined
+  return role === "Leader" && awaited.length > 0 ? `it is waiting for ${awaited.join(" and ")}` : undefined
 }

@@ -46,9 +46,9 @@ export const decide = (situation: Situation): StopVerdict => {
   const { health, membership, nodeId } = status
   if (!isVoter(situation)) return judge(situation)
   if (health.state === "NoLeader") return ok("it has had no leader for several election timeouts")
-  if (health.state === "DiskStalled") return ok("its disk has stalled, so it is of no use to a majority")
+  if (health.state === "DiskStalled") return ok("its disk has stalled, so it cannot contribute to a majority")
   if (health.state === "Contradicted")
-    return ok("it takes no entries from the leader, so it is of no use to a majority")
+    return ok("it is not accepting entries from the leader, so it cannot contribute to a majority")
   if (connected.length > 0 && connected.every((peer) => isStopping(answers.get(peer))))
     return ok("all nodes that it can reach are stopping too")
   if (toFollow(status, declared)?.has(nodeId) === false)
@@ -59,13 +59,13 @@ export const decide = (situation: Situation): StopVerdict => {
     toFollow(status, declared)?.size ??
     membership.voters.length + membership.learners.filter(({ autoPromote }) => autoPromote).length
   return meant < 3
-    ? ok("the cluster is meant to have fewer than three voters, so it needs each")
+    ? ok("the cluster is meant to have fewer than three voters, so it can never spare one")
     : judge(situation)
 }
 
 /** Whether the voters that stay are a majority of every voting set, have caught up, and are connected to each other. */
 export const judge = (situation: Situation): StopVerdict => {
-  if (!isVoter(situation)) return ok("it has no vote that counts")
+  if (!isVoter(situation)) return ok("it does not count toward a majority")
   const { answers, status } = situation
   const others = Membership.sortedVoterIds(status.membership).filter((id) => id !== status.nodeId)
   const staying = others.filter((id) => findObstacle(situation, id) === undefined)
@@ -82,12 +82,12 @@ export const judge = (situation: Situation): StopVerdict => {
           candidates.slice(at + 1).filter((id) => areConnected(answers, next, id))
         )
       ))
-  if (canComplete([], staying)) return ok(`a majority stays: ${staying.join(", ")}`)
+  if (canComplete([], staying)) return ok(`a majority remains: ${staying.join(", ")}`)
   const obstacles = others.flatMap((id) => findObstacle(situation, id) ?? [])
   if (isMajority(staying)) obstacles.push(`${staying.join(", ")} are not all connected to each other`)
   return {
     isOk: false,
-    reason: `the other voters would be no majority without it${obstacles.map((text) => `; ${text}`).join("")}`
+    reason: `the other voters would not form a majority without it${obstacles.map((text) => `; ${text}`).join("")}`
   }
 }
 
@@ -106,7 +106,8 @@ export const findSuccessor = (situation: Situation): string | undefined => {
 /** Why this node cannot count on a voter. */
 const findObstacle = ({ answers, connected, status, ticket }: Situation, id: string): string | undefined => {
   const answer = answers.get(id)
-  if (answer === undefined) return connected.includes(id) ? `${id} does not answer` : `${id} is not connected`
+  if (answer === undefined)
+    return connected.includes(id) ? `${id} is not responding` : `${id} is not connected`
   if (answer.storeId !== Membership.findVoter(status.membership, id)?.storeId)
     return `${id} has a different directory`
   const isEarlier =

@@ -50,8 +50,8 @@ export const checkRequest = (
     return refusal(
       403,
       "CrossSiteRequest",
-      `A page of another site (${headers["origin"] ?? "unknown"}) must not send this request. ` +
-        "Send it from another client, or from a page of this node"
+      `A page from another site (${headers["origin"] ?? "unknown"}) must not send this request. ` +
+        "Send it from another client, or from a page served by this node"
     )
   }
   const [accepts] = contentTypes
@@ -155,7 +155,7 @@ const isBodyTooLarge = (error: unknown): boolean =>
 const bodyTooLarge = HttpServerResponse.jsonUnsafe(
   {
     error: "BodyTooLarge",
-    message: `The body has more than ${maxBodyBytes} bytes, the largest size allowed here`,
+    message: `The body is larger than ${maxBodyBytes} bytes, the maximum allowed here`,
     outcome: "none"
   },
   { status: 413 }

@@ -61,7 +61,7 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
   const reclaim = (bytes: number, ageMillis: number): boolean =>
     bytes <= alwaysBytes || memory.reclaim(maxBytes - bytes, ageMillis)
 
-  const message = `HTTP clients use all ${maxBytes} bytes of memory that this node has for them. Retry later, or use another node`
+  const message = `HTTP clients are using all ${maxBytes} bytes of memory that this node reserves for them. Retry later, or use another node`
   const refusal = HttpServerResponse.jsonUnsafe(
     { error: "Unavailable", message, outcome: "none", reason: "Overloaded" },
     { status: 503, headers: { "retry-after": "1" } }
@@ -94,7 +94,7 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
     })
     // Without a listener, Node would also close connections that wait for a long request of an operator.
     response.on("timeout", () => {
-      if (socket.writableLength > 0) close(connection, "it does not read its response")
+      if (socket.writableLength > 0) close(connection, "it is not reading its response")
     })
     /** Never fails for a write. */
     const reserve = (answerBytes: number): boolean => {

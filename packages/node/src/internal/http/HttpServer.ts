@@ -182,7 +182,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
 
 const overloaded = {
   error: "Unavailable",
-  message: "This node gets more requests than it has CPU time for. Retry later",
+  message: "This node is receiving more requests than it has CPU time for. Retry later",
   outcome: "none",
   reason: "Overloaded"
 }
@@ -190,7 +190,7 @@ const overloaded = {
 const tooManyConnections = (max: number) => {
   const message =
     `This node serves ${max} HTTP connections at a time, and all are in use. Close idle ones, use another node, ` +
-    "or raise the limit of open files (ulimit -n) and restart the node"
+    "or raise the open file limit (ulimit -n) and restart the node"
   return HttpServerResponse.jsonUnsafe(
     { error: "Unavailable", message, outcome: "none", reason: "TooManyConnections" },
     { status: 503, headers: { "retry-after": "1", connection: "close" } }
@@ -199,9 +199,9 @@ const tooManyConnections = (max: number) => {
 
 const clientRefused = (authorizationError: string) =>
   HttpServerResponse.jsonUnsafe(
-    { error: "ClientRefused", message: `This client is refused: ${authorizationError}`, outcome: "none" },
+    { error: "ClientRefused", message: `This client was refused: ${authorizationError}`, outcome: "none" },
     { status: 403 }
   )
 
 const withoutRole =
-  "The certificate of this node has no role, so clients whose certificates have none may change everything (docs/guides/operate/tls.md)"
+  "This node's certificate has no role, so clients whose certificates have none may change anything (docs/guides/operate/tls.md)"

@@ -182,7 +182,7 @@ const checkClusterHeader = <E, R>(
 const rejectCluster = (nodeId: string, own: string | null, expected: string) => {
   if (own === null) {
     // It may be about to join the client's cluster, or to create another one.
-    const message = `node ${nodeId} belongs to no cluster yet`
+    const message = `node ${nodeId} does not belong to a cluster yet`
     const body = { error: "Unavailable", message, outcome: "none", reason: "NoLeader" } as const
     return HttpServerResponse.jsonUnsafe(body satisfies typeof ApiError.Unavailable.Type, { status: 503 })
   }

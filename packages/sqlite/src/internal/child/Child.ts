@@ -100,7 +100,7 @@ export const start = Effect.gen(function* () {
     started.on("error", ({ message }) => (started.pid === undefined ? end(message) : started.kill("SIGKILL")))
     return started.on("close", (code, signal) => {
       const said = /^\w*Error\b.{0,200}/m.exec(stderr)?.[0]
-      end(`it has ended with ${signal ?? `the code ${code}`}${said === undefined ? "" : `: ${said}`}`)
+      end(`it exited with ${signal ?? `code ${code}`}${said === undefined ? "" : `: ${said}`}`)
     })
   }
   const kill = (started: ReturnType<typeof spawn>) =>

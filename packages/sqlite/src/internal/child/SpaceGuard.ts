@@ -7,7 +7,7 @@
  */
 
 /** The child's last words, by which the node tells this end from a crash. */
-export const lastWords = "the query has reached the reserve of the disk"
+export const lastWords = "the query has reached the disk's reserved space"
 
 /** Even at 2 GB a second, a sort writes only 10 MB in this time. */
 const intervalMillis = 5

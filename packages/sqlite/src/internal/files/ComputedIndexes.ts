@@ -40,7 +40,7 @@ export const rebuild = Effect.fnUntraced(function* (
   const script = String((yield* thread.get(selectScript))?.["script"])
   if (script === "") return
   yield* Effect.logInfo(
-    `Rebuilding the partial indexes and those on expressions, because the database was written by ${writtenBy.name}, and this is ${own.name}`
+    `Rebuilding the partial and expression indexes, because the database was written by ${writtenBy.name}, and this is ${own.name}`
   )
   yield* thread.exec(`PRAGMA secure_delete = ON; BEGIN IMMEDIATE; ${script}`).pipe(
     Effect.andThen(record),

@@ -55,7 +55,7 @@ export const decoder = (): Decoder => {
   const checkHeader = () => {
     if (seenBytes < headerBytes || !Bytes.Equivalence(head.subarray(0, magic.byteLength), magic)) {
       throw new Error(
-        "the snapshot does not contain a SQLite database: it is of another kind of state machine"
+        "the snapshot does not contain a SQLite database: it belongs to another kind of state machine"
       )
     }
     const version = viewOf(head).getUint32(8, true)

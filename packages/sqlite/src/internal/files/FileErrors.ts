@@ -3,13 +3,13 @@ import { DamagedStore, IoFailed, StorageError } from "@effect-raft/core/RaftStor
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 
-const fullDisk = "the disk is full; free space"
+const fullDisk = "the disk is full; free up space"
 const diskError = "the disk reports an error; check it, its free space and the limits of this process"
 
 /** By errno, or by SQLite's primary result code. */
 const explanations: Readonly<Record<string | number, string>> = {
   ENOSPC: fullDisk,
-  EDQUOT: "the disk quota is used up; free space",
+  EDQUOT: "the disk quota is used up; free up space",
   EIO: diskError,
   5: "another process is writing to the database; stop that process",
   10: diskError,

@@ -42,7 +42,7 @@ const removeLeftovers = Effect.fnUntraced(function* (directory: string) {
   const orphan = names.find((name) => /^state\.\d+\.db-wal$/.test(name))
   // Removing it would lose commits, although the database may only have been moved.
   if (found.length === 0 && orphan !== undefined)
-    return yield* damaged(Disk.join(directory, orphan.slice(0, -4)), "it is missing, but its WAL is there")
+    return yield* damaged(Disk.join(directory, orphan.slice(0, -4)), "it is missing, but its WAL exists")
   // The crash may have come between the rename of the highest generation and its fsync.
   yield* Disk.syncNames(directory)
   for (const name of names) {

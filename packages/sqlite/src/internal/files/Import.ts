@@ -57,7 +57,7 @@ const withConnection = (
 /** What a migration checks. */
 const checkRules = (db: DatabaseSync): void => {
   if (db.prepare("PRAGMA encoding").get()?.["encoding"] !== "UTF-8")
-    throw new Error("its encoding is not UTF-8; convert it with .dump of sqlite3")
+    throw new Error("its encoding is not UTF-8; convert it with sqlite3's .dump command")
   for (const { name } of db.prepare("SELECT name FROM sqlite_schema").all() as Array<{ name: string }>)
     if (Catalog.isReserved(name)) throw new Error(`it has ${name}, but ${reservedNames}`)
   const objects = Catalog.listObjects(db)

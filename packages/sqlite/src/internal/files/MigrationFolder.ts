@@ -64,7 +64,7 @@ const listScripts = (fs: typeof NodeFs, path: string): ReadonlyArray<Listed> =>
       }
       if (/^\d.*\.(go|[cm]?[jt]s|py|rb|rs|php|sh)$/.test(entry))
         throw new Error(
-          `${entry} looks like a migration in code, which cannot run here. Write it in SQL, or move it out of the folder`
+          `${entry} looks like a migration written in code, which cannot run here. Write it in SQL, or move it out of the folder`
         )
       return /\.sql$/i.test(entry) ? { name: entry.replace(/(\.up)?\.sql$/i, ""), file: entry } : []
     })
@@ -139,7 +139,7 @@ const selectUpPart = (file: string, script: string): string => {
     else if (ignoredDirective.test(line)) continue
     else if (current !== parts.down && unknownDirective.test(line))
       throw new Error(
-        `${file} has the unknown directive "${line.trim()}". Remove it with any SQL that must not run, ` +
+        `${file} has the unknown directive "${line.trim()}". Remove it along with any SQL that must not run, ` +
           'or mark the parts with "-- migrate:up" and "-- migrate:down"'
       )
     else current.push(line)

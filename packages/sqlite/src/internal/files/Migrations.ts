@@ -34,7 +34,7 @@ const openInChild = Effect.fnUntraced(function* (path: string) {
       : ioFailed(
           "migrate",
           path,
-          `the child process was lost (${error.message}); check the memory of this host, and start the node again`
+          `the child process was lost (${error.message}); check this host's memory, and start the node again`
         )
   return {
     migrate: (request: Writer.Request) => Effect.mapError(child.call("migrate", request), toFault),

@@ -44,7 +44,7 @@ export const load = Effect.fnUntraced(function* (db: DatabaseSync, path: string,
   const get = (text: string) => attempt("open", path, () => db.prepare(text).get())
   if (generation === 0 && (yield* get("SELECT 1 FROM sqlite_schema")) === undefined) return undefined
   if ((yield* get(exists)) === undefined)
-    return yield* damaged(path, "it has no position in the log, so a node did not write it")
+    return yield* damaged(path, "it has no position in the log, so it was not written by a node")
   const row = yield* get(read)
   const position = yield* verifyRow(row, path)
   return { position, engine: { name: String(row!["engine"]), runtime: String(row!["runtime"]) } }

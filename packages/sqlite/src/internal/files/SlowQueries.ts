@@ -277,7 +277,7 @@ export const make = Effect.fnUntraced(function* (
           error instanceof Child.ChildEnded && error.isOutOfSpace === true ? new NoSpace() : error
         ),
         Effect.tapErrorTag("ChildEnded", ({ message }) =>
-          Effect.logWarning(`The child process for slow queries is lost: ${message}`)
+          Effect.logWarning(`The child process for slow queries was lost: ${message}`)
         ),
         Effect.retry({ times: maxChildren - 1, while: ({ _tag }) => _tag === "ChildEnded" }),
         Effect.catchTags({
@@ -317,10 +317,10 @@ export const make = Effect.fnUntraced(function* (
   }, Effect.scoped)
 
   const describeCause = () =>
-    `Slow queries take turns at one child process, which has last begun ${latestMethod}. Add an index, or ask for less`
+    `Slow queries share one child process, which most recently started ${latestMethod}. Add an index, or request less data`
 
   const describeStarvation = () =>
-    "A slow query got too little CPU time to finish within queryTimeout. Check what else runs on this host, its CPU quota, and its disk"
+    "A slow query got too little CPU time to finish within queryTimeout. Check what else is running on this host, its CPU quota, and its disk"
 
   return (handler: Handler, slow: SlowStatement): Error =>
     new SlowQuery((host) =>

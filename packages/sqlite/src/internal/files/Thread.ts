@@ -26,7 +26,7 @@ const program = `
         fs.fdatasyncSync(file)
         const { bavail, blocks, bsize } = fs.statfsSync(target)
         if (blocks > 0 && bavail * bsize < reserveBytes)
-          throw new Error("the disk has become too full for a copy of the database; free space")
+          throw new Error("the disk has become too full for a copy of the database; free up space")
       }
       try {
         await backup(db, target, { rate: stepBytes / db.prepare("PRAGMA page_size").get().page_size, progress })

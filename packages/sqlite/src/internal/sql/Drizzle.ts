@@ -15,6 +15,6 @@ export const makeClient = (sql: ReadSql): object => ({
     }
   },
   transactionSync: () => {
-    throw new Error("a command is a transaction already; return an error to undo it")
+    throw new Error("a command is already a transaction; return an error to undo it")
   }
 })

@@ -84,9 +84,7 @@ export const replace = (db: DatabaseSync, environment: Environment): void => {
     db.function(name, { varargs: true, useBigIntArguments: true, deterministic: true }, (...values) => {
       const words = values.map(wordOf)
       if (words.some((word, at) => at > times.at(-1)! && (word === "localtime" || word === "utc")))
-        throw new Error(
-          `${name}() must not depend on the time zone of a node; use an offset such as '+2 hours'`
-        )
+        throw new Error(`${name}() must not depend on a node's time zone; use an offset such as '+2 hours'`)
       for (const at of times) {
         if (at === values.length || words[at] === "now") values[at] = nowUnlessStored()
         else if (words[at] === "subsec" || words[at] === "subsecond")
@@ -104,7 +102,8 @@ export const replace = (db: DatabaseSync, environment: Environment): void => {
   db.function("random", random)
   db.function("randomblob", (length) => {
     const bytes = Math.max(1, Math.trunc(Number(length)) || 1)
-    if (bytes > 65_536) throw new Error("randomblob() returns at most 65536 bytes; put more into the payload")
+    if (bytes > 65_536)
+      throw new Error("randomblob() returns at most 65536 bytes; pass larger values in the payload")
     const view = new DataView(new ArrayBuffer(bytes + 7))
     for (let at = 0; at < bytes; at += 8) view.setBigInt64(at, random())
     return new Uint8Array(view.buffer, 0, bytes)
@@ -142,7 +141,7 @@ export const checkNames = (db: DatabaseSync, functions: Own): void => {
   for (const name of functions.keys())
     if (!/^[a-z]\w*$/.test(name) || /^raft_|[A-Z]/.test(name) || find.get(name) !== undefined)
       throw new Error(
-        `invalid function "${name}": expected a name in lower case that SQLite and the node do not use`
+        `invalid function "${name}": expected a lowercase name that SQLite and the node do not use`
       )
 }
 

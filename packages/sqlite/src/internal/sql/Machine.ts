@@ -81,7 +81,7 @@ interface Reports {
 
 export const reportsOf = (machine: object): Reports => {
   if (reportsKey in machine) return machine[reportsKey] as Reports
-  throw new Error("expected a class that SqlMachine.Service has made")
+  throw new Error("expected a class created by SqlMachine.Service")
 }
 
 export const make = (name: string, definition: Definition): object => {

@@ -75,7 +75,7 @@ export const checkForeignKeys = (db: DatabaseSync, advice = ""): void => {
   const found = db.prepare("PRAGMA foreign_key_check", { readBigInts: true }).get()
   if (found === undefined) return
   const [table, rowid, parent] = [String(found["table"]), found["rowid"], String(found["parent"])]
-  const row = typeof rowid === "bigint" ? `the row of ${table} with the rowid ${rowid}` : `a row of ${table}`
+  const row = typeof rowid === "bigint" ? `the row of ${table} with rowid ${rowid}` : `a row of ${table}`
   throw new Error(`FOREIGN KEY constraint failed: ${row} refers to no row of ${parent}${advice}`)
 }
 
@@ -176,6 +176,6 @@ const checkShadowTables = (db: DatabaseSync, before: ReadonlyArray<Catalog.Table
   const claimed = Catalog.tablesOf(db).find(({ name, type }) => type === "shadow" && ordinary.has(name))
   if (claimed !== undefined)
     throw new Error(
-      `SQLite would take ${claimed.name} for a part of this virtual table, and make it read-only; give the virtual table a different name`
+      `SQLite would mistake ${claimed.name} for part of this virtual table, and make it read-only; give the virtual table a different name`
     )
 }

@@ -18,8 +18,8 @@ const rowsPerTimeCheck = 32
 
 const splitAdvice = "do less in one command, and schedule another for the rest"
 const timeAdvice =
-  "delete or update in parts, and schedule a command for the rest; use a migration for a backfill; " +
-  "or raise electionTimeout, half of which a command may take (on the only voter, requestTimeout)"
+  "delete or update in batches, and schedule a command for the rest; use a migration for a backfill; " +
+  "or raise electionTimeout: a command may take half of it (or all of requestTimeout, on a sole voter)"
 
 export class Recording {
   readonly entry: Functions.Entry
@@ -100,7 +100,7 @@ export class Recording {
 
   private check(): void {
     if (this.failure !== undefined) throw this.failure
-    if (this.context.isOverdue()) this.exceed("has taken too much time", timeAdvice)
+    if (this.context.isOverdue()) this.exceed("has taken too long", timeAdvice)
   }
 
   private checkBytes(bytes: number): void {
@@ -111,7 +111,7 @@ export class Recording {
   private checkGrowth(): number {
     const grownBytes = this.measureGrowth()
     if (grownBytes > maxGrowthBytes)
-      this.exceed(`has made the database grow by more than ${maxGrowthBytes} bytes`)
+      this.exceed(`has grown the database by more than ${maxGrowthBytes} bytes`)
     return grownBytes
   }
 

@@ -32,9 +32,9 @@ const keywordReasons: ReadonlyArray<readonly [ReadonlyArray<string>, string]> = 
   [schemaKeywords, "change the schema in a new migration"],
   [
     ["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"],
-    "a command or migration is a transaction already; return an error to undo a command"
+    "a command or migration is already a transaction; return an error to undo a command"
   ],
-  [["PRAGMA"], "the node owns the settings, and foreign keys are on; keep values of your own in a table"],
+  [["PRAGMA"], "the node owns the settings, and foreign keys are on; keep your own values in a table"],
   [["ATTACH", "DETACH"], "other databases are not replicated; use a table in this one"],
   [["VACUUM"], "the node owns the file, and reuses free pages; for a copy, take a backup"],
   [["ANALYZE"], "statistics could change the order of rows on one node; choose an index with INDEXED BY"],
@@ -213,7 +213,7 @@ export const ofAction = (
   findings.readsRank ||= isRead && second === "rank"
   if (isRead && findings.virtualTables.has(table)) {
     if (second?.toLowerCase() === table && !findings.isSearching)
-      return `the value of the column ${second} is a counter of a node's connection; use it only with MATCH, bm25, highlight or snippet`
+      return `the value of the column ${second} is a counter local to a node's connection; use it only with MATCH, bm25, highlight or snippet`
     findings.isSearching = false
   }
   // ALTER TABLE checks the existing rows with it.

@@ -53,7 +53,7 @@ const maxListItems = 1_000
 const toPlaceholders = ({ length }: ReadonlyArray<unknown>): string => {
   if (length > maxListItems)
     throw new Error(
-      `the list has ${length} items, above ${maxListItems}; use JSON.stringify and IN (SELECT value FROM json_each(…))`
+      `the list has ${length} items, but the limit is ${maxListItems}; use JSON.stringify and IN (SELECT value FROM json_each(…))`
     )
   // For `IN ()` SQLite plans a scan that it then skips, so a live query would depend on the whole table.
   return length === 0 ? "SELECT NULL WHERE 0" : Array(length).fill("?").join()

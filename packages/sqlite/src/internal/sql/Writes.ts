@@ -132,7 +132,8 @@ export const decode = (bytes: Uint8Array): Header & { readonly writes: ReadonlyA
   let at = headerBytes
   /** Returns where the skipped bytes begin. */
   const skip = (count: number): number => {
-    if (at + count > buffer.length) throw new Error("the writes of a command end within a statement")
+    if (at + count > buffer.length)
+      throw new Error("the writes of a command end in the middle of a statement")
     at += count
     return at - count
   }
@@ -149,7 +150,7 @@ export const decode = (bytes: Uint8Array): Header & { readonly writes: ReadonlyA
     if (type === types.integer) return buffer.readBigInt64LE(skip(8))
     if (type === types.real) return buffer.readDoubleLE(skip(8))
     if (type === types.blob) return bytes.subarray(skip(readVarint()), at)
-    throw new Error(`the writes of a command have a value of the unknown type ${type}`)
+    throw new Error(`the writes of a command have a value of unknown type ${type}`)
   }
 
   const texts: Array<string> = []

@@ -57,7 +57,7 @@ it.effect("the failure that the leader logs and returns has the stack of the han
 it.effect("a command that has overrun its time is not run again for a minute", () =>
   Effect.gen(function* () {
     const { add, block, cluster, proposeAll, runs } = yield* start({ slow: (): void => block(260) }, alone)
-    expect(String(yield* proposeAll(add("slow")))).toContain("too much time")
+    expect(String(yield* proposeAll(add("slow")))).toContain("too long")
     expect(String(yield* proposeAll(add("slow")))).toContain("an earlier attempt")
     yield* proposeAll(add("a"))
     yield* cluster.advance("61 seconds")
@@ -200,7 +200,7 @@ it.effect.each([
     const config = { requestTimeoutMillis: 3000 }
     const { add, block, proposeAll } = yield* start({ a: (): void => block(millis) }, { size, config })
     const [outcome] = yield* proposeAll(add("a"))
-    const advice = /command Add has taken too much time.*in parts.*migration.*electionTimeout/
+    const advice = /command Add has taken too long.*in batches.*migration.*electionTimeout/
     expect(outcome).toMatchObject(
       fails ? { detail: expect.stringMatching(advice) as unknown } : { isError: false }
     )

@@ -110,7 +110,7 @@ const refused = (location: string, detail: string) => Effect.fail(new RecoverRef
 /** The owner in the directory. It is only read, because opening an empty directory would create a store. */
 const ownerIn = Effect.fnUntraced(function* ({ directory }: Settings) {
   const { owner, verdict } = yield* Inspect.inspect(directory)
-  if (owner === null || verdict._tag === "Empty") return yield* refused(directory, "it has no data of a node")
+  if (owner === null || verdict._tag === "Empty") return yield* refused(directory, "it contains no node data")
   return owner
 })
 
@@ -125,7 +125,7 @@ const planOf = Effect.fnUntraced(function* (
   owner: StoreOwner,
   { address, directory }: Settings
 ) {
-  if (recovered.identity === undefined) return yield* refused(directory, "it has no data of a node")
+  if (recovered.identity === undefined) return yield* refused(directory, "it contains no node data")
   const previous = membershipIn(recovered)
   const self = Membership.allMembers(previous ?? Membership.ofVoters({})).find(
     ({ id }) => id === owner.nodeId
@@ -138,7 +138,7 @@ const planOf = Effect.fnUntraced(function* (
   }
   const reachedAt = address ?? self?.address
   if (reachedAt === undefined) {
-    return yield* refused(directory, "its log does not have the node's address; give the address")
+    return yield* refused(directory, "its log does not contain the node's address; specify the address")
   }
   const { blocks, base, hardState, snapshot } = recovered
   const lastBlock = blocks[blocks.length - 1]

@@ -30,7 +30,7 @@ export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("
   found: Schema.String
 }) {
   override get message() {
-    return `${this.location} is not empty: it holds ${this.found}; nothing was changed. A restore needs an empty or a new directory`
+    return `${this.location} is not empty: it holds ${this.found}; nothing was changed. A restore needs an empty or new directory`
   }
 }
 
@@ -51,7 +51,7 @@ export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvali
   override get message() {
     const problem =
       this.continueAfter === undefined
-        ? "several members need the same continueAfter (--continue-after)"
+        ? "all members need the same continueAfter (--continue-after)"
         : `continueAfter (--continue-after) ${this.continueAfter} is not the current time, so fencing tokens could repeat: ` +
           `expected whole seconds, after the backup and within ${toleranceMinutes} minutes of now`
     return `${problem}; nothing was changed. Give every member the current time in seconds since 1970: ${this.suggested}`

@@ -90,7 +90,7 @@ const claim = (path: string): (() => void) => {
   const { ino, mtimeMs } = statSync(path)
   return () => {
     const found = statSync(path, { throwIfNoEntry: false })
-    if (found === undefined) throw new Error(`${lockFileName} was removed while the node ran`)
+    if (found === undefined) throw new Error(`${lockFileName} was removed while the node was running`)
     if (found.ino !== ino || found.mtimeMs !== mtimeMs)
       throw new Error(`another process has taken ${lockFileName}; run only one node in this directory`)
   }

@@ -3,7 +3,7 @@ import { DamagedStore, IoFailed, StorageError } from "@effect-raft/core/RaftStor
 
 const explanations: Readonly<Record<string, string>> = {
   ERR_ACCESS_DENIED:
-    "Node's permission model forbids it, and fsync too, so that no node can run; start it without --permission",
+    "Node's permission model forbids it, and fsync too, so no node can run; start it without --permission",
   EACCES: "permission denied; check owner and permissions",
   EPERM: "permission denied; check owner and permissions",
   EROFS: "the file system is mounted read-only",
@@ -42,8 +42,8 @@ export const damaged = (location: string, offset: number, detail: string): Stora
 
 /** What the operator of a node can do. */
 const advice: Readonly<Record<string, string>> = {
-  ENOSPC: "free space",
-  EDQUOT: "free space",
+  ENOSPC: "free up space",
+  EDQUOT: "free up space",
   EIO: "check the disk"
 }
 

@@ -61,7 +61,7 @@ const openDirectory = Effect.fnUntraced(function* (path: string) {
   yield* Effect.uninterruptible(
     Effect.tryPromise({
       try: () => StoreDirectory.make(directory),
-      catch: ioFailed("make the directory", directory)
+      catch: ioFailed("create the directory", directory)
     })
   )
   return toLogDirectory(directory, { held: undefined })
@@ -204,7 +204,7 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
       unsyncedBytes = 0
       return Effect.andThen(fsync(path, descriptor, bytes), expectLockAndName)
     }),
-    close: Effect.catch(close, (error) => Effect.logWarning("A file of the log could not be closed", error))
+    close: Effect.catch(close, (error) => Effect.logWarning("A log file could not be closed", error))
   }
 }
 
@@ -222,7 +222,8 @@ const makeExpectLockAndName = (path: string, descriptor: number, expectLock: () 
     const nowMillis = performance.now()
     if (nowMillis - lookedMillis < nameCheckMillis) return
     lookedMillis = nowMillis
-    if (Fs.fstatSync(descriptor).nlink === 0) throw new Error("the file was removed while the node ran")
+    if (Fs.fstatSync(descriptor).nlink === 0)
+      throw new Error("the file was removed while the node was running")
   })
 }
 
@@ -357,4 +358,4 @@ const retry = <A>(path: string, open: Effect.Effect<A, OpenFailed>): Effect.Effe
 }
 
 const warn = (path: string, cause: unknown) =>
-  Effect.logWarning(`${path} cannot be opened now. Retrying: ${errnoMessage(cause)}`)
+  Effect.logWarning(`${path} cannot be opened right now. Retrying: ${errnoMessage(cause)}`)

@@ -45,7 +45,7 @@ export const shorten = (names: Names): string => {
 /** An error if a restore was interrupted. */
 export const unfinishedRestoreIn = (path: string, names: Names): NotAStore | undefined =>
   names.includes(restoringFileName)
-    ? new NotAStore({ location: path, found: "a restore that was not finished" })
+    ? new NotAStore({ location: path, found: "an unfinished restore" })
     : undefined
 
 /** An error if the log is lost. The node must not start without it, because it could vote twice in a term. */
@@ -166,7 +166,7 @@ export const make = async (directory: string): Promise<void> => {
 /** The parent exists, so the system's message would be wrong. */
 const inWords = (cause: unknown): unknown =>
   FileErrors.codeOf(cause) === "ENOENT"
-    ? new Error("its file system allows no new directory there (ENOENT)", { cause })
+    ? new Error("its file system does not allow a new directory there (ENOENT)", { cause })
     : cause
 
 /** If this user may not read the parent, another one has made the directory. */

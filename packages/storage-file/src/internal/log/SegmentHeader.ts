@@ -76,8 +76,7 @@ export const decode = (
   if (checksum(file.subarray(0, checksumOffset)) !== view.getUint32(checksumOffset, true)) {
     return damaged(location, 0, "the checksum of the file's header does not match")
   }
-  if (magic.some((byte, at) => file[at] !== byte))
-    return damaged(location, 0, "this is not a segment of a log")
+  if (magic.some((byte, at) => file[at] !== byte)) return damaged(location, 0, "this is not a log segment")
   const version = view.getUint32(versionOffset, true)
   if (version !== formatVersion)
     return new UnsupportedFormat({ location, found: version, supported: formatVersion })

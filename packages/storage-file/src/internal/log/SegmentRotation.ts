@@ -46,9 +46,7 @@ const makeNext = (log: OpenLog, neededEnd: number) =>
     const retired = SegmentFiles.isOfUsualSize(segmentBytes, neededEnd) ? log.retired[0] : undefined
     if (retired !== undefined) log.retired = log.retired.slice(1)
     return SegmentFiles.make(directory, { owner, segmentBytes, number, neededEnd, retired }).pipe(
-      Effect.tapError((error) =>
-        Effect.logWarning("The next segment of the log could not be created", error)
-      ),
+      Effect.tapError((error) => Effect.logWarning("The next log segment could not be created", error)),
       Effect.annotateLogs({ fiber: "next segment" }),
       Effect.forkIn(log.scope, { startImmediately: true }),
       Effect.tap((fiber) => Effect.sync(() => void (log.next = fiber)))

@@ -123,7 +123,7 @@ const expectOpen = (store: SnapshotDirectory) =>
 const claim = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
   Effect.suspend(() => {
     if (store.writing.has(purpose))
-      return Effect.die(new Error(`A snapshot writer for "${purpose}" is open already`))
+      return Effect.die(new Error(`A snapshot writer for "${purpose}" is already open`))
     store.writing.add(purpose)
     return Effect.void
   })

@@ -118,7 +118,7 @@ const withCredit = (creditBytes: number, request: Uint8Array): Uint8Array => {
 
 const creditIn = (bytes: Uint8Array): number => {
   if (bytes.byteLength < creditSizeBytes)
-    throw new MalformedFrame({ detail: "a stream's request without credit" })
+    throw new MalformedFrame({ detail: "a stream request without credit" })
   return new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true)
 }
 
@@ -162,7 +162,7 @@ export const toRequest = (id: number, kind: number, bytes: Uint8Array): ClientRe
     case requestKinds.Abandon:
       return { _tag: "Abandon", id }
     default:
-      throw new MalformedFrame({ detail: `a request of kind ${kind}, which is not defined` })
+      throw new MalformedFrame({ detail: `a request of unknown kind ${kind}` })
   }
 }
 
@@ -208,7 +208,7 @@ export const answerOf = (id: number, kind: number, bytes: Uint8Array): ClientAns
   if (kind === answerKinds.Done) return { _tag: "Done", id, bytes }
   if (kind === answerKinds.Item) return { _tag: "Item", id, bytes }
   if (kind !== answerKinds.Refused && kind !== answerKinds.InDoubt && kind !== answerKinds.End)
-    throw new MalformedFrame({ detail: `an answer of kind ${kind}, which is not defined` })
+    throw new MalformedFrame({ detail: `an answer of unknown kind ${kind}` })
   const text = fromUtf8.decode(bytes)
   const { leaderAt, reason } = Option.getOrElse(decodeFailure(text), () => ({
     reason: unknownReason(kind, text),
@@ -277,7 +277,7 @@ export const decode = (
 ): void => {
   const expected = reader.uint32()
   if (Zlib.crc32(reader.rest()) !== expected)
-    throw new MalformedFrame({ detail: "a frame whose checksum is wrong" })
+    throw new MalformedFrame({ detail: "a frame with a bad checksum" })
   for (let left = reader.uint32(); left > 0; left--) {
     const id = reader.uint32()
     const kind = reader.byte()
@@ -316,6 +316,5 @@ export const format = (type: number, maxBatchItems = Number.POSITIVE_INFINITY): 
 /** Handles a frame that has no items: only pings and pongs are allowed. */
 export const handlePing = ({ type }: FrameReader, outbox: Outbox<Outgoing>): void => {
   if (type === frameTypes.Ping) outbox.offer(pong)
-  else if (type !== frameTypes.Pong)
-    throw new MalformedFrame({ detail: `a frame of type ${type}, which is not defined` })
+  else if (type !== frameTypes.Pong) throw new MalformedFrame({ detail: `a frame of unknown type ${type}` })
 }

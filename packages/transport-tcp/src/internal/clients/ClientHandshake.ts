@@ -110,7 +110,7 @@ export const answerHello = Effect.fnUntraced(function* (
     // Not a final answer: a layer of the application sets it after the node has started.
     if (authenticate === undefined)
       return yield* notOpen(
-        "this node accepts no passwords or tokens. Connect without a user, or add Auth.layer to the store's node"
+        "this node does not accept passwords or tokens. Connect without a user, or add Auth.layer to the store's node"
       )
     const login = { authorization, owner, address: socket.socket.remoteAddress }
     caller = yield* Effect.catch(authenticate(login), ({ message }) => notOpen(message))

@@ -79,7 +79,7 @@ export const makeSlots = (
   const slots = new Set<Slot & { lastUse: number }>()
   /** Orders the uses of all connections, which is cheaper than reading a clock. */
   let uses = 0
-  const limitReached = `the limit of ${maxConnections} connections is reached for ${connectionsFrom}`
+  const limitReached = `the limit of ${maxConnections} connections has been reached for ${connectionsFrom}`
   const warnOfLimit = (host: string | undefined) => warn(`Closed a connection from ${host}: ${limitReached}`)
 
   /** Returns `false` if no connection is idle. */

@@ -122,7 +122,7 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
             security._tag === "Tls" &&
             !(checked.socket instanceof TLSSocket) &&
             options.acceptsPlaintext !== true
-              ? warn(`No TLS connection with ${host}: it uses http: on a port for https:`)
+              ? warn(`No TLS connection with ${host}: it uses http: on an https: port`)
               : isServing.whenOpen(Effect.suspend(() => handle({ ...checked, slot, share })))
         }),
         Effect.scoped,
@@ -192,7 +192,7 @@ const explain = (error: NodeJS.ErrnoException): string => {
     case "EACCES":
       return "this process may not use the port; choose one above 1023 (EACCES)"
     case "ENOTFOUND":
-      return "the host name is not known (ENOTFOUND)"
+      return "the host name could not be resolved (ENOTFOUND)"
     default:
       return error.message
   }

@@ -84,7 +84,7 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
 
     const control = (frame: Uint8Array): void => {
       if (controlFrames >= maxControlFrames)
-        return connection.close("the peer does not read what this node sends")
+        return connection.close("the peer is not reading what this node sends")
       controlFrames += 1
       outbox.offer(frame)
     }

@@ -59,7 +59,7 @@ export const receiveHello: (
   const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
   const mismatch = mismatchWith(hello.from)
   if (mismatch !== undefined)
-    return yield* refuse(connection, `the dialling node says that it is node ${hello.from}, but ${mismatch}`)
+    return yield* refuse(connection, `the dialling node claims to be node ${hello.from}, but ${mismatch}`)
   return { connection, hello }
 })
 

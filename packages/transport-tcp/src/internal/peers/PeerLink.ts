@@ -93,7 +93,7 @@ export class PeerLink implements DialledLink {
   /** After it nothing is sent, delivered or reported. */
   close(): void {
     this.isClosed = true
-    for (const connection of this.connections) connection.close("this node has closed it")
+    for (const connection of this.connections) connection.close("this node closed it")
   }
 
   send(message: RaftMessage): boolean {
@@ -164,7 +164,7 @@ export class PeerLink implements DialledLink {
     for (const other of replaced) other.close("the peer opened a new connection")
     this.noConnection.closeUnsafe()
     this.dialler.onConnected()
-    if (this.isClosed) return connection.close("this node has closed it during the handshake")
+    if (this.isClosed) return connection.close("this node closed it during the handshake")
     // The introduction may have changed during the handshake, when `reintroduce` had no connection to send it on.
     const now = this.introduce()
     if (now.introduction !== sent.introduction) connection.introduce(now)

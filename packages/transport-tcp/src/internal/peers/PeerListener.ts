@@ -77,7 +77,9 @@ const acceptHandshake = Effect.fnUntraced(function* (accepted: Accepted, groups:
   const endpoint = groups.open.get(groupId)
   if (endpoint === undefined) {
     if (groups.open.size === 0 || !groups.isOverdue(groupId, yield* Monotonic.currentMillis))
-      return yield* new NotOpenYet({ detail: `no node of group ${groupId} is open at this address now` })
+      return yield* new NotOpenYet({
+        detail: `no node of group ${groupId} is currently open at this address`
+      })
     const some =
       Array.from(groups.open.keys()).slice(0, 10).join(", ") + (groups.open.size > 10 ? " and more" : "")
     return yield* PeerHandshake.refuse(

@@ -121,7 +121,7 @@ const validateAddress = (address: PeerAddress): string | undefined => {
   if (Result.isFailure(parsed)) return parsed.failure
   const { host } = parsed.success
   return NetAddress.isIpAddress(host) && NetAddress.isUnspecified(host)
-    ? `${Host.formatHost(host)} stands for every address of a machine; name one at which the other nodes reach it`
+    ? `${Host.formatHost(host)} is a wildcard address; use an address at which the other nodes can reach this node`
     : undefined
 }
 

@@ -179,7 +179,7 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
         const earnedMillis = (1000 * (socket.bytesRead - upload.bytesRead)) / minBytesPerSecond
         upload.bytesRead = socket.bytesRead
         upload.spareMillis = Math.min(maxPauseMillis, upload.spareMillis + earnedMillis) - checkMillis
-        if (upload.spareMillis < 0) close(socket, "slowBody", "its request body was not arriving")
+        if (upload.spareMillis < 0) close(socket, "slowBody", "its request body was arriving too slowly")
       }
     }
     if (uploads.size === 0) hasUploads.closeUnsafe()

@@ -45,7 +45,7 @@ const measureUtilization = (): (() => number) => {
 
 const shedRequests = Metric.counter("shed_requests_total", {
   description:
-    "Requests that were given up or refused while they waited at a `port`, because more arrived than it could answer in time",
+    "Requests that were abandoned or refused while they waited at a `port`, because more arrived than it could answer in time",
   incremental: true
 })
 
@@ -67,7 +67,7 @@ export const make = Effect.fnUntraced(function* (
     const counter = Metric.withAttributes(shedRequests, { port, kind })
     let warnedSecond: number | undefined
     const describe = () =>
-      `The ${port} port drops ${kind}, because more arrive than it can answer in time. The event loop is ` +
+      `The ${port} port is shedding ${kind}, because more are arriving than it can answer in time. The event loop is ` +
       `${Math.round(100 * utilization())} % busy. Further cases are counted in shed_requests_total; see docs/concepts/overload.md`
     return new RequestQueue({
       nowMillis: () => Monotonic.millisOf(clock),

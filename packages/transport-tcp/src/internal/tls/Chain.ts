@@ -32,7 +32,7 @@ export const checkOf = (socket: Tls.TLSSocket, authorities: ReadonlyArray<X509Ce
     links.map(({ fingerprint256 }) => fingerprint256)
   )
   return (current, nowMillis) => {
-    if (nowMillis > expiresMillis) return "its certificate, or one above it, has expired"
+    if (nowMillis > expiresMillis) return "its certificate, or another in its chain, has expired"
     return trustedBy(current, anchors).length < anchors.length
       ? "its authority is no longer trusted"
       : undefined

@@ -43,7 +43,7 @@ export interface TlsFiles {
 }
 
 const PemPath = OptionSchema.string(
-  "the path of a file in PEM",
+  "the path of a PEM file",
   (text) => text !== "" && !text.includes("-----BEGIN")
 )
 
@@ -220,7 +220,7 @@ const expiryWarningMillis = 30 * dayMillis
 const warnDaily = BoundedLog.make("Warn", 1, dayMillis)
 
 const expirySeconds = Metric.gauge("tls_certificate_expiry_seconds", {
-  description: "Seconds until the first of the certificates in this file expires"
+  description: "Seconds until the earliest expiry of a certificate in this file"
 })
 
 const reportExpiry = Effect.fnUntraced(function* (files: TlsFiles, { authorities, chain }: Loaded) {
@@ -237,7 +237,7 @@ const reportExpiry = Effect.fnUntraced(function* (files: TlsFiles, { authorities
     if (leftMillis < Math.min(expiryWarningMillis, lifetimeMillis / 3))
       yield* warnDaily(
         `${file} ${validTo}`,
-        `The certificate in ${file} is valid until ${validTo} (${namesOf(earliest)}). Replace it before then, or new connections fail`
+        `The certificate in ${file} is valid until ${validTo} (${namesOf(earliest)}). Replace it before then, or new connections will fail`
       )
   }
 })
@@ -252,12 +252,12 @@ const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid> = Eff
     )
     const chain = yield* attempt(
       () => Chain.parse(pem.cert),
-      `${certificateFile} contains no certificate in PEM`
+      `${certificateFile} contains no certificate in PEM format`
     )
     const [certificate] = chain
     const authorities = yield* attempt(
       () => Chain.parse(pem.ca),
-      `${authorityFile} contains no certificate in PEM`
+      `${authorityFile} contains no certificate in PEM format`
     )
     const key = yield* attempt(
       () => NodeCrypto.createPrivateKey(pem.key),
@@ -340,7 +340,7 @@ export const rejectedProof = (authorizationError: string): Proof => ({
 /** The proof from an open TLS connection. */
 export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): Proof => {
   const certificate = socket.getPeerX509Certificate()
-  if (certificate === undefined) return rejectedProof("it presents no certificate")
+  if (certificate === undefined) return rejectedProof("it presented no certificate")
   if (!socket.authorized) {
     return rejectedProof(
       `its certificate (${namesOf(certificate)}) ${flawOf(certificate, socket.authorizationError)}`
@@ -431,9 +431,9 @@ const flawOf = (certificate: X509Certificate, authorizationError: unknown): stri
   const code = authorizationError instanceof Error ? authorizationError.message : String(authorizationError)
   switch (code) {
     case "CERT_HAS_EXPIRED":
-      return `or one above it has expired (it is valid until ${certificate.validTo})`
+      return `or another in its chain has expired (it is valid until ${certificate.validTo})`
     case "CERT_NOT_YET_VALID":
-      return `or one above it is not valid yet (it becomes valid on ${certificate.validFrom})`
+      return `or another in its chain is not valid yet (it becomes valid on ${certificate.validFrom})`
     case "DEPTH_ZERO_SELF_SIGNED_CERT":
     case "SELF_SIGNED_CERT_IN_CHAIN":
     case "UNABLE_TO_GET_ISSUER_CERT":
@@ -481,7 +481,7 @@ export const checkPlainText = (security: Security, host: Host.Host): string | un
   security._tag === "Tls" || security.anywhere || isLoopback(host)
     ? undefined
     : `${Host.formatHost(host)} is outside this machine, and without encryption others could read and change the messages; ` +
-      "configure certificates (tls, --tls-cert), or allow unencrypted connections (insecure: true, --insecure) in a trusted network"
+      "configure certificates (tls, --tls-cert), or allow unencrypted connections (insecure: true, --insecure) on a trusted network"
 
 /**
  * Whether a host is certainly this machine. A name other than `localhost` may resolve to any address.
